@@ -45,10 +45,10 @@ export const MUTANTS: readonly Mutant[] = [
     ['a missing file is acknowledged', 'await confirmAcceptedBodies(store, request.entries);', ''],
   ]),
   ...createMutants('src/kv/replication/replica.ts', CLUSTER, [
-    ['ACCEPT trusts the log', 'this.#confirmBody(request.name, body.bodyId)', 'null'],
+    ['ACCEPT trusts the log', 'store.confirmBody(held.key, body.bodyId)', 'null'],
   ]),
   ...createMutants('src/kv/replication/replica.ts', HANDLERS, [
-    ['PREPARE trusts the log', 'this.#confirmBody(request.name, codedBodyId)', 'null'],
+    ['PREPARE trusts the log', 'store.confirmBody(held.key, codedBodyId)', 'null'],
   ]),
   ...createMutants('src/kv/bodies/upload-sessions.ts', HANDLERS, [
     ['a small shard trusts the log', 'await store.confirmBody(key, bodyId);', ''],

@@ -305,7 +305,10 @@ export class ReplicaCluster {
           random: new SimRandom(id),
           rules,
           getLocalSummary: (key) => peek(store).getSummary(key),
-          loadLocalRecord: (key, summary) => store.load(key, summary),
+          loadLocalRecord: async (key) => {
+            const summary = await store.readSummary(key);
+            return summary && (await store.load(key, summary));
+          },
           repair,
           onRetry: (op) => {
             this.retriedOperations.push(op);

@@ -66,6 +66,8 @@ export interface Rules {
   readonly acceptNeedsShard: boolean;
   /** R3, L7: messages from another epoch are rejected. */
   readonly epochFence: boolean;
+  /** R3: the epoch is checked after the key's index entry has been loaded. */
+  readonly fenceAfterLoad: boolean;
   /** R4, L7: a moving range requires a quorum in both its old and new replica sets. */
   readonly jointQuorum: boolean;
   /** R4, L7: a quorum in the old replica set alone is not enough. */
@@ -192,6 +194,7 @@ export const ALL_RULES: Rules = {
   acceptNeedsBody: true,
   acceptNeedsShard: true,
   epochFence: true,
+  fenceAfterLoad: true,
   jointQuorum: true,
   requiresNewSetQuorum: true,
   repairRespectsPromise: true,

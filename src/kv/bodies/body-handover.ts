@@ -32,7 +32,8 @@ export class BodyHandover {
 
   async handle(from: PeerIdentity, request: RequestOf<'body-handover'>): Promise<ReplyOf<'body-handover'>> {
     const id = `${from.nodeId} ${request.epoch} ${request.bodyId}`;
-    const handover = this.#handovers.get(id) ?? this.#copy(from, request).catch(() => false);
+    const handover =
+      this.#handovers.get(id) ?? this.#deps.store.hold(request.key, () => this.#copy(from, request)).catch(() => false);
     this.#handovers.set(id, handover);
     const isDone = await this.#deps.sleeper.withTimeout(handover, REPLY_DELAY_MAX_MS);
     if (isDone === false) this.#handovers.delete(id);

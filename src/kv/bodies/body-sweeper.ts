@@ -41,6 +41,7 @@ import { isFullyStored, type BodyReference } from '../../storage/bodies/body-ref
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { UnreferencedBody } from '../../storage/register-store.ts';
 import type { BodyHolds } from './body-holds.ts';
+import { tryHold } from './try-hold.ts';
 
 type ClaimsKind = 'claims' | 'link-claims';
 
@@ -52,6 +53,7 @@ export interface BodySweeperDeps {
     | 'listUnreferenced'
     | 'dropUnreferenced'
     | 'findReferences'
+    | 'hold'
     | 'hasBody'
     | 'measureUnusedSpace'
     | 'getSummary'
@@ -122,7 +124,8 @@ export class BodySweeper {
     for (await sleeper.wait(delayMs); !sleeper.isStopped; await sleeper.wait(delayMs)) {
       holds.releaseIdle();
       if (views.current()?.layout.code !== undefined)
-        for (const body of await store.findDisplacedBodies()) await this.#dropSpareShards(body);
+        for (const body of await store.findDisplacedBodies().catch(() => []))
+          await tryHold(store, body.key, () => this.#dropSpareShards(body));
       delayMs = (await this.#sweep()) ? intervalMs : Math.min(2 * delayMs, intervalMaxMs);
     }
   }
@@ -135,8 +138,7 @@ export class BodySweeper {
   /** @throws DhtError DHT_ERR_NOT_READY if this node's index may lack records, or its layout is not the sender's. */
   async #listClaims({ kind, epoch, body: bodies }: RequestOf<ClaimsKind>): Promise<ReplyOf<'claims'>> {
     const { store, holds } = this.#deps;
-    const layout = this.#getSettledView()?.layout;
-    if (layout?.epoch !== epoch) throw new DhtError('DHT_ERR_NOT_READY', 'this node is not settled in that epoch');
+    const layout = this.#requireSettledLayout(epoch);
     const held = bodies.flatMap(({ bodyId }) => {
       const name = holds.findName(bodyId);
       return name === null ? [] : [{ bodyId, key: objectKey(name, layout.keyBits), isStored: false }];
@@ -144,8 +146,20 @@ export class BodySweeper {
     const references = await store.findReferences(bodies, kind === 'claims' ? 'damaged' : 'any');
     // A partial list could hide the one link that still needs a body.
     if (held.length + references.length > MAX_CLAIMS) throw new DhtError('DHT_ERR_NOT_READY', 'too many links to list');
-    const referenced = references.map((body) => ({ ...body, isStored: isFullyStored(store, layout, body) }));
+    const referenced: typeof held = [];
+    for (const body of references) {
+      const isStored = await tryHold(store, body.key, () => isFullyStored(store, layout, body));
+      referenced.push({ ...body, isStored: isStored === true });
+    }
+    // A new layout may have discarded records during the lookups.
+    this.#requireSettledLayout(epoch);
     return { kind: 'claims-reply', body: [...held, ...referenced] };
+  }
+
+  #requireSettledLayout(epoch: Epoch): Layout {
+    const layout = this.#getSettledView()?.layout;
+    if (layout?.epoch !== epoch) throw new DhtError('DHT_ERR_NOT_READY', 'this node is not settled in that epoch');
+    return layout;
   }
 
   /**

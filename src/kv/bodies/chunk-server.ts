@@ -20,7 +20,11 @@ const READ_RETRY_DELAY_MS = 50;
  * Handles `chunk-fetch`. Needs no epoch check, because a body is immutable and the reply states the shard's number.
  * Rejects if a read fails but the data may be intact, because callers conclude from `absent` that it is lost.
  */
-export async function serveChunkFetch(deps: ChunkServerDeps, unbounded: ChunkFetchRequest): Promise<ChunkFetchReply> {
+export function serveChunkFetch(deps: ChunkServerDeps, request: ChunkFetchRequest): Promise<ChunkFetchReply> {
+  return deps.store.hold(request.key, () => readChunks(deps, request));
+}
+
+async function readChunks(deps: ChunkServerDeps, unbounded: ChunkFetchRequest): Promise<ChunkFetchReply> {
   const { store } = deps;
   const request = { ...unbounded, length: Math.min(unbounded.length, MAX_FRAME_BODY_BYTES) };
   const { key, bodyId, shardBytes, offset, length, preferredIndex, wantsDamaged } = request;

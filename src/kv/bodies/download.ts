@@ -47,6 +47,7 @@ import {
 import { ShardCommits } from './shard-commits.ts';
 import { StripeSource, type Substitutes } from './stripe-source.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { tryHold } from './try-hold.ts';
 
 export interface BodyDownloadDeps extends Pick<CellFetcherDeps, 'latencies'> {
   readonly caller: PeerCaller;
@@ -169,7 +170,11 @@ export class BodyDownloads {
   }
 
   /** Downloads the body, or joins a download in progress. Never rejects. */
-  download(task: BodyDownloadTask): Promise<BodyDownloadResult> {
+  async download(task: BodyDownloadTask): Promise<BodyDownloadResult> {
+    return (await tryHold(this.#deps.store, task.key, () => this.#startOrJoin(task))) ?? 'failed';
+  }
+
+  #startOrJoin(task: BodyDownloadTask): Promise<BodyDownloadResult> {
     const { bodyId } = task.body;
     if (this.#deps.store.hasBody(task.key, bodyId)) return Promise.resolve('stored');
     const existing = this.#downloads.get(bodyId);

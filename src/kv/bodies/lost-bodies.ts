@@ -26,6 +26,7 @@ import type { BodyIdentity, RegisterStore } from '../../storage/register-store.t
 import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from './download.ts';
 import type { PartialCopies } from './partial-copies.ts';
 import { postponesShard } from './slow-replicas.ts';
+import { tryHold } from './try-hold.ts';
 
 export interface LostBodiesDeps {
   readonly caller: PeerCaller;
@@ -49,6 +50,8 @@ interface Link {
   readonly source: BodyRef;
   /** False if this node had nothing of the source. */
   readonly hasFile: boolean;
+  /** As of the last `#checkSource`, because a hold of the link's key does not cover the source. */
+  sourceState?: { readonly isDamaged: boolean; readonly isLost: boolean } | null;
 }
 
 /** Forgetting a loss only costs establishing it again. */
@@ -95,6 +98,7 @@ export function isShardLossProven(
   return isLossProven(states, evidence, isSourceLost);
 }
 
+/** A synchronous method that takes a key requires a hold of it. The asynchronous ones take their own. */
 export class LostBodies {
   readonly #deps: LostBodiesDeps;
   /** For each lost body, how the copy of its remains has ended. */
@@ -146,12 +150,17 @@ export class LostBodies {
 
   /** Like `BodyDownloads.download`, except that `lost` implies `canAcceptWithout`. Never rejects. */
   async download(task: BodyDownloadTask): Promise<'stored' | 'failed' | 'lost'> {
+    return (await tryHold(this.#deps.store, task.key, () => this.#download(task))) ?? 'failed';
+  }
+
+  async #download(task: BodyDownloadTask): Promise<'stored' | 'failed' | 'lost'> {
     const { key, name, body } = task;
-    if (this.#isSourceLost({ key, bodyId: body.bodyId }) && (await this.keepRemains(task, 'lost'))) return 'lost';
+    await this.#checkSource(body.bodyId);
+    if (this.#isSourceLost({ key, bodyId: body.bodyId }) && (await this.#keepRemains(task, 'lost'))) return 'lost';
     if (this.#postpones(task)) return 'failed';
     const result = await this.#deps.downloads.download(task);
     if (result !== 'stored')
-      return (await this.keepRemains(task, result === 'mismatch' ? 'failed' : result)) ? 'lost' : 'failed';
+      return (await this.#keepRemains(task, result === 'mismatch' ? 'failed' : result)) ? 'lost' : 'failed';
     this.#lost.delete(body.bodyId);
     this.refresh(key, name);
     return result;
@@ -166,6 +175,10 @@ export class LostBodies {
 
   /** Copies the remains of a body that could not be fetched, if it is lost. Returns `canAcceptWithout`. */
   async keepRemains(task: BodyDownloadTask, evidence: Evidence): Promise<boolean> {
+    return (await tryHold(this.#deps.store, task.key, () => this.#keepRemains(task, evidence))) ?? false;
+  }
+
+  async #keepRemains(task: BodyDownloadTask, evidence: Evidence): Promise<boolean> {
     const { key, name, body } = task;
     const { bodyId } = body;
     if (!(await this.#confirm(key, name, body, evidence))) return false;
@@ -198,6 +211,7 @@ export class LostBodies {
       return isOptional && reports === null ? [] : [reports?.[0] ?? null];
     };
     const replies = await Promise.all(peers.map(ask));
+    await this.#checkSource(bodyId);
     const reports = [this.#report({ key, bodyId }), ...replies.flat()];
     const isSourceLost = this.#isSourceLost({ key, bodyId });
     const states = reports.map((report) => report?.state ?? null);
@@ -231,10 +245,25 @@ export class LostBodies {
 
   async handle({ entries }: BodyStatesRequest): Promise<BodyStatesReply> {
     const { store } = this.#deps;
-    for (const { key, bodyId } of entries) await store.confirmBody(key, bodyId);
-    const reports = entries.map((entry) => this.#report(entry));
-    await Promise.all(entries.map(({ key }) => store.whenDurable(key)));
+    const keys = entries.map(({ key }) => key);
+    const reports = await store.hold(keys, async () => {
+      for (const { key, bodyId } of entries) await store.confirmBody(key, bodyId);
+      await Promise.all(entries.map(({ bodyId }) => this.#checkSource(bodyId)));
+      return entries.map((entry) => this.#report(entry));
+    });
+    await Promise.all(keys.map((key) => store.whenDurable(key)));
     return { kind: 'body-states-reply', reports };
+  }
+
+  /** If the body is a link, looks up its source. An unreadable entry is no evidence of a loss. */
+  async #checkSource(bodyId: BodyId): Promise<void> {
+    const link = this.#links.get(bodyId);
+    if (link === undefined) return;
+    const { source } = link;
+    link.sourceState = await tryHold(this.#deps.store, source.key, () => ({
+      isDamaged: this.isDamaged(source),
+      isLost: this.isLost(source.key, source.bodyId),
+    }));
   }
 
   #report(body: BodyRef): BodyReport {
@@ -245,8 +274,7 @@ export class LostBodies {
   }
 
   #isSourceLost(link: BodyRef): boolean {
-    const source = this.isDamaged(link) ? undefined : this.#links.get(link.bodyId)?.source;
-    return source !== undefined && this.isLost(source.key, source.bodyId);
+    return !this.isDamaged(link) && this.#links.get(link.bodyId)?.sourceState?.isLost === true;
   }
 
   #getState(body: BodyRef): BodyState {
@@ -256,6 +284,6 @@ export class LostBodies {
     // The file of a link may have been discarded or swept.
     if (link === undefined || (link.hasFile && !this.#deps.store.hasPartialBody(body.key, body.bodyId)))
       return 'absent';
-    return this.isDamaged(link.source) ? 'linked-to-damaged' : 'linked';
+    return link.sourceState?.isDamaged === true ? 'linked-to-damaged' : 'linked';
   }
 }

@@ -90,9 +90,11 @@ export class PartialCopies {
     this.#queuedCount++;
     const result = (this.#lanes.get(lane) ?? Promise.resolve())
       .then(() =>
-        task.body.dataShards === undefined
-          ? this.#merge({ ...task, shard: null, fileBytes: task.body.size, fetcher: null })
-          : this.#mergeShard(task),
+        this.#deps.store.hold(task.key, () =>
+          task.body.dataShards === undefined
+            ? this.#merge({ ...task, shard: null, fileBytes: task.body.size, fetcher: null })
+            : this.#mergeShard(task),
+        ),
       )
       .catch(() => 'failed' as const)
       .finally(() => this.#queuedCount--);

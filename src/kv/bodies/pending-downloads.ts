@@ -69,12 +69,14 @@ export class PendingDownloads {
     remainingMs: number,
   ): Promise<number | null> {
     const { bodyId } = body;
-    const { uploadSessions, downloads, sleeper } = this.#deps;
+    const { store, uploadSessions, downloads, sleeper } = this.#deps;
     let task = this.#tasks.get(bodyId);
     if (task === undefined) {
       if (this.#tasks.size >= this.#options.tasksMax) return null;
       const awaited = { key, body, since: sleeper.clock.monotonicNow() };
-      task = { awaited, request, completion: this.#download(key, request, body, sourceNodes) };
+      // The download outlives the hold of the ACCEPT.
+      const completion = store.hold(key, () => this.#download(key, request, body, sourceNodes));
+      task = { awaited, request, completion };
       this.#tasks.set(bodyId, task);
       void this.#finish(bodyId, task);
     } else if (compareBallots(request.ballot, task.request.ballot) > 0) {

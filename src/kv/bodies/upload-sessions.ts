@@ -151,24 +151,22 @@ export class UploadSessions {
 
   /**
    * Stores the whole shard of a small body, unless it is stored, has another writer, or too many are waiting. Its log
-   * record becomes durable with its pin.
+   * record becomes durable with its pin. The key must be held, because a load would delay the whole batch.
    *
    * @throws DhtError if the disk is full or fails.
    */
-  async storeShard(request: RequestOf<'prepare-shard'>): Promise<void> {
+  async storeShard(key: ObjectKey, request: RequestOf<'prepare-shard'>): Promise<void> {
     const { bodyId, body } = request;
     // The PREPARE of an earlier round may still be writing it.
     while (this.#singleSteps.has(bodyId)) await this.#singleSteps.get(bodyId);
     if (this.#singleSteps.size >= this.#options.sessionsMax || body.length > this.#options.chunkBytes) return;
-    const writing = this.#shardWrites.run(() => this.#writeShard(request));
+    const writing = this.#shardWrites.run(() => this.#writeShard(key, request));
     await this.#trackSingleStep(bodyId, writing);
   }
 
-  async #writeShard({ name, bodyId, size, digest, shard, body }: RequestOf<'prepare-shard'>): Promise<void> {
-    const { store, views, sleeper } = this.#deps;
-    const keyBits = views.current()?.layout.keyBits;
-    if (keyBits === undefined || sleeper.isStopped) return;
-    const key = objectKey(name, keyBits);
+  async #writeShard(key: ObjectKey, { bodyId, size, digest, shard, body }: RequestOf<'prepare-shard'>): Promise<void> {
+    const { store, sleeper } = this.#deps;
+    if (sleeper.isStopped) return;
     await store.confirmBody(key, bodyId);
     if (store.hasBody(key, bodyId)) return;
     const rejection = store.checkCapacity(key, 'client');
@@ -211,13 +209,13 @@ export class UploadSessions {
     const rejection = store.checkCapacity(key, origin);
     if (rejection !== null) return toFaultReply(rejection);
     const source = { key: objectKey(sourceName, keyBits), bodyId: sourceBodyId };
-    const outcome = store.linkBody(key, source.key, sourceBodyId, bodyId, origin).then((result) => {
+    const linking = store.hold([key, source.key], async () => {
+      const result = await store.linkBody(key, source.key, sourceBodyId, bodyId, origin);
       if (result === 'stored' || (result === 'missing' && !store.hasBody(source.key, sourceBodyId)))
         lostBodies.addLink(bodyId, { source, hasFile: result === 'stored' });
-      return result;
+      return result === 'stored' || lostBodies.isDamaged(source);
     });
-    const isStored = (await this.#trackSingleStep(bodyId, outcome)) === 'stored';
-    return { kind: 'link-reply', isStored: isStored || lostBodies.isDamaged(source) };
+    return { kind: 'link-reply', isStored: await this.#trackSingleStep(bodyId, linking) };
   }
 
   /** Returns the bytes received so far, or null if the body has no session. */
@@ -307,14 +305,15 @@ export class UploadSessions {
   async #openWriter(store: RegisterStore, bodyId: BodyId, session: Session, origin: WriteOrigin): Promise<void> {
     // A body that was admitted must not fail because it has filled the disk itself.
     const writeOrigin = origin === 'client' ? 'replica' : origin;
-    const confirming = store.confirmBody(session.key, bodyId);
-    const failure = confirming && (await confirming.then(() => null, requireDhtError));
-    if (failure !== null) session.writer = failure;
-    else if (store.hasBody(session.key, bodyId)) session.writer = 'stored';
-    else
-      session.writer =
-        store.checkCapacity(session.key, origin) ??
-        (await store.openBody(session.key, bodyId, 'upload', writeOrigin).catch(requireDhtError));
+    const open = async (): Promise<Session['writer']> => {
+      const confirming = store.confirmBody(session.key, bodyId);
+      if (confirming !== null) await confirming;
+      if (store.hasBody(session.key, bodyId)) return 'stored';
+      return (
+        store.checkCapacity(session.key, origin) ?? (await store.openBody(session.key, bodyId, 'upload', writeOrigin))
+      );
+    };
+    session.writer = await store.hold(session.key, open).catch(requireDhtError);
     if (isOpen(session.writer)) session.length = session.writer.length;
   }
 

@@ -1,6 +1,6 @@
 /**
  * Queries other replicas for a key's accepted Paxos ballot. Queries to the same node within one event-loop tick are
- * batched into one RPC, which the replica serves from its in-memory index.
+ * batched into one RPC, which the replica serves from its index.
  */
 import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';

@@ -133,15 +133,14 @@ async function createBalancer(
  * fixed one would be cached when the listing is repeated, although the other records were loaded by peers.
  */
 async function loadsQuickly(
-  { getLocalSummary, loadLocalRecord, largeBodies, random }: OperationContext,
+  { loadLocalRecord, largeBodies, random }: OperationContext,
   { layout }: ClusterView,
   local: readonly RecordRef[],
 ): Promise<boolean> {
   const stride = Math.floor(local.length / PROBE_RECORDS);
   const loads = Array.from({ length: PROBE_RECORDS }, async (_, i) => {
     const key = objectKey((local[i * stride + random.intBelow(stride)] as RecordRef).name, layout.keyBits);
-    const summary = getLocalSummary(key);
-    if (summary !== null) await loadLocalRecord(key, summary);
+    await loadLocalRecord(key);
   });
   return (await largeBodies.sleeper.withTimeout(Promise.allSettled(loads), PROBE_TIMEOUT_MS)) !== null;
 }

@@ -1,10 +1,11 @@
 /**
  * Replica-side handlers for PREPARE, ACCEPT, READ, body (object data) fetches and `inspect`.
  *
- * Each Paxos handler first awaits `views.layoutBarrier()`, which is pending while a new cluster layout is being
- * persisted. The handler then checks the epoch, decides and applies the change in one synchronous step, and replies
- * once the reported state is durable. After any other await, such as fetching a missing body, the handler starts over
- * from the epoch check. While a large body is downloading, the replica replies `body-downloading`.
+ * Each Paxos handler holds its key's index entry throughout. Once that is loaded, it awaits `views.layoutBarrier()`,
+ * which is pending while a new cluster layout is being persisted. The handler then checks the epoch, decides and
+ * applies the change in one synchronous step, and replies once the reported state is durable. After any other await,
+ * such as fetching a missing body, the handler starts over from the epoch check. While a large body is downloading,
+ * the replica replies `body-downloading`.
  *
  * As the volume fills up, the replica first rejects writes from clients and then also bodies from other replicas.
  * Writes that free space are exempt. Source: protocol#overload, R1, R3, R5, R6, R14;
@@ -69,8 +70,10 @@ import { ReadQueue } from '../bodies/read-queue.ts';
 import { serveChunkFetch } from '../bodies/chunk-server.ts';
 import { postponesShard } from '../bodies/slow-replicas.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
+import { tryHold } from '../bodies/try-hold.ts';
 import type { UploadSessions } from '../bodies/upload-sessions.ts';
 import { HotKeyHistory, type HotKeyHistoryOptions } from './hot-key-history.ts';
+import { IndexLoads } from './index-loads.ts';
 import { TurnQueues } from './turn-queues.ts';
 import { PendingDownloads, type PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
 import { toFaultReply } from '../bodies/rejection.ts';
@@ -108,6 +111,13 @@ const NO_DEADLINE = 0;
 
 const BUSY_DISK_FAULT = buildFault('DHT_ERR_OVERLOADED', 'too many queued reads of object data');
 const ADMITTED = { kind: 'admitted' } as const;
+const NO_LAYOUT_REPLY: StaleEpochReply = { kind: 'stale-epoch', epoch: 0, layout: null };
+
+interface HeldKey {
+  readonly key: ObjectKey;
+  /** Test only: the epoch was checked before the load instead, violating R3. */
+  readonly skipsFence: boolean;
+}
 
 /** The local state of the requested key's Paxos register, after the request has passed the epoch check. */
 interface LocalRegister {
@@ -134,6 +144,7 @@ export class Replica {
   readonly #pendingDownloads: PendingDownloads;
   readonly #hotKeyHistory: HotKeyHistory;
   readonly #turns: TurnQueues;
+  readonly #indexLoads: IndexLoads;
   readonly #fetches: ReadQueue;
   /** Never full. It refuses the probes of a hung file, each of which would hold a request slot of its connection. */
   readonly #probes: ReadQueue;
@@ -145,6 +156,7 @@ export class Replica {
     this.#options = options;
     this.#hotKeyHistory = new HotKeyHistory(options.hotKeys);
     this.#turns = new TurnQueues(deps.sleeper);
+    this.#indexLoads = new IndexLoads(deps.store, deps.sleeper.clock);
     this.#fetches = new ReadQueue(deps.sleeper.clock, MAX_FETCHES);
     this.#probes = new ReadQueue(deps.sleeper.clock, Infinity);
     this.#smallReads = new ReadQueue(deps.sleeper.clock, MAX_SMALL_READS);
@@ -159,15 +171,19 @@ export class Replica {
    *
    * @param remainingMs - The caller's remaining timeout, as in the other handlers.
    */
-  async prepare(request: PrepareRequest, remainingMs: number): Promise<PrepareReply | StaleEpochReply | FaultReply> {
+  prepare(request: PrepareRequest, remainingMs: number): Promise<PrepareReply | StaleEpochReply | FaultReply> {
+    return this.#holdKey(request, remainingMs, (held) => this.#prepare(held, request, remainingMs));
+  }
+
+  async #prepare(held: HeldKey, request: PrepareRequest, remainingMs: number): ReturnType<Replica['prepare']> {
     const { store, views, rules } = this.#deps;
     const stagedBody =
       request.staged === null ? null : { bodyId: request.staged.bodyId, bytes: request.body ?? Buffer.alloc(0) };
     const { codedBodyId } = request;
-    const confirming = codedBodyId === undefined ? null : this.#confirmBody(request.name, codedBodyId);
+    const confirming = codedBodyId === undefined ? null : store.confirmBody(held.key, codedBodyId);
     if (confirming !== null) await confirming;
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
-    const register = this.#resolveRegister(request.epoch, request.name);
+    const register = this.#resolveRegister(request.epoch, held);
     if (register.kind !== 'admitted') return register;
     // If this replica is full but the others accept the write, this replica can still fetch the body on ACCEPT.
     const rejection = request.origin === 'client' ? store.checkCapacity(register.key, 'client') : null;
@@ -201,26 +217,33 @@ export class Replica {
   }
 
   /** Stores the shard of a small body, and then handles the PREPARE that it came with. */
-  async prepareShard(request: RequestOf<'prepare-shard'>, remainingMs: number): ReturnType<Replica['prepare']> {
+  prepareShard(request: RequestOf<'prepare-shard'>, remainingMs: number): ReturnType<Replica['prepare']> {
     const { epoch, name, ballot, origin, bodyId } = request;
-    await this.#deps.uploadSessions.storeShard(request);
-    return await this.prepare(
-      { kind: 'prepare', epoch, name, ballot, origin, staged: null, body: null, codedBodyId: bodyId },
-      remainingMs,
-    );
+    return this.#holdKey(request, remainingMs, async (held) => {
+      await this.#deps.uploadSessions.storeShard(held.key, request);
+      return await this.#prepare(
+        held,
+        { kind: 'prepare', epoch, name, ballot, origin, staged: null, body: null, codedBodyId: bodyId },
+        remainingMs,
+      );
+    });
   }
 
   /** Paxos phase 2. Fetches the body first if it is missing, unless it is known to be lost (R6). */
-  async accept(request: AcceptRequest, remainingMs: number): Promise<AcceptReply | StaleEpochReply | FaultReply> {
+  accept(request: AcceptRequest, remainingMs: number): Promise<AcceptReply | StaleEpochReply | FaultReply> {
+    return this.#holdKey(request, remainingMs, (held) => this.#accept(held, request, remainingMs));
+  }
+
+  async #accept(held: HeldKey, request: AcceptRequest, remainingMs: number): ReturnType<Replica['accept']> {
     const { store, views, rules, lostBodies } = this.#deps;
     const body = request.record.kind === 'object' ? request.record.body : null;
     const origin = getAcceptOrigin(request);
-    const confirming = body === null ? null : this.#confirmBody(request.name, body.bodyId);
+    const confirming = body === null ? null : store.confirmBody(held.key, body.bodyId);
     if (confirming !== null) await confirming;
     let wasFetched = false;
     for (;;) {
       while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
-      const register = this.#resolveRegister(request.epoch, request.name);
+      const register = this.#resolveRegister(request.epoch, held);
       if (register.kind !== 'admitted') return register;
       const { key, state } = register;
       const hasBody =
@@ -273,10 +296,34 @@ export class Replica {
     }
   }
 
-  /** Must precede the epoch check, because no await may separate that from the decision. */
-  #confirmBody(name: string, bodyId: BodyId): Promise<void> | null {
-    const layout = this.#deps.views.current()?.layout;
-    return layout === undefined ? null : this.#deps.store.confirmBody(objectKey(name, layout.keyBits), bodyId);
+  /** Runs a Paxos handler within a hold of its key. An unreadable entry rejects, and is therefore no vote. */
+  #holdKey<R>(
+    request: { readonly epoch: Epoch; readonly name: string },
+    remainingMs: number,
+    handle: (held: HeldKey) => Promise<R>,
+  ): Promise<R | StaleEpochReply | FaultReply> {
+    const { views, rules } = this.#deps;
+    const layout = views.current()?.layout;
+    if (layout === undefined) {
+      if (views.layoutBarrier() === null) return Promise.resolve(NO_LAYOUT_REPLY);
+      return this.#waitForBarrier(remainingMs).then((isInTime) =>
+        isInTime ? this.#holdKey(request, remainingMs, handle) : buildExpiredFault(),
+      );
+    }
+    const key = objectKey(request.name, layout.keyBits);
+    const skipsFence = !rules.fenceAfterLoad && this.#mayVote(request.epoch, key);
+    return this.#indexLoads.hold(key, () => handle({ key, skipsFence }));
+  }
+
+  #mayVote(epoch: Epoch, key: ObjectKey): boolean {
+    return this.#deps.views.layoutBarrier() === null && this.#checkEpochAndOwnership(epoch, key) === ADMITTED;
+  }
+
+  /** Returns null also if the entry is not in memory, and then starts to load it. Only for predictions. */
+  getCachedSummary(key: ObjectKey): RegisterSummary | null {
+    let summary: RegisterSummary | null = null;
+    this.#indexLoads.hold(key, () => (summary = this.#deps.store.getSummary(key))).catch(() => undefined);
+    return summary;
   }
 
   /** A write-back is never postponed, because a read may need this vote. */
@@ -300,10 +347,14 @@ export class Replica {
     return true;
   }
 
-  async read(request: ReadRequest, remainingMs: number): Promise<ReadReply | StaleEpochReply | FaultReply> {
+  read(request: ReadRequest, remainingMs: number): Promise<ReadReply | StaleEpochReply | FaultReply> {
+    return this.#holdKey(request, remainingMs, (held) => this.#read(held, request, remainingMs));
+  }
+
+  async #read(held: HeldKey, request: ReadRequest, remainingMs: number): ReturnType<Replica['read']> {
     const { store, views, operations } = this.#deps;
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
-    const register = this.#resolveRegister(request.epoch, request.name);
+    const register = this.#resolveRegister(request.epoch, held);
     if (register.kind !== 'admitted') return register;
     const { key, summary, state } = register;
     const startedAt = operations.begin();
@@ -339,11 +390,15 @@ export class Replica {
     return store.isBodyCached(key, bodyId) ? read() : this.#smallReads.run(bodyId, remainingMs, read);
   }
 
-  /** Returns accepted ballots from the in-memory index, for reads that get the record from another replica. */
-  async readBallots(
-    { epoch, keys }: BallotsRequest,
-    remainingMs: number,
-  ): Promise<BallotsReply | StaleEpochReply | FaultReply> {
+  /**
+   * Returns accepted ballots from the index, for reads that get the record from another replica. If one entry is
+   * unreadable, the request fails, and the coordinator sends a READ for each key.
+   */
+  readBallots(request: BallotsRequest, remainingMs: number): Promise<BallotsReply | StaleEpochReply | FaultReply> {
+    return this.#indexLoads.hold(request.keys, () => this.#readBallots(request, remainingMs));
+  }
+
+  async #readBallots({ epoch, keys }: BallotsRequest, remainingMs: number): ReturnType<Replica['readBallots']> {
     const { views } = this.#deps;
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const accepted: (Ballot | null)[] = [];
@@ -361,10 +416,13 @@ export class Replica {
   }
 
   /** Returns a whole shard or probes for it, with the accepted ballot if `readBallots` would report it at once. */
-  async readShard(request: RequestOf<'shard-read'>, remainingMs: number): Promise<ReplyOf<'shard-read'>> {
+  readShard(request: RequestOf<'shard-read'>, remainingMs: number): Promise<ReplyOf<'shard-read'>> {
+    return this.#indexLoads.hold(request.key, () => this.#readShard(request, remainingMs));
+  }
+
+  async #readShard(request: RequestOf<'shard-read'>, remainingMs: number): Promise<ReplyOf<'shard-read'>> {
     const { epoch, key, bodyId, shardBytes } = request;
-    const mayVote = this.#deps.views.layoutBarrier() === null && this.#checkEpochAndOwnership(epoch, key) === ADMITTED;
-    const accepted = mayVote ? this.#getDurableBallot(key) : null;
+    const accepted = this.#mayVote(epoch, key) ? this.#getDurableBallot(key) : null;
     const fetch = buildChunkFetch({
       key,
       bodyId,
@@ -372,7 +430,7 @@ export class Replica {
       offset: 0,
       length: request.isProbe === true ? 0 : shardBytes,
     });
-    const reply = await this.readChunks(fetch, remainingMs);
+    const reply = await this.#readChunks(fetch, remainingMs);
     return reply.kind === 'fault' || accepted === null ? reply : { ...reply, accepted };
   }
 
@@ -391,7 +449,8 @@ export class Replica {
     const { store, views } = this.#deps;
     const isGranted = await this.#turns.acquire(name, nodeId, remainingMs / 2);
     const layout = views.current()?.layout;
-    const summary = layout === undefined ? null : store.getSummary(objectKey(name, layout.keyBits));
+    const key = layout && objectKey(name, layout.keyBits);
+    const summary = key === undefined ? null : await tryHold(store, key, () => store.getSummary(key));
     return { kind: 'turn-reply', isGranted, promised: summary?.promised ?? ZERO_BALLOT };
   }
 
@@ -405,11 +464,15 @@ export class Replica {
    * it meanwhile. A transient read error is a fault, because callers conclude from `absent` that the data is lost.
    */
   readChunks(request: ChunkFetchRequest, remainingMs: number): Promise<ChunkFetchReply | FaultReply> {
+    return this.#indexLoads.hold(request.key, () => this.#readChunks(request, remainingMs));
+  }
+
+  #readChunks(request: ChunkFetchRequest, remainingMs: number): Promise<ChunkFetchReply | FaultReply> {
     const { key, bodyId, shardBytes, offset, length } = request;
     const isSmall = shardBytes !== null && shardBytes <= length && this.#hasSmallBody(this.#deps.store.getSummary(key));
     const queue = length === 0 ? this.#probes : isSmall ? this.#smallReads : this.#fetches;
     if (offset === 0 && queue === this.#fetches && queue.isFull)
-      void this.readChunks({ ...request, length: 0 }, remainingMs);
+      void this.#readChunks({ ...request, length: 0 }, remainingMs);
     const read = (): Promise<ChunkFetchReply | FaultReply> =>
       serveChunkFetch(this.#deps, request).catch(() => buildReadFault('read-failed'));
     return queue.run(bodyId, remainingMs, read).then((reply) => reply ?? BUSY_DISK_FAULT);
@@ -424,8 +487,13 @@ export class Replica {
     const layout = views.current()?.layout;
     if (layout === undefined) return buildFault('DHT_ERR_NOT_READY', 'this node has no layout yet');
     const key = objectKey(request.name, layout.keyBits);
-    const summary = store.getSummary(key);
-    const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
+    const { summary, accepted } = await store.hold(key, async () => {
+      const current = store.getSummary(key);
+      return {
+        summary: current,
+        accepted: await this.#loadAccepted(key, request.name, current, store.whenDurable(key)),
+      };
+    });
     if (typeof accepted === 'string') return buildReadFault(accepted);
     if (isCorruptCopy(accepted?.record)) return buildReadFault('unreadable');
     const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
@@ -443,10 +511,12 @@ export class Replica {
   async rejectShard(request: RequestOf<'shard-mismatch'>): Promise<ReplyOf<'shard-mismatch'>> {
     const { store } = this.#deps;
     const { key, bodyId, offset, length, sha256 } = request;
-    const stored = await store.readBody(key, bodyId, offset, Math.min(length, MAX_FRAME_BODY_BYTES));
-    if (stored !== null && stored.shard === undefined) this.#deps.onSuspectCopy(key);
-    if (stored?.shard !== undefined && createHash('sha256').update(stored.bytes).digest('hex') === sha256)
-      store.markWrongShard(key, bodyId);
+    await store.hold(key, async () => {
+      const stored = await store.readBody(key, bodyId, offset, Math.min(length, MAX_FRAME_BODY_BYTES));
+      if (stored !== null && stored.shard === undefined) this.#deps.onSuspectCopy(key);
+      if (stored?.shard !== undefined && createHash('sha256').update(stored.bytes).digest('hex') === sha256)
+        store.markWrongShard(key, bodyId);
+    });
     return { kind: 'shard-mismatch-reply' };
   }
 
@@ -487,7 +557,7 @@ export class Replica {
   /** Epoch fence (R3): admits a request only if the epochs match and this node replicates the key. */
   #checkEpochAndOwnership(epoch: Epoch, key: ObjectKey): { readonly kind: 'admitted' } | StaleEpochReply | FaultReply {
     const view = this.#deps.views.current();
-    if (view === null) return { kind: 'stale-epoch', epoch: 0, layout: null };
+    if (view === null) return NO_LAYOUT_REPLY;
     const { layout, self } = view;
     if (this.#deps.rules.epochFence) {
       if (layout.epoch !== epoch)
@@ -498,12 +568,11 @@ export class Replica {
     return ADMITTED;
   }
 
-  #resolveRegister(epoch: Epoch, name: string): LocalRegister | StaleEpochReply | FaultReply {
+  #resolveRegister(epoch: Epoch, { key, skipsFence }: HeldKey): LocalRegister | StaleEpochReply | FaultReply {
     const { store, views, rules } = this.#deps;
     const layout = views.current()?.layout;
-    if (layout === undefined) return { kind: 'stale-epoch', epoch: 0, layout: null };
-    const key = objectKey(name, layout.keyBits);
-    const admission = this.#checkEpochAndOwnership(epoch, key);
+    if (layout === undefined) return NO_LAYOUT_REPLY;
+    const admission = skipsFence ? ADMITTED : this.#checkEpochAndOwnership(epoch, key);
     if (admission.kind !== 'admitted') return admission;
     const summary = store.getSummary(key);
     const state = {

@@ -157,8 +157,11 @@ export class Replication {
         log: deps.log,
         random,
         rules,
-        getLocalSummary: (key) => store.getSummary(key),
-        loadLocalRecord: (key, summary) => store.load(key, summary),
+        getLocalSummary: (key) => this.#replica.getCachedSummary(key),
+        loadLocalRecord: async (key) => {
+          const summary = await store.readSummary(key);
+          return summary && (await store.load(key, summary));
+        },
         repair: {
           onMissedWrite: (...args) => {
             getRepairListener().onMissedWrite(...args);

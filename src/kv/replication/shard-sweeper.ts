@@ -21,7 +21,6 @@ import {
 } from '../../common/domain/registers/ballot.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
-import { isReservedName } from '../../common/domain/registers/reserved-name.ts';
 import { holdsVersionWithId, PART_PREFIX, VERSION_PREFIX } from '../../common/domain/cluster/restore.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -30,6 +29,7 @@ import { RetryQueue } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { RegisterStore, RegisterSummary, ShardPin } from '../../storage/register-store.ts';
+import { tryHold } from '../bodies/try-hold.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { isNoOpVersion } from '../register/proposal.ts';
 import { getBodyId } from '../register/read-decision.ts';
@@ -91,7 +91,7 @@ export class ShardSweeper {
     this.#deps = deps;
     this.#options = options;
     this.#queue = new RetryQueue(
-      { scope: deps.scope, attempt: (key) => this.#retry(key) },
+      { scope: deps.scope, attempt: async (key) => (await tryHold(deps.store, key, () => this.#retry(key))) ?? false },
       {
         pendingMax: deps.store.pinsMax,
         workersMax: WRITE_BACK_CONCURRENCY,
@@ -130,8 +130,8 @@ export class ShardSweeper {
   }
 
   async #sweep(): Promise<void> {
-    const { scope } = this.#deps;
-    const { copies = [], shards = [] } = Object.groupBy(this.#listDuePins(), ({ shard }) =>
+    const { store, scope } = this.#deps;
+    const { copies = [], shards = [] } = Object.groupBy(await this.#listDuePins(), ({ shard }) =>
       shard ? 'shards' : 'copies',
     );
     await this.#sweepCopies(copies);
@@ -139,15 +139,16 @@ export class ShardSweeper {
     const due = [...this.#dueShards].filter(([key]) => !this.#queue.has(key));
     for (let start = 0; start < due.length; start += BATCH_KEYS) {
       if (start > 0) await scope.wait(BATCH_DELAY_MS);
-      const view = this.#getUsableView();
-      if (view === null) return;
-      const candidates = due.slice(start, start + BATCH_KEYS).flatMap(([key, pins]) => this.#inspect(view, key, pins));
-      await Promise.all(candidates.map((candidate) => this.#releaseOrQueue(candidate)));
+      if (this.#getUsableView() === null) return;
+      const batch = due.slice(start, start + BATCH_KEYS);
+      await Promise.all(batch.map(([key, pins]) => tryHold(store, key, () => this.#releaseOrQueue(key, pins))));
     }
   }
 
-  async #releaseOrQueue(candidate: Candidate): Promise<void> {
-    const { key, view, sets } = candidate;
+  async #releaseOrQueue(key: ObjectKey, pins: readonly ShardPin[]): Promise<void> {
+    const candidate = this.#inspect(key, pins);
+    if (candidate === null) return;
+    const { view, sets } = candidate;
     if ((await this.#check(candidate)) === 'done') return;
     // The replicas take turns, because the write-back of one serves them all.
     this.#queue.add(key, undefined, sets.all.indexOf(view.self) * this.#options.intervalMs);
@@ -155,10 +156,9 @@ export class ShardSweeper {
 
   /** Resolves to false if the key must back off. Any pin that remains otherwise is left to the next pass. */
   async #retry(key: ObjectKey): Promise<boolean> {
-    const view = this.#getUsableView();
     const pins = this.#dueShards.get(key)?.filter((pin) => this.#isCurrent(pin)) ?? [];
-    const [candidate] = view === null || pins.length === 0 ? [] : this.#inspect(view, key, pins);
-    if (candidate === undefined) return true;
+    const candidate = pins.length === 0 ? null : this.#inspect(key, pins);
+    if (candidate === null) return true;
     const result = await this.#check(candidate);
     return result === 'unsettled' ? await this.#settle(candidate) : result === 'done';
   }
@@ -167,13 +167,19 @@ export class ShardSweeper {
     const { store, scope } = this.#deps;
     for (const [i, pin] of pins.entries()) {
       if (i % BATCH_KEYS === BATCH_KEYS - 1) await scope.wait(BATCH_DELAY_MS);
-      const isYoung = elapsedMs(pin.pinnedAt, scope.clock.monotonicNow()) < this.#getRetentionMs();
-      // The pins were listed while they ran short, and no longer do.
-      if (isYoung && this.#isRetained(pin)) continue;
-      if (isYoung && (await this.#isRestorableRow(pin))) this.#restorableRows.add(pin);
-      else if (this.#getUsableView() === null) return;
-      else if (this.#isCurrent(pin)) store.releasePin(pin.key, pin.bodyId, 'delete').catch(() => undefined);
+      if (this.#getUsableView() === null) return;
+      await tryHold(store, pin.key, () => this.#sweepCopy(pin));
     }
+  }
+
+  async #sweepCopy(pin: ShardPin): Promise<void> {
+    const { store, scope } = this.#deps;
+    const isYoung = elapsedMs(pin.pinnedAt, scope.clock.monotonicNow()) < this.#getRetentionMs();
+    // The pins were listed while they ran short, and no longer do.
+    if (isYoung && this.#isRetained(pin)) return;
+    if (isYoung && (await this.#isRestorableRow(pin))) this.#restorableRows.add(pin);
+    else if (this.#getUsableView() !== null && this.#isCurrent(pin))
+      store.releasePin(pin.key, pin.bodyId, 'delete').catch(() => undefined);
   }
 
   /** A version with an ID is only ever deleted explicitly, which no restore undoes. Its space returns at once. */
@@ -182,20 +188,35 @@ export class ShardSweeper {
     return !(pinned?.record && holdsVersionWithId(pinned.record));
   }
 
-  *#listDuePins(): Iterable<ShardPin> {
+  async #listDuePins(): Promise<readonly ShardPin[]> {
     const { store, scope } = this.#deps;
     const now = scope.clock.monotonicNow();
     const retentionMs = this.#getRetentionMs();
+    const due: ShardPin[] = [];
+    const undecided: ShardPin[] = [];
     for (const pin of store.listPins()) {
       const ageMs = elapsedMs(pin.pinnedAt, now);
-      if (ageMs < this.#options.ageMinMs) return;
-      if (ageMs >= retentionMs || !this.#isRetained(pin)) yield pin;
+      if (ageMs < this.#options.ageMinMs) break;
+      if (ageMs >= retentionMs) due.push(pin);
+      else if (!this.#isRetainedInAnyState(pin)) undecided.push(pin);
     }
+    for (let start = 0; start < undecided.length && !scope.isStopped; start += BATCH_KEYS) {
+      if (start > 0) await scope.wait(0);
+      const batch = undecided.slice(start, start + BATCH_KEYS);
+      const retained = await Promise.all(batch.map((pin) => tryHold(store, pin.key, () => this.#isRetained(pin))));
+      due.push(...batch.filter((_, i) => retained[i] === false));
+    }
+    return due;
   }
 
+  /** Every pass visits all pins, and an index lookup for each could be a disk read. */
+  #isRetainedInAnyState(pin: ShardPin): boolean {
+    if (!pin.wasAccepted || pin.name.startsWith(PART_PREFIX)) return false;
+    return Boolean(pin.shard) || !pin.name.startsWith(VERSION_PREFIX) || this.#restorableRows.has(pin);
+  }
+
+  /** The key must be held. */
   #isRetained(pin: ShardPin): boolean {
-    // Every pass visits all pins, and an index lookup for each would block the event loop for tens of milliseconds.
-    if (pin.wasAccepted && !isReservedName(pin.name)) return true;
     const summary = this.#deps.store.getSummary(pin.key);
     // The collector has already waited for readers and snapshots, and a restore does not undo the deletion of a part.
     if (summary?.kind === 'tombstone' && pin.name.startsWith(PART_PREFIX)) return false;
@@ -216,14 +237,16 @@ export class ShardSweeper {
     return compareBallots(value.version, ballot) > 0 && !isNoOpVersion(value.version);
   }
 
-  #inspect(view: ClusterView, key: ObjectKey, pins: readonly ShardPin[]): Candidate[] {
+  /** The key must stay held until the release, so that no load separates that from its checks. */
+  #inspect(key: ObjectKey, pins: readonly ShardPin[]): Candidate | null {
     const { store, rules } = this.#deps;
     const name = store.getPinnedName(key);
-    if (name === null) return [];
+    const view = this.#getUsableView();
+    if (name === null || view === null) return null;
     const sets = findReplicasOf(view.layout, key);
     const summary = store.getSummary(key);
     const promised = maxBallot(summary?.promised ?? ZERO_BALLOT, store.recoveredPromiseCeiling);
-    return [{ key, name, pins, view, sets, summary, minBallot: rules.sweepPromise ? promised : ZERO_BALLOT }];
+    return { key, name, pins, view, sets, summary, minBallot: rules.sweepPromise ? promised : ZERO_BALLOT };
   }
 
   /** Releases the pins if that needs no write-back. */

@@ -51,6 +51,7 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
   const sweeper = new BodySweeper(
     {
       store: {
+        hold: async (_keys, run) => await run(),
         listUnreferenced: () => [BODY],
         dropUnreferenced: (bodies) => Promise.resolve(void dropped.push(...bodies)),
         findReferences: () => Promise.resolve([]),

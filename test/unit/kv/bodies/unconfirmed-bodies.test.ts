@@ -90,7 +90,8 @@ test('PREPARE promises without the shard', async () => {
 test('a small shard is written again', async () => {
   const { store, uploadSessions } = await restartNode();
   const body = getShard().subarray(0, 10);
-  await uploadSessions.storeShard({ kind: 'prepare-shard', ...ROUND, ...SHARD, size: 2 * body.length, body });
+  const request = { kind: 'prepare-shard', ...ROUND, ...SHARD, size: 2 * body.length, body } as const;
+  await store.hold(KEY, () => uploadSessions.storeShard(KEY, request));
   expect(store.confirmBody(KEY, ID)).toBeNull();
   expect(peek(store).hasBody(KEY, ID)).toBe(true);
 });
