@@ -2,6 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const STORE = ['test/unit/storage/bodies/body-inventory.test.ts'];
+const REFERENCES = ['test/unit/storage/bodies/body-references.test.ts'];
 const HANDLERS = ['test/unit/kv/bodies/unconfirmed-bodies.test.ts'];
 const CATCH_UP = ['test/unit/kv/repair/shard-catch-up.test.ts'];
 const CLUSTER = ['test/simulation/must-fail/inventory-rules.slow.test.ts'];
@@ -11,11 +12,16 @@ export const MUTANTS: readonly Mutant[] = [
     ['a repaired file is reported as missing', 'if (!this.isUnconfirmed(key, bodyId)) return;', ''],
     ['an inaccessible file counts as seen', 'if (failure !== null) throw failure.error;', ''],
     ['a stored body becomes an orphan', 'if (this.#hasFile(key, bodyId)) this.#deps', 'if (false) this.#deps'],
-    ['references behind the walk are missed', 'this.#visit(key, bodyId, this.#hasFile(key, bodyId))', '[key, bodyId]'],
+    ['references behind the walk are missed', 'if (!this.#isRunning) return;', 'return;'],
     ['the files of a torn write are swept', 'this.#options.hasTornWrite', 'false'],
     ['a drive counts before its sample', '!this.#isSampled || ', ''],
     ['a drive counts despite missing files', ' || this.#hasFoundDamage', ''],
     ['the sample has only the first keys', 'random.intBelow(count)', 'count'],
+  ]),
+  ...createMutants('src/storage/bodies/body-references.ts', REFERENCES, [
+    ['a search misses a version that moves', 'this.#searches.add(search);', ''],
+    ['a search reuses an outdated pass', 'if (location !== undefined)', 'if (false)'],
+    ['a failed pass finds nothing', 'throw error;', ''],
   ]),
   ...createMutants('src/storage/volume/identity-file.ts', STORE, [
     ['release 0.5.0 starts after a torn write', 'Math.max(format, INVENTORY_VERSION)', 'format'],

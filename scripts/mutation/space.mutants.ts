@@ -75,7 +75,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/bodies/body-references.ts',
     [SIMULATION],
-    [['a body without a key has no references', 'keyless.add(bodyId);', 'continue;']],
+    [['a body without a key has no references', 'search.positions.add(position);', 'void position;']],
   ),
   ...createMutants(
     'src/storage/index/entry-format.ts',

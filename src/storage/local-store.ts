@@ -47,10 +47,10 @@ import type { InventoryStatus } from './bodies/body-inventory.ts';
 import { listAtStartup, type StartupListing } from './bodies/body-listing.ts';
 import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
-import { findReferences, isFullyStored, listPartitionBodies, type BodyReference } from './bodies/body-references.ts';
+import { isFullyStored, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
 import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './log/bulk-reader.ts';
-import { LocalBodies } from './bodies/local-bodies.ts';
+import { findInlineBodies, LocalBodies } from './bodies/local-bodies.ts';
 import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from './volume/identity-file.ts';
 import { IndexBudget, type IndexMemory } from './index/index-budget.ts';
 import { NameFinder } from './index/name-finder.ts';
@@ -224,11 +224,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     try {
       await runInSlices(deps.clock, recovered.state.loadTrailers());
       const listing = await listAtStartup(deps.disk, options.directory);
+      const corruptInline = await findInlineBodies(recovered.state, recovered.corruptBodies);
       const space = await SpaceGuard.open(
         { ...deps, random: deps.random.fork('ballast') },
         { ...options.space, directory: options.directory },
       );
-      return { kind: 'opened', store: new LocalStore(deps, options, outcome.opened, listing, space) };
+      return { kind: 'opened', store: new LocalStore(deps, options, outcome.opened, listing, corruptInline, space) };
     } catch (error) {
       await recovered.segments.close();
       await lock.release();
@@ -242,6 +243,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     options: LocalStoreOptions,
     storeDirectory: StoreDirectory,
     listing: StartupListing,
+    corruptInline: readonly BodyReference[],
     space: SpaceGuard,
   ) {
     const { identity, lock, logDirectory, recovered } = storeDirectory;
@@ -336,7 +338,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         keepsDisplaced: options.rules?.keepDisplaced ?? true,
       },
     );
-    this.whenInventoryEnds = this.#bodies.start(listing, recovered.corruptBodies);
+    this.whenInventoryEnds = this.#bodies.start(listing, corruptInline);
     space.setReclaimer(this.#maintenance);
     const { lostBodies } = recovered;
     if (lostBodies > 0) this.#deps.onCorruption(`missing bodies in the log: ${lostBodies}`, null);
@@ -571,7 +573,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   confirmBody(key: ObjectKey, bodyId: BodyId): Promise<void> | null {
     if (!this.#isUnconfirmed({ key, bodyId })) return null;
-    return this.hold(key, () => this.#bodies.inventory.confirm(key, bodyId)).catch(throwReadError);
+    return this.#bodies.inventory.confirm(key, bodyId).catch(throwReadError);
   }
 
   #isUnconfirmed({ key, bodyId }: BodyReference): boolean {
@@ -599,11 +601,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.hasPartial(key, bodyId);
   }
 
-  hasDamagedVersion(key: ObjectKey): boolean {
-    const { index } = this.#state;
-    if (this.isTakingInventory && listPartitionBodies(index, key).some((body) => this.#isUnconfirmed(body)))
-      return true;
-    return this.#mayNeedRemains() && listPartitionBodies(index, key).some((body) => this.#needsRemains(body));
+  async hasDamagedVersion(key: ObjectKey): Promise<boolean> {
+    const isDamaged = (body: BodyReference): boolean =>
+      this.#isUnconfirmed(body) || (this.#mayNeedRemains() && this.#needsRemains(body));
+    return (this.isTakingInventory || this.#mayNeedRemains()) && this.#bodies.references.hasVersion(key, isDamaged);
   }
 
   mayLackBodies(): boolean {
@@ -621,7 +622,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   #needsRemains(body: BodyReference): boolean {
-    return this.getSummary(body.key)?.bodyId === body.bodyId && !isFullyStored(this, this.layout(), body);
+    return !isFullyStored(this, this.layout(), body);
   }
 
   /**
@@ -650,8 +651,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   /** Returns the bodies that have displaced shards, if an accepted record references them. */
   async findDisplacedBodies(): Promise<readonly BodyReference[]> {
     const { displaced } = this.#bodies;
-    const bodies = displaced.listForLookup();
-    const references = bodies.length === 0 ? [] : await findReferences(this.#state.index, bodies, this.#deps.clock);
+    const references = await this.#bodies.references.find(displaced.listBodies());
     for (const { bodyId, key } of references) displaced.setKey(bodyId, key);
     return references;
   }
@@ -1001,12 +1001,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     links: 'damaged' | 'any' = 'damaged',
   ): Promise<readonly BodyReference[]> {
     if (links === 'any' || this.isTakingInventory) {
-      const references = await findReferences(this.#state.index, bodies, this.#deps.clock, 'all');
+      const references = await this.#bodies.references.find(bodies, 'all');
       for (const { key, bodyId } of references) await this.hold(key, async () => this.confirmBody(key, bodyId));
       if (links === 'any') return references;
     }
     const isWanted = this.#mayNeedRemains() ? (link: BodyReference): boolean => this.#needsRemains(link) : undefined;
-    return findReferences(this.#state.index, bodies, this.#deps.clock, isWanted);
+    return this.#bodies.references.find(bodies, isWanted);
   }
 
   openBody(

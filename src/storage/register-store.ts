@@ -360,7 +360,7 @@ export interface RegisterStore {
   /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
   /** Whether a record at the key's ring position, such as a version, has a missing, damaged or unconfirmed body. */
-  hasDamagedVersion(key: ObjectKey): boolean;
+  hasDamagedVersion(key: ObjectKey): Promise<boolean>;
   /** Returns false only if `hasBody` holds for every accepted record, and no body is coded. Takes constant time. */
   mayLackBodies(): boolean;
   /** Returns the numbers of the body's shards that this node has kept when it replaced their file (C8). */

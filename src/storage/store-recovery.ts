@@ -12,6 +12,7 @@
  *
  * Source: protocol#checkpoints.
  */
+import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
@@ -57,7 +58,7 @@ export interface RecoveredStore {
   /** Number of inline bodies that accepted records reference but that are missing. */
   readonly lostBodies: number;
   /** Log positions of the corrupt inline bodies that the replay has found. Accepted records keep theirs. */
-  readonly corruptBodies: ReadonlySet<number>;
+  readonly corruptBodies: ReadonlyMap<number, ObjectKey | null>;
   /** Length to truncate the last segment to, or null if its tail is not torn. */
   readonly truncateTo: number | null;
   /** The last log batch, which must be rewritten (see log-recovery.ts). Null if no batch follows the checkpoint. */

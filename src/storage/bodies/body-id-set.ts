@@ -11,6 +11,10 @@ export class BodyIdSet {
   readonly #directories = new Map<string, Buffer>();
   readonly #wanted = Buffer.alloc(ID_BYTES);
 
+  get isEmpty(): boolean {
+    return this.#directories.size === 0;
+  }
+
   /** Adds all IDs of one directory, unmarked. */
   addDirectory(bodyIds: readonly BodyId[]): void {
     const [first] = bodyIds;

@@ -23,8 +23,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { BUCKET_COUNT } from '../index/bucket-table.ts';
-import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
+import { ALL_POSITIONS, type EntryView } from '../index/key-index.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import { setBodiesAside } from '../salvage/salvage-writer.ts';
 import type { StoreState } from '../store-state.ts';
@@ -33,9 +32,9 @@ import type { BodyFiles } from './body-files.ts';
 import { getBodyPath, getDirectoryPrefix } from './body-format.ts';
 import { BodyIdSet } from './body-id-set.ts';
 import { listBodyDirectories, type StartupListing } from './body-listing.ts';
-import type { BodyReference } from './body-references.ts';
+import { walkPages, type BodyReference } from './body-references.ts';
 import { formatDiskError, isOutOfSpace, isResourceExhausted, withFile } from './disk-errors.ts';
-import type { SharedFiles } from './shared-files.ts';
+import { MAX_SHARED_LINKS, type SharedFiles } from './shared-files.ts';
 
 export interface BodyInventoryDeps {
   readonly disk: Disk;
@@ -74,6 +73,12 @@ type BodyKeys = Map<BodyId, ObjectKey | null>;
 
 /** Finds the loss of 2% of the files with a probability of 99%, and takes a hard disk seconds. */
 export const SAMPLE_FILES = 256;
+/** The sample is drawn from at least this many adjacent entries, because one object can have thousands of files. */
+const MIN_SAMPLE_ENTRIES = 32_768;
+/** If fewer than one entry in a thousand has a file, there is no sample, and the status awaits the inventory. */
+const MAX_SAMPLE_ENTRIES = 1024 * SAMPLE_FILES;
+/** Entries between two pauses of a walk. */
+const PAGE_ENTRIES = 32_768;
 /** Forgetting a confirmed file only costs opening it again. */
 const MAX_CONFIRMED_FILES = 16_384;
 /** Keeps a stalled disk or a suspended process from causing an equally long pause. */
@@ -109,6 +114,7 @@ export class BodyInventory {
   #isSampled = false;
   #hasFoundDamage = false;
   #isComplete = false;
+  #isRunning = true;
 
   constructor(deps: BodyInventoryDeps, options: BodyInventoryOptions) {
     this.#deps = deps;
@@ -128,18 +134,32 @@ export class BodyInventory {
     return { progress: this.#progress, mayLackFiles: !this.#isSampled || this.#hasFoundDamage };
   }
 
-  /** Call it once, before the state changes. Resolves after the cleanup, or after `stop`. Never rejects. */
-  async run({ stagedIds, rootNames }: StartupListing): Promise<void> {
+  get isStopped(): boolean {
+    return this.#sleeper.isStopped;
+  }
+
+  /**
+   * Call it once, before the state changes. Resolves after the cleanup, or after `stop`. Never rejects.
+   *
+   * @param reportKnownDamage - Runs first, so that the status presumes nothing without it. Repeated if it rejects.
+   */
+  async run({ stagedIds, rootNames }: StartupListing, reportKnownDamage: () => Promise<void>): Promise<void> {
     const { state } = this.#deps;
     // Replay may have evicted a body that a later record references, so these need the walk too.
     const replaced = new Set(state.takeUnreferenced());
     for (const bodyId of stagedIds) this.#leftovers.set(bodyId, null);
-    state.onBodyReference = (key, bodyId) => this.#visit(key, bodyId, this.#hasFile(key, bodyId));
+    await this.#retry(reportKnownDamage);
     await this.#retry(() => this.#checkSample());
     await this.#retry(() => this.#compareAll(rootNames));
     if (this.#options.hasTornWrite) await this.#retry(() => this.#setUnexplainedAside());
     await this.#retry(() => this.#cleanUp(replaced));
-    state.onBodyReference = null;
+    this.#isRunning = false;
+  }
+
+  /** See `StoreState.onBodyReference`. The key must be held unless the body is staged. */
+  onReference(key: ObjectKey, bodyId: BodyId): void {
+    if (!this.#isRunning) return;
+    this.#visit(key, bodyId, this.#hasFile(this.#deps.state.index.isHeld(key) ? key : null, bodyId));
   }
 
   /** Does not wait for a read in flight. `BodyFiles.close` waits for the changes. */
@@ -147,7 +167,7 @@ export class BodyInventory {
     this.#sleeper.stop();
   }
 
-  /** Whether only the log says that the body has a file. */
+  /** Whether only the log says that the body has a file. The key must be held. */
   isUnconfirmed(key: ObjectKey | null, bodyId: BodyId): boolean {
     return !this.#isComplete && !this.#confirmed.has(bodyId) && this.#hasFile(key, bodyId);
   }
@@ -159,12 +179,14 @@ export class BodyInventory {
     const exists = await readWithRetry(
       async () => (await withFile(this.#deps.disk, path, () => Promise.resolve(true))) ?? false,
     );
-    // The body may have been deleted or repaired meanwhile.
-    if (!this.isUnconfirmed(key, bodyId)) return;
-    if (exists === true) return this.markConfirmed(bodyId);
-    this.#throwIfStopped();
-    if (exists === null) this.#deps.onUnreadable(key, bodyId);
-    else this.#deps.onMissing(key, bodyId);
+    await this.#hold([key], () => {
+      // The body may have been deleted or repaired meanwhile.
+      if (!this.isUnconfirmed(key, bodyId)) return;
+      if (exists === true) return this.markConfirmed(bodyId);
+      this.#throwIfStopped();
+      if (exists === null) this.#deps.onUnreadable(key, bodyId);
+      else this.#deps.onMissing(key, bodyId);
+    });
   }
 
   markConfirmed(bodyId: BodyId): void {
@@ -199,7 +221,9 @@ export class BodyInventory {
   }
 
   async #checkSample(): Promise<void> {
-    for (const { key, bodyId } of await this.#drawSample()) {
+    const sample = await this.#drawSample();
+    if (sample === null) return;
+    for (const { key, bodyId } of sample) {
       await this.confirm(key, bodyId).catch(() => this.recordDamage());
       if (this.#hasFoundDamage) break;
       await this.#pace();
@@ -207,27 +231,40 @@ export class BodyInventory {
     this.#isSampled = true;
   }
 
-  /** Uses reservoir sampling. A fixed sample would pass once an interrupted repair has restored just those files. */
-  async #drawSample(): Promise<readonly BodyReference[]> {
+  /**
+   * Uses reservoir sampling on the entries after a random position. A fixed sample would pass once an interrupted
+   * repair has restored just those files. Returns null if it finds too few files.
+   */
+  async #drawSample(): Promise<readonly BodyReference[] | null> {
     const { state, random } = this.#deps;
-    const { index } = state;
     const sample: BodyReference[] = [];
+    if (state.index.fileBytes === 0) return sample;
+    let entries = 0;
     let count = 0;
-    for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1)) {
-      const entries = index.readBucket(bucket);
-      visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, entryAt) => {
-        if (bodyAt !== BODY_IN_FILE) return;
-        count++;
-        const slot = count <= SAMPLE_FILES ? sample.length : random.intBelow(count);
-        if (slot < SAMPLE_FILES) sample[slot] = readEntryIds(bucket, entries, entryAt);
-      });
-      await this.#pace();
+    const visit = (entry: EntryView): void => {
+      entries++;
+      if (entry.bodyAt !== BODY_IN_FILE) return;
+      count++;
+      const slot = count <= SAMPLE_FILES ? sample.length : random.intBelow(count);
+      if (slot < SAMPLE_FILES && entry.bodyId !== null) sample[slot] = { key: entry.key, bodyId: entry.bodyId };
+    };
+    const last = Math.floor(random.float() * ALL_POSITIONS.last);
+    for (const span of [
+      { ...ALL_POSITIONS, first: last + 1 },
+      { first: 0, last },
+    ]) {
+      for await (const _ of walkPages(state.index, span, PAGE_ENTRIES, visit)) {
+        await this.#pace();
+        if (entries >= MIN_SAMPLE_ENTRIES && count >= SAMPLE_FILES) return sample;
+        if (entries >= MAX_SAMPLE_ENTRIES) return null;
+      }
     }
     return sample;
   }
 
   async #compareAll(rootNames: readonly string[]): Promise<void> {
     const { directory, bodies } = this.#options;
+    this.#range = null;
     this.#listed = new BodyIdSet();
     let from = '';
     let count = 0;
@@ -237,7 +274,8 @@ export class BodyInventory {
       count += bodyIds.length;
       this.#listed.addDirectory(bodyIds);
       if (bodyIds.length === 0) this.#emptyPrefixes.add(prefix);
-      for (const bodyId of findLinkCandidates(bodyIds)) this.#links.set(bodyId, null);
+      for (const bodyId of findLinkCandidates(bodyIds))
+        if (this.#links.size < MAX_SHARED_LINKS) this.#links.set(bodyId, null);
       if (count < bodies.inventoryFilesMax) continue;
       await this.#compareBatch(from, prefix + END_OF_IDS);
       [from, count] = [prefix + END_OF_IDS, 0];
@@ -268,25 +306,29 @@ export class BodyInventory {
 
   async #compareBatch(from: string, to: string): Promise<void> {
     const { state } = this.#deps;
-    const { index } = state;
+    const { fileBytes, missingBodies } = state.index;
     this.#range = { from, to };
     for (const bodyId of state.listStagedFiles()) this.#visit(null, bodyId, true);
-    for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1)) {
-      const entries = index.readBucket(bucket);
-      visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, bodyBytes, entryAt) => {
-        if (bodyAt > BODY_IN_FILE || (bodyAt === 0 && bodyBytes === 0)) return;
-        const { key, bodyId } = readEntryIds(bucket, entries, entryAt);
-        this.#visit(key, bodyId, bodyAt === BODY_IN_FILE);
-      });
-      await (this.#unlisted.size > 0 ? this.#confirmUnlisted() : this.#pace());
-    }
+    if (!this.#listed.isEmpty || this.#leftovers.size > 0 || fileBytes > 0 || missingBodies > 0)
+      await this.#walkIndex();
     while (this.#unlisted.size > 0) await this.#confirmUnlisted();
     for (const bodyId of this.#listed.listUnmarked()) this.#addUnexplained(null, bodyId);
     this.#range = null;
     this.#listed = new BodyIdSet();
   }
 
-  /** @param hasFile - Whether the state says so. A record may also have lost its body, or have it inline. */
+  async #walkIndex(): Promise<void> {
+    const visit = (entry: EntryView): void => {
+      const { bodyAt } = entry;
+      const bodyId = bodyAt > BODY_IN_FILE || (bodyAt === 0 && entry.size === 0) ? null : entry.bodyId;
+      if (bodyId !== null) this.#visit(entry.key, bodyId, bodyAt === BODY_IN_FILE);
+    };
+    const pageEntries = Math.min(PAGE_ENTRIES, this.#options.bodies.inventoryFilesMax);
+    for await (const _ of walkPages(this.#deps.state.index, ALL_POSITIONS, pageEntries, visit))
+      await (this.#unlisted.size > 0 ? this.#confirmUnlisted() : this.#pace());
+  }
+
+  /** @param hasFile - Whether the state has said so. A record may also have lost its body, or have it inline. */
   #visit(key: ObjectKey | null, bodyId: BodyId, hasFile: boolean): void {
     if (key !== null && this.#leftovers.has(bodyId)) this.#leftovers.set(bodyId, key);
     if (key !== null && this.#links.has(bodyId)) this.#links.set(bodyId, key);
@@ -297,7 +339,7 @@ export class BodyInventory {
     }
     // An operator may put the file back.
     this.#emptyPrefixes.delete(getDirectoryPrefix(bodyId));
-    if (this.isUnconfirmed(key, bodyId)) this.#unlisted.set(bodyId, key);
+    if (hasFile && !this.#confirmed.has(bodyId)) this.#unlisted.set(bodyId, key);
   }
 
   #addUnexplained(key: ObjectKey | null, bodyId: BodyId): void {
@@ -355,11 +397,14 @@ export class BodyInventory {
   /** Skips the bodies that are in use, because a writer's file is unreferenced until its commit. */
   async #resolveLeftovers(replaced: ReadonlySet<BodyId>): Promise<void> {
     for (const [bodyId, key] of this.#leftovers) {
-      if (this.#deps.files.isInUse(bodyId)) continue;
-      if (this.#hasFile(key, bodyId)) this.#deps.files.removeStaged(bodyId);
-      else this.#addOrphan(key, bodyId, replaced.has(bodyId));
-      this.#leftovers.delete(bodyId);
-      this.#unexplained.delete(bodyId);
+      await this.#hold([key], () => {
+        this.#throwIfStopped();
+        if (this.#deps.files.isInUse(bodyId) || this.#leftovers.get(bodyId) !== key) return;
+        if (this.#hasFile(key, bodyId)) this.#deps.files.removeStaged(bodyId);
+        else this.#addOrphan(key, bodyId, replaced.has(bodyId));
+        this.#leftovers.delete(bodyId);
+        this.#unexplained.delete(bodyId);
+      });
       await this.#pace();
     }
   }
@@ -382,13 +427,23 @@ export class BodyInventory {
     for (const bodyId of this.#links.keys()) {
       await this.#pace();
       const fileId = await files.getFileId(bodyId);
-      const key = getKey(bodyId);
-      if (fileId === null || !this.#hasFile(key, bodyId)) continue;
-      const first = firstLinks.get(fileId);
-      if (first === undefined || !this.#hasFile(getKey(first), first)) firstLinks.set(fileId, bodyId);
-      else sharedFiles.merge(first, bodyId, state.getBodySize(null, bodyId) || state.getBodySize(key, bodyId));
+      if (fileId === null) continue;
+      const first = firstLinks.get(fileId) ?? bodyId;
+      const [key, firstKey] = [getKey(bodyId), getKey(first)];
+      await this.#hold([key, firstKey], () => {
+        if (!this.#hasFile(key, bodyId)) return;
+        if (first === bodyId || !this.#hasFile(firstKey, first)) firstLinks.set(fileId, bodyId);
+        else sharedFiles.merge(first, bodyId, state.getBodySize(null, bodyId) || state.getBodySize(key, bodyId));
+      });
     }
     this.#links.clear();
+  }
+
+  #hold(keys: readonly (ObjectKey | null)[], run: () => void): Promise<void> {
+    return this.#deps.state.index.hold(
+      keys.filter((key) => key !== null),
+      run,
+    );
   }
 
   #hasFile(key: ObjectKey | null, bodyId: BodyId): boolean {

@@ -31,8 +31,6 @@ export interface DisplacedFile extends StoredFile {
 interface Entry {
   /** Null if unknown, as after a restart. */
   key: ObjectKey | null;
-  /** Whether the index has been scanned for its key. A record that is accepted later supplies the key itself. */
-  wasLookedUp?: boolean;
   files: readonly DisplacedFile[];
 }
 
@@ -68,15 +66,6 @@ export class DisplacedShards {
 
   listBodies(): UnreferencedBody[] {
     return Array.from(this.#entries, ([bodyId, { key }]) => ({ bodyId, key }));
-  }
-
-  /** Like `listBodies`, but returns a body without a key only once, because finding its record scans the index. */
-  listForLookup(): UnreferencedBody[] {
-    return Array.from(this.#entries).flatMap(([bodyId, entry]) => {
-      if (entry.key === null && entry.wasLookedUp === true) return [];
-      entry.wasLookedUp = true;
-      return { bodyId, key: entry.key };
-    });
   }
 
   listIndexes(bodyId: BodyId): readonly number[] {

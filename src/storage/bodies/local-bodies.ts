@@ -26,7 +26,7 @@ import { getWholeSize, listLinkIds } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
 import { BodyInventory, type BodyInventoryDeps, type BodyInventoryOptions } from './body-inventory.ts';
 import type { StartupListing } from './body-listing.ts';
-import type { BodyReference } from './body-references.ts';
+import { BodyReferences, type BodyReference } from './body-references.ts';
 import { BodyLinks } from './body-links.ts';
 import { CORRUPT, DamageMarks, type DamageMark } from './damage-marks.ts';
 import { DisplacedShards } from './displaced-shards.ts';
@@ -88,10 +88,26 @@ const MAX_READ_ERRORS = 256;
 /** The next pass of the sweeper or of cleanup restores a forgotten entry. */
 const MAX_SHARED_REMAINS = 16_384;
 
+/** Returns the bodies at these log positions that the keys' records still reference. Holds the keys by itself. */
+export async function findInlineBodies(
+  { index }: StoreState,
+  keysByPosition: ReadonlyMap<number, ObjectKey | null>,
+): Promise<BodyReference[]> {
+  const bodies: BodyReference[] = [];
+  for (const [at, key] of keysByPosition) {
+    if (key === null) continue;
+    // An entry that cannot be read must not prevent the start.
+    const entry = await index.hold(key, () => index.find(key)).catch(() => null);
+    if (entry?.bodyAt === at && entry.bodyId !== null && entry.size > 0) bodies.push({ key, bodyId: entry.bodyId });
+  }
+  return bodies;
+}
+
 export class LocalBodies {
   readonly displaced: DisplacedShards;
   readonly links: BodyLinks;
   readonly inventory: BodyInventory;
+  readonly references: BodyReferences;
   readonly #deps: LocalBodiesDeps;
   readonly #files: BodyFiles;
   readonly #cache: LogCache;
@@ -107,7 +123,7 @@ export class LocalBodies {
   /** The marked inline bodies. */
   readonly #corruptInline = new Map<ObjectKey, BodyId>();
   /** The shards that have been marked. `countCorruptShards` removes those that no longer are. */
-  readonly #corruptShards = new Map<BodyId, ObjectKey>();
+  readonly #corruptShards = new Set<BodyId>();
   /** The body ID and offset of each read whose last attempt failed with EIO. */
   readonly #readErrors = new LRUCache<string, true>({ max: MAX_READ_ERRORS });
 
@@ -123,6 +139,7 @@ export class LocalBodies {
     const dropExpired = (): readonly BodyId[] => this.#dropExpired();
     this.#files = new BodyFiles({ ...deps, beforeReplace, mayBeUnknownOrphan, dropExpired }, options);
     this.inventory = this.#createInventory(options);
+    this.references = new BodyReferences(deps.state.index);
     this.#cache = new LogCache(options.cacheBytes);
     this.#directory = options.directory;
     const { chunkBytes } = options.bodies;
@@ -172,19 +189,19 @@ export class LocalBodies {
     return this.#marks.size > 0 || this.#deps.state.index.missingBodies > 0;
   }
 
-  /** Counts the shards of accepted records that are known to be corrupt. */
+  /** Counts the shards of accepted records that are known to be corrupt. A deleted shard loses its mark. */
   countCorruptShards(): number {
     let count = 0;
-    for (const [bodyId, key] of this.#corruptShards) {
+    for (const bodyId of this.#corruptShards) {
       if (this.#marks.get(bodyId) === undefined) this.#corruptShards.delete(bodyId);
-      else if (this.#deps.state.hasAcceptedBody(key, bodyId)) count++;
+      else if (this.#deps.state.findStaged(bodyId) === null) count++;
     }
     return count;
   }
 
   #trackIfCorruptShard(key: ObjectKey, bodyId: BodyId): void {
     if (this.#marks.get(bodyId) !== undefined && this.locate(key, bodyId)?.shard !== undefined)
-      this.#corruptShards.set(bodyId, key);
+      this.#corruptShards.add(bodyId);
   }
 
   #logFile(key: ObjectKey, bodyId: BodyId, { size, digest, shard }: BodyContent, isDeferred = false): Promise<void> {
@@ -443,28 +460,47 @@ export class LocalBodies {
   }
 
   /** Restores what is known about damage, and starts the inventory. See `BodyInventory.run` for the result. */
-  start(listing: StartupListing, corruptPositions: ReadonlySet<number>): Promise<void> {
+  start(listing: StartupListing, corruptInline: readonly BodyReference[]): Promise<void> {
+    this.#deps.state.onBodyReference = (key, bodyId) => {
+      this.references.onReference(key, bodyId);
+      this.inventory.onReference(key, bodyId);
+    };
     this.displaced.restore(listing.repairFiles);
-    if (listing.marks.size > 0 || corruptPositions.size > 0) this.#restoreMarks(listing.marks, corruptPositions);
-    return this.inventory.run(listing);
+    const marks = new Map(listing.marks);
+    for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);
+    for (const { key, bodyId } of corruptInline) {
+      marks.delete(bodyId);
+      this.#marks.add(bodyId, CORRUPT);
+      this.#reportMarkedInline(key, bodyId);
+    }
+    return this.inventory.run(listing, () => this.#resolveMarks(marks));
   }
 
-  #restoreMarks(marks: StartupListing['marks'], corruptPositions: ReadonlySet<number>): void {
-    for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);
-    const stale = new Set(marks.keys());
-    this.#deps.state.visitBodyFiles((bodyId, key) => {
-      if (!stale.delete(bodyId) || key === null) return;
-      this.#trackIfCorruptShard(key, bodyId);
-      this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
-    });
-    for (const { key, bodyId, at } of this.#deps.state.findBodiesWithoutFile(new Set(marks.keys()), corruptPositions)) {
-      if (at === 0) continue;
-      stale.delete(bodyId);
-      this.#marks.add(bodyId, CORRUPT);
-      this.#corruptInline.set(key, bodyId);
-      this.#deps.onCorruption(`checksum mismatch in the inline body ${bodyId}`, key);
-    }
-    for (const bodyId of stale) this.#marks.delete(bodyId);
+  /** Reports the records of the marks that an earlier process has left, and removes the marks that have no body. */
+  async #resolveMarks(marks: StartupListing['marks']): Promise<void> {
+    if (marks.size === 0) return;
+    const { state } = this.#deps;
+    const deleteUnlessStaged = (bodyId: BodyId): void => {
+      const isUnchanged = this.#marks.get(bodyId) === marks.get(bodyId);
+      if (isUnchanged && !state.isBodyAt(null, bodyId, BODY_IN_FILE)) this.#marks.delete(bodyId);
+    };
+    const references = await this.references.find(Array.from(marks.keys(), (bodyId) => ({ bodyId, key: null })));
+    if (this.inventory.isStopped) return;
+    const referenced = new Set(references.map(({ bodyId }) => bodyId));
+    for (const bodyId of marks.keys()) if (!referenced.has(bodyId)) deleteUnlessStaged(bodyId);
+    for (const { key, bodyId } of references)
+      await state.index.hold(key, () => {
+        if (this.inventory.isStopped || this.#marks.get(bodyId) === undefined) return;
+        if (!state.hasAcceptedBody(key, bodyId)) return deleteUnlessStaged(bodyId);
+        if (!state.isBodyAt(key, bodyId, BODY_IN_FILE)) return this.#reportMarkedInline(key, bodyId);
+        this.#trackIfCorruptShard(key, bodyId);
+        this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
+      });
+  }
+
+  #reportMarkedInline(key: ObjectKey, bodyId: BodyId): void {
+    this.#corruptInline.set(key, bodyId);
+    this.#deps.onCorruption(`checksum mismatch in the inline body ${bodyId}`, key);
   }
 
   async close(): Promise<void> {

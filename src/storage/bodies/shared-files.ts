@@ -10,6 +10,9 @@ interface SharedFile {
   readonly links: Set<BodyId>;
 }
 
+/** About 200 bytes each. Further links count as files of their own, which overstates the usage. */
+export const MAX_SHARED_LINKS = 32_768;
+
 export class SharedFiles {
   readonly #files = new Map<BodyId, SharedFile>();
   #savedBytes = 0;
@@ -22,6 +25,7 @@ export class SharedFiles {
   /** Records that `bodyId` is a new link to the file of `sourceId`. */
   add(sourceId: BodyId, bodyId: BodyId, size: number): void {
     this.remove(bodyId);
+    if (this.#files.size >= MAX_SHARED_LINKS) return;
     const file = this.#files.get(sourceId) ?? { size, links: new Set([sourceId]) };
     file.links.add(bodyId);
     this.#files.set(sourceId, file).set(bodyId, file);

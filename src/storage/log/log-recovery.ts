@@ -21,6 +21,7 @@
  * applications recover from fsync failures?".
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
@@ -75,8 +76,8 @@ export interface RecoveredLog {
   readonly truncateTo: number | null;
   /** The final batch, which may exist only in the page cache. Null if the last segment is empty. */
   readonly lastBatch: BatchBytes | null;
-  /** Log positions of replayed bodies with a checksum mismatch. */
-  readonly corruptBodies: ReadonlySet<number>;
+  /** Log positions of replayed bodies with a checksum mismatch, each with its key if a record names one. */
+  readonly corruptBodies: ReadonlyMap<number, ObjectKey | null>;
   /**
    * Segment files to delete: a last segment whose header never became durable, and segments whose deletion was undone
    * by a crash.
@@ -127,7 +128,7 @@ class LogRecovery {
   readonly #apply: ApplyRecord;
   readonly segments: { number: number; position: number; end: number | null; file: DiskFile }[] = [];
   readonly #orphanedFiles: string[] = [];
-  readonly #corruptBodies = new Set<number>();
+  readonly #corruptBodies = new Map<number, ObjectKey | null>();
 
   constructor(deps: LogRecoveryDeps, options: LogRecoveryOptions, apply: ApplyRecord) {
     this.#deps = deps;
@@ -290,7 +291,7 @@ async function replayBatches(
   source: WindowedReader,
   task: ReplayTask,
   apply: ApplyRecord,
-  corruptBodies: Set<number>,
+  corruptBodies: Map<number, ObjectKey | null>,
 ): Promise<ReplayResult> {
   let at = task.from;
   let lastBatchOffset: number | null = null;
@@ -321,7 +322,8 @@ async function replayBatches(
       }
       const recordAt = at.position + BATCH_HEADER_BYTES + slice.start;
       const recordBytes = slice.end - slice.start;
-      if (slice.isBodyCorrupt) corruptBodies.add(recordAt + recordBytes);
+      if (slice.isBodyCorrupt) corruptBodies.set(recordAt + recordBytes, 'key' in record ? record.key : null);
+      if (record.kind === 'accept' && corruptBodies.has(record.bodyAt)) corruptBodies.set(record.bodyAt, record.key);
       apply(
         record,
         { recordAt, recordBytes, bodyAt: slice.bodyBytes === null ? 0 : recordAt + recordBytes },

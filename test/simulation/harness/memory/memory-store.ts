@@ -300,8 +300,8 @@ export class MemoryStore implements RepairStore {
     return false;
   }
 
-  hasDamagedVersion(): boolean {
-    return false;
+  hasDamagedVersion(): Promise<boolean> {
+    return Promise.resolve(false);
   }
 
   mayLackBodies(): boolean {

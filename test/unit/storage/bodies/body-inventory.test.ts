@@ -1,6 +1,6 @@
 /** The inventory of body files runs while the store is in use (R17). */
 import { hash } from 'node:crypto';
-import { describe, expect, test } from '@jest/globals';
+import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
@@ -8,6 +8,7 @@ import { BodyDirectories } from '../../../../src/storage/bodies/body-directories
 import { DIRECTORY_REMOVAL_DELAY_MS, MAX_UNSYNCED_DIRECTORIES } from '../../../../src/storage/bodies/body-files.ts';
 import { getBodyDirectory, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
 import { SAMPLE_FILES } from '../../../../src/storage/bodies/body-inventory.ts';
+import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
 import type { BodyWriter } from '../../../../src/storage/register-store.ts';
 import { createSystemError } from '../../../simulation/harness/sim-error.ts';
@@ -99,6 +100,8 @@ class Fixture {
   }
 }
 
+afterEach(() => void jest.restoreAllMocks());
+
 describe('the inventory', () => {
   test('follows the start, and uses at most half of the time of a slow disk', async () => {
     const f = await Fixture.create();
@@ -131,6 +134,28 @@ describe('the inventory', () => {
     expect([2, 3, 4, 5, 6, 700].filter((n) => !f.has(n))).toEqual([3, 700]);
     expect(f.listOrphans()).toEqual([id(1)]);
     expect(f.reports).toHaveLength(2);
+  });
+
+  test('does not walk the index of a store without body files', async () => {
+    const f = await Fixture.create();
+    await f.delete(1);
+    const walk = jest.spyOn(KeyIndex.prototype, 'walk');
+    await f.restart();
+    await f.step();
+    expect([f.store.isTakingInventory, walk.mock.calls.length]).toEqual([false, 0]);
+  });
+
+  test('reports no orphans while the index cannot be read', async () => {
+    const f = await Fixture.create(1, 2, 3);
+    await f.open(4);
+    await f.restart();
+    while (f.store.inventoryStatus?.mayLackFiles === true) await f.step(1);
+    const walk = jest.spyOn(KeyIndex.prototype, 'walk').mockRejectedValue(new Error('unreadable'));
+    await f.step(40, 100);
+    expect([f.store.isTakingInventory, ...f.listOrphans()]).toEqual([true]);
+    walk.mockRestore();
+    await f.step(40, 1000);
+    expect(f.listOrphans()).toEqual([id(4)]);
   });
 
   const RACES: Record<string, (f: Fixture) => Promise<unknown>> = {
@@ -281,7 +306,7 @@ describe('before the inventory is complete', () => {
     const f = await Fixture.create(1);
     f.disk.loseFile(path(1));
     await f.restart();
-    expect(f.store.hasDamagedVersion(key(1))).toBe(true);
+    expect(await f.store.hasDamagedVersion(key(1))).toBe(true);
     await check(f.store);
     expect(f.has(1)).toBe(false);
   });

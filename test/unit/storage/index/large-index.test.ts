@@ -4,7 +4,6 @@ import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { Disk, DiskFile } from '../../../../src/common/ports/disk.ts';
-import { findReferences } from '../../../../src/storage/bodies/body-references.ts';
 import { CHECKPOINT_BLOCK_BYTES } from '../../../../src/storage/checkpoint/checkpoint-format.ts';
 import { writeCheckpoint } from '../../../../src/storage/checkpoint/checkpoint-writer.ts';
 import { COMPACT_FORMAT, NOTHING_ACCEPTED } from '../../../../src/storage/index/entry-format.ts';
@@ -100,18 +99,6 @@ describe('a large index', () => {
     expect(countDecoded()).toBe(22_000 - SEGMENT_BYTES / ENTRY_LOG_BYTES);
     const steps = [...decodedAtPauses, countDecoded()].map((count, i) => count - (decodedAtPauses[i - 1] ?? 0));
     expect(Math.max(...steps)).toBeLessThan(1_000);
-  });
-
-  test('a search for bodies decodes only their entries and those of their links', async () => {
-    const state = createState(1_000, 100);
-    const linkId = deriveLinkId(makeBodyId(8), 'f'.repeat(16));
-    const bodies = [makeBodyId(7), linkId].map((id) => ({ bodyId: id, key: null }));
-    const countDecoded = watchDecoding();
-    const references = await findReferences(state.index, bodies, createTestClock(), () => true);
-    const inline = state.findBodiesWithoutFile(new Set([makeBodyId(7), linkId]), new Set([ENTRY_LOG_BYTES]));
-    expect(countDecoded()).toBe(5);
-    expect(references).toEqual([7, 8].map((n) => ({ key: makeKey(n, n), bodyId: makeBodyId(n) })));
-    expect(inline.map(({ key }) => key)).toEqual([makeKey(0, 0), makeKey(7, 7)]);
   });
 
   test.each([[makeKey(1)], [null]])('lists every link of a body with the key %s', async (key) => {
