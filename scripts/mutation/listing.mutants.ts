@@ -6,6 +6,11 @@ const VERSION_TESTS = ['test/unit/model/objects/list-versions.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
+    'src/kv/replication/list-source.ts',
+    ['test/unit/kv/replication/listing.test.ts'],
+    [['a scan outlives its epoch', 'if (isCurrent) return', 'return']],
+  ),
+  ...createMutants(
     'src/kv/replication/list-collector.ts',
     ['test/unit/kv/replication/listing.test.ts'],
     [

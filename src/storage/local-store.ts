@@ -65,6 +65,7 @@ import type {
   DamagedChunk,
   LinkOutcome,
   LoadedRecord,
+  NamedEntry,
   NamedPage,
   NodeStateStore,
   PinRelease,
@@ -465,7 +466,19 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   async load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
     if (summary.kind === 'none') return null;
     if (!this.#isHeld(key)) return this.hold(key, () => this.load(key, summary));
-    const { position, bytes } = this.#locateRecord(key, summary);
+    return await this.#loadAt(key, this.#locateRecord(key, summary));
+  }
+
+  async loadListed({ key, recordAt, recordBytes }: NamedEntry): Promise<LoadedRecord | null> {
+    const loaded = await this.#loadAt(key, { position: recordAt, bytes: recordBytes });
+    if (loaded !== null) return loaded;
+    return await this.hold(key, () => {
+      const summary = this.getSummary(key);
+      return summary && this.load(key, summary);
+    });
+  }
+
+  async #loadAt(key: ObjectKey, { position, bytes }: RecordLocation): Promise<LoadedRecord | null> {
     const cached = this.#recordCache.view(position);
     const cachedRecord = cached === null ? null : parseAcceptedRecord(cached, bytes);
     if (cachedRecord !== null) return cachedRecord;
@@ -484,13 +497,13 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /** Returns the next key after `after` (the first key if null), or null if there is none. */
-  findNextKey(after: ObjectKey | null): ObjectKey | null {
+  findNextKey(after: ObjectKey | null): Promise<ObjectKey | null> {
     let next: ObjectKey | null = null;
     this.#state.index.scan({ first: 0, last: 2 ** 48 - 1 }, after, (key) => {
       next = key;
       return 'stop';
     });
-    return next;
+    return Promise.resolve(next);
   }
 
   /** Verifies the register's record and body on disk, bypassing the caches. Reports any corruption. */
@@ -682,15 +695,15 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   walkNames(...args: Parameters<RegisterStore['walkNames']>): ReturnType<RegisterStore['walkNames']> {
-    return this.#state.walkNames(...args);
+    return Promise.resolve(this.#state.walkNames(...args));
   }
 
   scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
-    return this.#state.scanNames(...args);
+    return Promise.resolve(this.#state.scanNames(...args));
   }
 
-  scanWork(afterName: string | null, limit: number): NamedPage {
-    return this.#state.scanWork(afterName, limit);
+  scanWork(afterName: string | null, limit: number): Promise<NamedPage> {
+    return Promise.resolve(this.#state.scanWork(afterName, limit));
   }
 
   subscribeToWork(listener: () => void): () => void {
@@ -705,8 +718,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return Promise.resolve(this.#state.digests(ranges, page));
   }
 
-  countObjects(ranges: readonly TokenRange[]): number {
-    return this.#state.countObjects(ranges);
+  countObjects(ranges: readonly TokenRange[]): Promise<number> {
+    return Promise.resolve(this.#state.countObjects(ranges));
   }
 
   checkCapacity(key: ObjectKey, source: WriteOrigin): DhtError | null {

@@ -284,6 +284,11 @@ export interface RegisterStore {
    * @throws DHT_ERR_DATA_DAMAGED if the record is corrupt. Reporting it as absent would lose an acknowledged write.
    */
   load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null>;
+  /**
+   * Like `load`, but saves the lookup of the key, which is a random read. If compaction has since removed the listed
+   * location, returns the register's current record, which may be another version.
+   */
+  loadListed(entry: NamedEntry): Promise<LoadedRecord | null>;
   /** Returns the name of an accepted register, even if its record is corrupt, which takes a scan of all names. */
   findName(key: ObjectKey): Promise<string | null>;
   /** Describes a stored body without its record. Returns null if the body is not stored or is corrupt. */
@@ -447,20 +452,25 @@ export interface RegisterStore {
   scan(range: TokenRange, after: ObjectKey | null, limit: number): Promise<ScanPage>;
   /**
    * Returns up to `limit` accepted registers whose names start with `prefix`, in UTF-8 byte order, beginning at `from`.
-   * Served from memory. Includes hidden records.
+   * Includes hidden records. Not a snapshot: see `walkNames`.
    */
   scanNames(
     prefix: string,
     from: { readonly name: string; readonly isInclusive: boolean } | null,
     limit: number,
-  ): NamedPage;
-  /** Visits the accepted registers of an interval in UTF-8 byte order. The callbacks must not use the store. */
-  walkNames(walk: NameWalk): NameWalkResult;
+  ): Promise<NamedPage>;
+  /**
+   * Visits the accepted registers of an interval in UTF-8 byte order. The callbacks must not use the store. Each entry
+   * has a value that it had at some time during the walk, and no register that existed throughout is missed.
+   *
+   * @throws DhtError if the index cannot be read.
+   */
+  walkNames(walk: NameWalk): Promise<NameWalkResult>;
   /**
    * Returns up to `limit` registers whose accepted record has `hasWork` set, in UTF-8 byte order, after `afterName`.
-   * Served from memory, at a cost that does not depend on the number of other registers.
+   * The cost does not depend on the number of other registers.
    */
-  scanWork(afterName: string | null, limit: number): NamedPage;
+  scanWork(afterName: string | null, limit: number): Promise<NamedPage>;
 
   /** Calls `listener` whenever a record gains `hasWork`. Returns a function that unsubscribes. */
   subscribeToWork(listener: () => void): () => void;
@@ -499,8 +509,8 @@ export interface RegisterStore {
    * A bucket that the ranges cover only partly is read like a `scan`.
    */
   digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array>;
-  /** Excludes tombstones and hidden records. */
-  countObjects(ranges: readonly TokenRange[]): number;
+  /** Excludes tombstones and hidden records. Reads the index where a range covers only part of a bucket. */
+  countObjects(ranges: readonly TokenRange[]): Promise<number>;
 
   /**
    * Returns an error if there is too little disk space or index memory for a write of this key from `source`, otherwise

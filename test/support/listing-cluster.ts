@@ -105,9 +105,8 @@ export class ListingCluster {
           {
             clock: this.clock,
             store: {
-              getSummary: () => null,
-              load: () => Promise.resolve(null),
-              walkNames: (walk) => names.state.walkNames(walk),
+              loadListed: () => Promise.resolve(null),
+              walkNames: (walk) => Promise.resolve(names.state.walkNames(walk)),
               waitForFlush: () => names.flushed(),
             },
             views,

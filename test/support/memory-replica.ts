@@ -61,7 +61,7 @@ export class MemoryReplica implements LocalReplica {
     return this.spans.some(([start, end]) => position >= start && position < end) ? 0 : 1;
   }
 
-  scanWork(after: string | null, limit: number): LocalPage {
+  scanWork(after: string | null, limit: number): Promise<LocalPage> {
     return this.#list((_name, { hasWork }) => hasWork === true, after, limit);
   }
 
@@ -71,7 +71,7 @@ export class MemoryReplica implements LocalReplica {
     return () => undefined;
   }
 
-  scanNames(prefix: string, after: string | null, limit: number): LocalPage {
+  scanNames(prefix: string, after: string | null, limit: number): Promise<LocalPage> {
     return this.#list((name) => name.startsWith(prefix), after, limit);
   }
 
@@ -105,13 +105,17 @@ export class MemoryReplica implements LocalReplica {
     return Promise.resolve();
   }
 
-  #list(matches: (name: string, record: LiveRecord) => boolean, after: string | null, limit: number): LocalPage {
+  #list(
+    matches: (name: string, record: LiveRecord) => boolean,
+    after: string | null,
+    limit: number,
+  ): Promise<LocalPage> {
     const found = [];
     for (const [name, { record }] of this.entries)
       if (record.kind === 'object' && matches(name, record) && (after === null || compareNames(name, after) > 0))
         found.push({ name, version: record.version, location: name });
     const page = found.sort((a, b) => compareNames(a.name, b.name)).slice(0, limit);
     const entries = page.map((entry) => ({ ...entry, position: getNamePosition(entry.name, KEY_BITS) }));
-    return { entries, next: found.length > limit ? (entries.at(-1)?.name ?? null) : null };
+    return Promise.resolve({ entries, next: found.length > limit ? (entries.at(-1)?.name ?? null) : null });
   }
 }

@@ -513,7 +513,7 @@ function createLazyRegisters(node: () => DhtNode | null, clock: Clock): Register
  * available during maintenance, because the admin port then depends on the saved revocations.
  */
 function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNode | null): LocalReplica {
-  const emptyPage = { entries: [], next: null };
+  const emptyPage = Promise.resolve({ entries: [], next: null });
   return {
     refreshOwnership: async () => await node()?.localReplica.refreshOwnership(),
     getOwnership: () => node()?.localReplica.getOwnership() ?? null,

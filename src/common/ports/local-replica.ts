@@ -67,12 +67,12 @@ export interface LocalReplica {
   shouldBorrowReserve(): Promise<boolean>;
   /** Whether some member reports that only the space for deletes and compaction is left. Never rejects. */
   isReserveExhausted(): Promise<boolean>;
-  /** Lists the records whose `hasWork` is set. Served from memory, at a cost independent of all other records. */
-  scanWork(after: string | null, limit: number): LocalPage;
+  /** Lists the records whose `hasWork` is set, at a cost independent of all other records. Fails like `scanNames`. */
+  scanWork(after: string | null, limit: number): Promise<LocalPage>;
   /** Calls `listener` whenever a record gains `hasWork`. Returns a function that unsubscribes. */
   subscribeToWork(listener: () => void): () => void;
-  /** Lists the records under a prefix, including hidden ones. Served from memory. */
-  scanNames(prefix: string, after: string | null, limit: number): LocalPage;
+  /** Lists the records under a prefix, including hidden ones. Rejects if the index cannot be read. */
+  scanNames(prefix: string, after: string | null, limit: number): Promise<LocalPage>;
   /**
    * Returns a number that grows whenever `scanNames` may list something else, apart from system records. It is not
    * comparable across restarts.

@@ -1,5 +1,6 @@
 /**
- * Collects one reply to a listing from the local index, in one synchronous step of bounded length.
+ * Collects one reply to a listing from the local index, with a bounded amount of work. The reply is not a snapshot,
+ * and need not be: the coordinator decides each key separately.
  *
  * Keys that this node no longer replicates are omitted. With a delimiter, the keys after the first visible one of each
  * common prefix are skipped by a seek.
@@ -7,6 +8,8 @@
 import { ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import { findCommonPrefix, getResumeBound } from '../../common/domain/registers/list-cursor.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
+import { yieldIfDue } from '../../common/pacing/time-slice.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import {
@@ -22,8 +25,13 @@ import type {
   ListWindowRequest,
   PeerListRequest,
 } from '../../rpc/protocol/message.ts';
-import type { NamedEntry, NameWalk, RegisterStore } from '../../storage/register-store.ts';
+import type { NamedEntry, NameWalk, NameWalkResult, RegisterStore } from '../../storage/register-store.ts';
 import { GroupDigests } from './replica-groups.ts';
+
+interface ListCollectorDeps {
+  readonly clock: Clock;
+  readonly store: Pick<RegisterStore, 'walkNames'>;
+}
 
 export interface ListSourceOptions {
   /** Maximum entries per reply, visible or not. */
@@ -35,35 +43,38 @@ export interface ListSourceOptions {
 /** A reply is sparse once its invisible entries exceed these shares of `entriesMax` and of the visible ones, summed. */
 const SPARSE_SHARE_OF_MAX = 1 / 32;
 const SPARSE_SHARE_OF_VISIBLE = 1 / 8;
+/** On a busy node, yielding before every seek would cost a turn of the event loop per common prefix. */
+const SEEKS_PER_STEP = 128;
 
 export class ListCollector {
-  readonly #store: Pick<RegisterStore, 'walkNames'>;
+  readonly #deps: ListCollectorDeps;
   readonly #view: ClusterView;
   readonly #options: ListSourceOptions;
   readonly #request: PeerListRequest | ListWindowRequest;
   readonly #entries: ListedEntry[] = [];
   #visibleCount = 0;
+  #seekCount = 0;
   #bytesLeft = MAX_LIST_REPLY_BYTES;
 
   constructor(
-    store: Pick<RegisterStore, 'walkNames'>,
+    deps: ListCollectorDeps,
     view: ClusterView,
     options: ListSourceOptions,
     request: PeerListRequest | ListWindowRequest,
   ) {
-    this.#store = store;
+    this.#deps = deps;
     this.#view = view;
     this.#options = options;
     this.#request = request;
   }
 
-  collect(): ListReply | ListWindowReply {
+  collect(): Promise<ListReply | ListWindowReply> {
     return this.#request.kind === 'list' ? this.#collectAll() : this.#collectWindow(this.#request);
   }
 
-  #collectAll(): ListReply {
+  async #collectAll(): Promise<ListReply> {
     const entries = this.#entries;
-    const end = this.#scan({ until: null, samples: [], scanLimit: Infinity }, null);
+    const end = await this.#scan({ until: null, samples: [], scanLimit: Infinity }, null);
     // Only an entry can tell the scan position. The zero ballot states that this node has no record of the name.
     if (end !== null && entries.length === 0)
       entries.push({ name: end, accepted: ZERO_BALLOT, version: ZERO_BALLOT, recordKind: 'tombstone', size: 0 });
@@ -71,16 +82,19 @@ export class ListCollector {
     return { kind: 'list-reply', epoch: this.#request.epoch, entries, isLast: end === null, isSparse };
   }
 
-  #collectWindow(request: ListWindowRequest): ListWindowReply {
+  async #collectWindow(request: ListWindowRequest): Promise<ListWindowReply> {
     const { layout, self } = this.#view;
     const skipped = new GroupDigests(layout);
-    const end = this.#scan(request, skipped.add);
+    const end = await this.#scan(request, skipped.add);
     const digests = skipped.list(self);
     return { kind: 'list-window-reply', epoch: request.epoch, entries: this.#entries, end, digests };
   }
 
   /** Returns the name up to which the scan is complete, or null if no name follows. */
-  #scan(bounds: Pick<ListWindowRequest, 'until' | 'samples' | 'scanLimit'>, onSkip: NameWalk['onSkip']): string | null {
+  async #scan(
+    bounds: Pick<ListWindowRequest, 'until' | 'samples' | 'scanLimit'>,
+    onSkip: NameWalk['onSkip'],
+  ): Promise<string | null> {
     const { prefix, delimiter, includesHidden } = this.#request;
     let { from } = this.#request;
     let budget = Math.min(bounds.scanLimit, this.#options.scanLimit);
@@ -89,7 +103,7 @@ export class ListCollector {
       const sample = bounds.samples[sampleIndex];
       const until = sample ?? bounds.until;
       const walk = { prefix, from, until, includesHidden, budget, onSkip, visit: this.#add };
-      const { stoppedAt, cost } = this.#store.walkNames(walk);
+      const { stoppedAt, cost } = await this.#walk(walk);
       const last = stoppedAt ?? sample;
       if (last === undefined) break;
       budget -= Math.max(cost, 1);
@@ -99,6 +113,11 @@ export class ListCollector {
       from = getResumeBound({ kind: 'prefix', text: commonPrefix });
     } while (from !== null && (bounds.until === null || compareNames(from.name, bounds.until) <= 0));
     return bounds.until;
+  }
+
+  async #walk(walk: NameWalk): Promise<NameWalkResult> {
+    if (++this.#seekCount % SEEKS_PER_STEP === 0) await yieldIfDue(this.#deps.clock, walk.prefix);
+    return await this.#deps.store.walkNames(walk);
   }
 
   /** Stops the walk if the reply is full, or at the first visible key of a common prefix. */

@@ -22,21 +22,23 @@ import type {
   StaleEpochReply,
 } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { objectKey } from '../../common/domain/cluster/hasher.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import { runInSlice, yieldIfDue } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import type { NamedEntry, RegisterStore } from '../../storage/register-store.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import { ListCollector, type ListSourceOptions } from './list-collector.ts';
 
 export interface ListSourceDeps {
   readonly clock: Clock;
-  readonly store: Pick<RegisterStore, 'walkNames' | 'waitForFlush' | 'getSummary' | 'load'>;
+  readonly store: Pick<RegisterStore, 'walkNames' | 'waitForFlush' | 'loadListed'>;
   readonly views: ViewSource;
   readonly operations: StoreOperationMetrics;
 }
 
 const LOAD_CONCURRENCY = 64;
+/** The work (see `NameWalk.budget`) after which a search for listed names seeks to the next one. */
+const SEARCH_BUDGET = 64;
 
 export class ListSource {
   readonly #deps: ListSourceDeps;
@@ -47,7 +49,7 @@ export class ListSource {
     this.#options = options;
   }
 
-  /** Returns the next keys, or `stale-epoch` if the epochs differ. */
+  /** Returns the next keys, or `stale-epoch` if the epochs differ. Rejects if the index cannot be read. */
   async list(request: PeerListRequest | ListWindowRequest): Promise<ListReply | ListWindowReply | StaleEpochReply> {
     return await runInSlice(this.#deps.clock, () => this.#list(request), request.prefix);
   }
@@ -59,10 +61,18 @@ export class ListSource {
     const view = views.current();
     if (view?.layout.epoch !== request.epoch) return buildStaleEpochReply(view?.layout ?? null, request.epoch);
     const startedAt = operations.begin();
-    const reply = new ListCollector(store, view, this.#options, request).collect();
-    await store.waitForFlush();
-    operations.end('list', startedAt, true);
-    return reply;
+    let isOk = false;
+    try {
+      const reply = await new ListCollector(this.#deps, view, this.#options, request).collect();
+      // A layout that was adopted during the scan may have discarded keys ahead of it.
+      const isCurrent = views.layoutBarrier() === null && views.current()?.layout.epoch === request.epoch;
+      await store.waitForFlush();
+      isOk = true;
+      if (isCurrent) return reply;
+    } finally {
+      operations.end('list', startedAt, isOk);
+    }
+    return await this.list(request);
   }
 
   /**
@@ -71,20 +81,11 @@ export class ListSource {
    * quorum read.
    */
   async describe({ entries }: DescribeRequest): Promise<DescribeReply> {
-    const { clock, store, views } = this.#deps;
-    const layout = views.current()?.layout;
-    if (layout === undefined) return { kind: 'describe-reply', records: [] };
-    const load = async ({ name, version }: DescribeRequest['entries'][number]): Promise<ObjectRecord | null> => {
-      const key = objectKey(name, layout.keyBits);
-      const metadata = store.getSummary(key);
-      if (metadata === null || !equalBallots(metadata.version, version)) return null;
-      return (await store.load(key, metadata).catch(() => null))?.record ?? null;
-    };
     const records: (ObjectRecord | null)[] = [];
     let bytesLeft = MAX_DESCRIBE_REPLY_BYTES;
     for (let offset = 0; offset < entries.length; offset += LOAD_CONCURRENCY) {
-      await yieldIfDue(clock);
-      for (const record of await Promise.all(entries.slice(offset, offset + LOAD_CONCURRENCY).map(load))) {
+      await yieldIfDue(this.#deps.clock);
+      for (const record of await this.#loadRecords(entries.slice(offset, offset + LOAD_CONCURRENCY))) {
         const summary = record === null ? null : withoutHistory(record);
         bytesLeft -= measureDescribedRecord(summary);
         if (bytesLeft < 0) return { kind: 'describe-reply', records };
@@ -92,6 +93,36 @@ export class ListSource {
       }
     }
     return { kind: 'describe-reply', records };
+  }
+
+  async #loadRecords(entries: DescribeRequest['entries']): Promise<(ObjectRecord | null)[]> {
+    const found = await this.#findEntries(entries.map(({ name }) => name).sort(compareNames)).catch(() => null);
+    return await Promise.all(
+      entries.map(async ({ name, version }) => {
+        const entry = found?.get(name);
+        if (entry === undefined || !equalBallots(entry.version, version)) return null;
+        const loaded = await this.#deps.store.loadListed(entry).catch(() => null);
+        return loaded !== null && equalBallots(loaded.record.version, version) ? loaded.record : null;
+      }),
+    );
+  }
+
+  /** The listing has just read these blocks of the name index, whereas each key would take a random read. */
+  async #findEntries(sortedNames: readonly string[]): Promise<ReadonlyMap<string, NamedEntry>> {
+    const found = new Map<string, NamedEntry>();
+    const visit = (entry: NamedEntry): 'continue' => {
+      found.set(entry.name, entry);
+      return 'continue';
+    };
+    const until = sortedNames.at(-1) ?? null;
+    const walk = { prefix: '', until, budget: SEARCH_BUDGET, includesHidden: true, onSkip: () => undefined, visit };
+    let stoppedAt: string | null = null;
+    for (const name of sortedNames) {
+      if (stoppedAt !== null && compareNames(name, stoppedAt) <= 0) continue;
+      ({ stoppedAt } = await this.#deps.store.walkNames({ ...walk, from: { name, isInclusive: true } }));
+      if (stoppedAt === null) break;
+    }
+    return found;
   }
 }
 

@@ -16,9 +16,7 @@ import type { JobMetrics } from './job-metrics.ts';
 import type { ScanPosition } from './scan-state.ts';
 import { NAME_COST, type Throttle } from './throttle.ts';
 
-export interface RecordStore extends Pick<LocalReplica, 'readRecords' | 'load'> {
-  scanNames(prefix: string, after: string | null, limit: number): LocalPage | Promise<LocalPage>;
-}
+export type RecordStore = Pick<LocalReplica, 'scanNames' | 'readRecords' | 'load'>;
 
 export interface LocalSourceDeps {
   readonly localReplica: RecordStore;

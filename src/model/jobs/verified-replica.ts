@@ -14,6 +14,7 @@ import { readPage } from '../records/scan.ts';
 import type { RecordStore } from './local-source.ts';
 
 const SAMPLE_SIZE = 256;
+const LOCAL_PAGE_SIZE = 256;
 /** Every other record takes a quorum read, which costs several times as much as listing it. */
 const MIN_LOCAL_FRACTION = 0.9;
 const READ_CONCURRENCY = 32;
@@ -68,17 +69,29 @@ export class VerifiedReplica implements RecordStore {
     const request = { prefix, from, limit, delimiter: null, includesHidden: true, includesCorrupt: true };
     for (let cursor: string | null = null; ;) {
       const page = await readPage(this.#registers, { ...request, cursor });
-      const entries = page.objects.map((object) => this.#locate(object));
+      const entries = await this.#locate(prefix, after, page.objects);
       const next = page.cursor === null ? null : entries.at(-1)?.name;
       if (next !== undefined) return { entries, next };
       cursor = page.cursor;
     }
   }
 
-  #locate({ name, etag }: ListedObject): LocalEntry {
-    const [local] = this.#local.scanNames(name, null, 1).entries;
-    const isChosen = local?.name === name && etag === `"${formatBallot(local.version)}"`;
-    return isChosen ? local : { name, position: 0, version: ZERO_BALLOT };
+  /** Joins the listed objects with the local entries, which have the same order. */
+  async #locate(prefix: string, after: string | null, objects: readonly ListedObject[]): Promise<LocalEntry[]> {
+    const located: LocalEntry[] = [];
+    let page: LocalPage | null = null;
+    let byName = new Map<string, LocalEntry>();
+    for (const { name, etag } of objects) {
+      if (page === null || (page.next !== null && compareNames(name, page.next) > 0)) {
+        page = await this.#local.scanNames(prefix, located.at(-1)?.name ?? after, LOCAL_PAGE_SIZE);
+        byName = new Map(page.entries.map((entry) => [entry.name, entry]));
+      }
+      // A seek passes any number of tombstones.
+      const local = byName.get(name) ?? (await this.#local.scanNames(name, null, 1)).entries[0];
+      const isChosen = local?.name === name && etag === `"${formatBallot(local.version)}"`;
+      located.push(isChosen ? local : { name, position: 0, version: ZERO_BALLOT });
+    }
+    return located;
   }
 
   async #loadMissing(batch: readonly LocalRecord[]): Promise<LocalRecord[]> {

@@ -200,13 +200,18 @@ export class WorkSweeper {
   async #waitWhileIdle(): Promise<number> {
     const { localReplica, scope, clock } = this.#deps;
     const { pollIntervalMs } = this.#options;
-    const { entries, next } = localReplica.scanWork(null, 1);
-    if (entries.length + this.#items.size + this.#queues.size > 0 || next !== null) return pollIntervalMs;
+    if (this.#items.size + this.#queues.size > 0) return pollIntervalMs;
     const startedAt = clock.monotonicNow();
     const { promise: whenWork, resolve } = Promise.withResolvers<void>();
+    // Subscribes first, because the scan can miss work that arises while it runs.
     const unsubscribe = localReplica.subscribeToWork(resolve);
-    await scope.withTimeout(whenWork, (MAX_SKIPPED_SWEEPS + 0.5) * pollIntervalMs);
-    unsubscribe();
+    try {
+      const { entries, next } = await localReplica.scanWork(null, 1);
+      if (entries.length > 0 || next !== null) return pollIntervalMs;
+      await scope.withTimeout(whenWork, (MAX_SKIPPED_SWEEPS + 0.5) * pollIntervalMs);
+    } finally {
+      unsubscribe();
+    }
     return pollIntervalMs - ((clock.monotonicNow() - startedAt) % pollIntervalMs);
   }
 
@@ -239,7 +244,7 @@ export class WorkSweeper {
     for (const [first, before] of this.#source.ranges) {
       const isInRange = (name: string): boolean => before === null || compareNames(name, before) < 0;
       for (let after: string | null = first; after !== null && isInRange(after);) {
-        const { entries, next } = localReplica.scanWork(after, PAGE_SIZE);
+        const { entries, next } = await localReplica.scanWork(after, PAGE_SIZE);
         for (const entry of entries) {
           const rank = isInRange(entry.name) && !scope.isStopped ? localReplica.getRank(entry.position) : null;
           if (rank !== null) yield [entry, rank];

@@ -314,6 +314,7 @@ function createMonitoring(
     ...core,
     store,
     scrub,
+    isStandby: () => core.standby.isActive(),
     configuration,
     dials: deps.rules.reportFailedDials ? caller : null,
     conflicts,

@@ -36,7 +36,7 @@ import { computeScanPenalties, findScanOwner, type ScanPenalties } from './scan-
 export interface NodeReplicaDeps {
   readonly store: Pick<
     LocalStore,
-    'scanWork' | 'subscribeToWork' | 'walkNames' | 'getSummary' | 'load' | 'bulkReader' | 'revision'
+    'scanWork' | 'subscribeToWork' | 'walkNames' | 'hold' | 'getSummary' | 'totals' | 'load' | 'bulkReader' | 'revision'
   >;
   /** Returns null before the node has joined a cluster, and after it has terminated. */
   readonly getView: () => ClusterView | null;
@@ -102,9 +102,11 @@ export class NodeReplica implements LocalReplica {
     return (await this.#fetchReportsIfFull()).some((report) => report.isReserveExhausted === true);
   }
 
-  scanWork(after: string | null, limit: number): LocalPage {
-    return this.#scan(() => {
-      const { entries, isLast } = this.#deps.store.scanWork(after, limit);
+  scanWork(after: string | null, limit: number): Promise<LocalPage> {
+    // An idle node polls for work, which must not wake its disk.
+    if (this.#deps.store.totals().registersWithWork === 0) return Promise.resolve(END_OF_SCAN);
+    return this.#scan(async () => {
+      const { entries, isLast } = await this.#deps.store.scanWork(after, limit);
       return { entries, next: isLast ? null : (entries.at(-1)?.name ?? null) };
     });
   }
@@ -113,7 +115,7 @@ export class NodeReplica implements LocalReplica {
     return this.#deps.store.subscribeToWork(listener);
   }
 
-  scanNames(prefix: string, after: string | null, limit: number): LocalPage {
+  scanNames(prefix: string, after: string | null, limit: number): Promise<LocalPage> {
     const from = after === null ? null : { name: after, isInclusive: false };
     const entries: NamedEntry[] = [];
     const visit = (entry: NamedEntry): 'continue' => {
@@ -121,7 +123,7 @@ export class NodeReplica implements LocalReplica {
       return 'continue';
     };
     const walk = { prefix, from, until: null, budget: limit, includesHidden: true, onSkip: () => undefined, visit };
-    return this.#scan(() => ({ entries, next: this.#deps.store.walkNames(walk).stoppedAt }));
+    return this.#scan(async () => ({ entries, next: (await this.#deps.store.walkNames(walk)).stoppedAt }));
   }
 
   getRevision(): number {
@@ -133,8 +135,10 @@ export class NodeReplica implements LocalReplica {
     const layout = getView()?.layout;
     if (layout === undefined) return null;
     const key = computeObjectKey(name, layout.keyBits);
-    const summary = store.getSummary(key);
-    const record = summary?.kind === 'object' ? (await store.load(key, summary))?.record : null;
+    const record = await store.hold(key, async () => {
+      const summary = store.getSummary(key);
+      return summary?.kind === 'object' ? (await store.load(key, summary))?.record : null;
+    });
     if (isLostRecord(record)) throw new DhtError('DHT_ERR_DATA_DAMAGED', RECORD_LOST.detail);
     return record?.kind === 'object' ? record : null;
   }
@@ -193,10 +197,12 @@ export class NodeReplica implements LocalReplica {
       .finally(() => file.close());
   }
 
-  #scan(read: () => { readonly entries: readonly NamedEntry[]; readonly next: string | null }): LocalPage {
+  async #scan(
+    read: () => Promise<{ readonly entries: readonly NamedEntry[]; readonly next: string | null }>,
+  ): Promise<LocalPage> {
     const layout = this.#deps.getView()?.layout;
     if (layout === undefined) return END_OF_SCAN;
-    const { entries, next } = read();
+    const { entries, next } = await read();
     return { entries: entries.map((entry) => toLocalEntry(entry, layout.keyBits)), next };
   }
 

@@ -97,7 +97,7 @@ class DiskRun {
     const store = await openStore(directory, { name: outcome.identity.name, keyBits: outcome.identity.keyBits });
     this.#lastDrive.evictLog();
     const counts = await this.#count(async () => {
-      for (let key = store.findNextKey(null); key !== null; key = store.findNextKey(key))
+      for (let key = await store.findNextKey(null); key !== null; key = await store.findNextKey(key))
         await store.verify(key, () => Promise.resolve());
     }).finally(() => store.close());
     this.#session.record('scrub', sum(counts, 'readSeeks') / files);

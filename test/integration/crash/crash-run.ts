@@ -250,7 +250,7 @@ async function findDifference(store: LocalStore, model: Model): Promise<string |
   }
   for (const [step, keyNumber] of model.staged)
     if (!(await hasBody(store, keyNumber % KEY_COUNT, step))) return `staged body ${step}`;
-  const names = store.scanNames('', null, 1000).entries.length;
+  const names = (await store.scanNames('', null, 1000)).entries.length;
   const acceptedCount = [...model.registers.values()].filter(({ accepted }) => accepted !== 0).length;
   return names === acceptedCount ? null : `${names} names, expected ${acceptedCount}`;
 }

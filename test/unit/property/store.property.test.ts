@@ -230,7 +230,7 @@ async function assertMatchesModel(model: Model, { store }: SystemUnderTest): Pro
     .filter(({ kind }) => kind !== 'none')
     .map(({ key }) => key);
   expect(scanned).toEqual(accepted.map(([keyIndex]) => toKey(keyIndex)).sort());
-  const names = store.scanNames('', null, 100).entries.map(({ name, kind }) => `${name} ${kind}`);
+  const names = (await store.scanNames('', null, 100)).entries.map(({ name, kind }) => `${name} ${kind}`);
   expect(names).toEqual(
     accepted
       .sort(([a], [b]) => compareNames(toName(a), toName(b)))

@@ -250,7 +250,7 @@ describe('registers', () => {
         store.watermark(buildKeyAt(4 * 2 ** 32)),
       ]).toEqual([ballot(1), ballot(1), ZERO_BALLOT, ZERO_BALLOT]);
       expect(store.totals()).toMatchObject({ registers: 3, objects: 1, tombstones: 2 });
-      expect(store.scanNames('n0', null, 1).entries).toEqual([]);
+      expect((await store.scanNames('n0', null, 1)).entries).toEqual([]);
       store = await restart(store, disk);
     }
   });

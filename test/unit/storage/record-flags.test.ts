@@ -20,7 +20,8 @@ import { createTestDisk, createTestRandom, tick } from './test-disk.ts';
 import { peek } from '../../support/peek.ts';
 
 const toKey = (name: string): ObjectKey => objectKey(name, 48);
-const listWork = (store: LocalStore): string[] => store.scanWork(null, Infinity).entries.map(({ name }) => name);
+const listWork = async (store: LocalStore): Promise<string[]> =>
+  (await store.scanWork(null, Infinity)).entries.map(({ name }) => name);
 
 function put(store: LocalStore, name: string, hlc: number, fields: Partial<LiveRecord> = {}): Promise<void> {
   return store.accept(toKey(name), name, ballot(hlc), { ...buildLiveRecord(ballot(hlc), bodyId(hlc), 0), ...fields });
@@ -31,23 +32,23 @@ describe('scanWork', () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
     for (const name of ['d', 'b', 'c', 'a']) await put(store, name, 1, { hasWork: name !== 'c' });
     await store.promise(toKey('b'), 'b', ballot(2), null);
-    expect(store.scanWork(null, 2)).toMatchObject({
+    expect(await store.scanWork(null, 2)).toMatchObject({
       entries: [{ name: 'a', key: toKey('a'), version: ballot(1), hasWork: true }, { name: 'b' }],
       isLast: false,
     });
-    expect(store.scanWork('b', 2)).toMatchObject({ entries: [{ name: 'd' }], isLast: true });
+    expect(await store.scanWork('b', 2)).toMatchObject({ entries: [{ name: 'd' }], isLast: true });
     expect(store.totals().registersWithWork).toBe(3);
   });
 
   test('a subscriber hears of each register that gains work', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
-    const heard: string[][] = [];
+    const heard: Promise<string[]>[] = [];
     const unsubscribe = store.subscribeToWork(() => heard.push(listWork(store)));
     await put(store, 'a', 1);
     await put(store, 'b', 1, { hasWork: true });
     unsubscribe();
     await put(store, 'c', 1, { hasWork: true });
-    expect(heard).toEqual([['b']]);
+    expect(await Promise.all(heard)).toEqual([['b']]);
   });
 
   test('omits registers that were rewritten, deleted, dropped or handed off', async () => {
@@ -56,9 +57,9 @@ describe('scanWork', () => {
     await put(store, 'rewritten', 2);
     await store.accept(toKey('deleted'), 'deleted', ballot(2), tombstone(ballot(2)));
     await store.dropRegisters([{ key: toKey('dropped'), accepted: ballot(1) }]);
-    expect(listWork(store)).toEqual(['kept']);
+    expect(await listWork(store)).toEqual(['kept']);
     await store.adoptLayout(makeSingleNodeLayout(1), [tokenRange(0, 0)]);
-    expect([listWork(store), store.totals().registersWithWork]).toEqual([[], 0]);
+    expect([await listWork(store), store.totals().registersWithWork]).toEqual([[], 0]);
   });
 
   test('does not pay for other registers or for finished work', async () => {
@@ -67,7 +68,7 @@ describe('scanWork', () => {
     await Promise.all(names.map((name) => put(store, name, 1, { hasWork: true })));
     await Promise.all(names.slice(3).map((name) => put(store, name, 2)));
     const hasWork = jest.spyOn(KeyIndex.prototype, 'hasWork');
-    expect(listWork(store)).toEqual(names.slice(0, 3));
+    expect(await listWork(store)).toEqual(names.slice(0, 3));
     expect(hasWork.mock.calls.length).toBeLessThan(150);
     hasWork.mockRestore();
   });
@@ -84,8 +85,8 @@ describe('scanWork', () => {
       const dump = await dumpStore(store);
       store = await openStoreOrThrow(disk.boot(), options);
       expect(await dumpStore(store)).toEqual(dump);
-      const { entries } = store.scanNames('', null, Infinity);
-      expect(store.scanWork(null, Infinity).entries).toEqual(entries.filter(({ hasWork }) => hasWork));
+      const { entries } = await store.scanNames('', null, Infinity);
+      expect((await store.scanWork(null, Infinity)).entries).toEqual(entries.filter(({ hasWork }) => hasWork));
     }
     expect(store.maintenanceStats().checkpointBytes).toBeGreaterThan(0);
   });
@@ -104,8 +105,8 @@ describe('scanWork', () => {
     disk.watchNext({ operation: 'write', pathFilter: '.ckpt', run: clearWork });
     store.requestCheckpoint();
     await tick();
-    expect(listWork(store)).toEqual([]);
-    expect(listWork(await openStoreOrThrow(disk.boot()))).toEqual(names.sort());
+    expect(await listWork(store)).toEqual([]);
+    expect(await listWork(await openStoreOrThrow(disk.boot()))).toEqual(names.sort());
   });
 });
 
@@ -116,10 +117,10 @@ test('a hidden record is listed with its flag but is not counted as an object', 
   await put(store, 'b', 2, { isHidden: true });
   const position = parseInt(toKey('b').slice(0, 12), 16);
   expect(peek(store).getSummary(toKey('b'))).toMatchObject({ kind: 'object', isHidden: true, hasWork: false });
-  expect(store.scanNames('', null, 10).entries.map(({ isHidden }) => isHidden)).toEqual([false, true]);
+  expect((await store.scanNames('', null, 10)).entries.map(({ isHidden }) => isHidden)).toEqual([false, true]);
   expect(store.totals()).toMatchObject({ registers: 2, objects: 1, tombstones: 0 });
-  expect(store.countObjects([tokenRange(0, 0)])).toBe(1);
-  expect(store.countObjects([tokenRange(position - 1, position)])).toBe(0);
+  expect(await store.countObjects([tokenRange(0, 0)])).toBe(1);
+  expect(await store.countObjects([tokenRange(position - 1, position)])).toBe(0);
 });
 
 test('an empty body counts as stored without staging', async () => {

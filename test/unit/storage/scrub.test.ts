@@ -1,4 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import type { Timer } from '../../../src/common/ports/clock.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
@@ -23,7 +24,7 @@ test.each([
         disk: createTestDisk('1').boot(),
         clock,
         store: {
-          findNextKey: () => buildKeyAt(1),
+          findNextKey: () => Promise.resolve(buildKeyAt(1)),
           verify: () => {
             visitTimes.push(clock.monotonicNow());
             return Promise.resolve({ bytes, isIntact: true });
@@ -52,7 +53,7 @@ test('a scrub pass ends by verifying the checkpoints, and reports a corrupt chec
       disk: createTestDisk('2').boot(),
       clock,
       store: {
-        findNextKey: (after) => (after === null ? buildKeyAt(1) : null),
+        findNextKey: (after) => Promise.resolve(after === null ? buildKeyAt(1) : null),
         totals: () => ({ registers: 1, bodyBytes: 0 }),
         verify: () => Promise.resolve({ bytes: 0, isIntact: true }),
         verifyCheckpoints: async (pause) => {
@@ -92,7 +93,7 @@ describe('on a drive with three keys', () => {
       }
     };
     const store: ScrubTarget = {
-      findNextKey: (after) => keys.find((key) => after === null || key > after) ?? null,
+      findNextKey: (after) => Promise.resolve(keys.find((key) => after === null || key > after) ?? null),
       totals: () => totals,
       verify: (key) => {
         verified.push(keys.indexOf(key));
@@ -107,8 +108,24 @@ describe('on a drive with three keys', () => {
       scrub.start();
       return scrub;
     };
-    return { totals, verified, advance, start };
+    return { store, totals, verified, advance, start };
   }
+
+  test.each([
+    ['retries after a disk error', 'DHT_ERR_DISK_FAILED', [null, null]],
+    ['skips lost index entries', 'DHT_ERR_DATA_DAMAGED', ['0000'.padEnd(40, 'f'), '0001'.padEnd(40, 'f')]],
+  ] as const)('the scrub %s', async (_title, code, expected) => {
+    const { store, advance, start } = setUp();
+    const cursors: unknown[] = [];
+    store.findNextKey = (after) => {
+      cursors.push(after);
+      return Promise.reject(new DhtError(code, 'injected'));
+    };
+    const scrub = await start();
+    await advance(300_000);
+    await scrub.stop();
+    expect(cursors.slice(1, 3)).toEqual(expected);
+  });
 
   test('hourly restarts do not keep the scrub at the first key', async () => {
     const { verified, advance, start } = setUp();
@@ -164,7 +181,7 @@ describe('on a hard disk with 8 ms per seek and 200 MB/s', () => {
         disk: createTestDisk('3').boot(),
         clock: { wallNow: () => now as WallMs, monotonicNow: () => now as MonotonicMs, after },
         store: {
-          findNextKey: () => (startTimes.length < registers ? key : null),
+          findNextKey: () => Promise.resolve(startTimes.length < registers ? key : null),
           totals: () => ({ registers, bodyBytes: cycles * cycleBytes }),
           verify: async (_, throttle) => {
             const size = sizes[startTimes.length % sizes.length] ?? 0;

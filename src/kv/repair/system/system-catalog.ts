@@ -50,9 +50,12 @@ export class SystemCatalog {
     this.#digests.clear();
   }
 
-  /** Must have resolved before the other methods are called. */
+  /** Must have resolved before the other methods are called. If the index is unreadable, the next call retries. */
   whenLoaded(): Promise<void> {
-    return (this.#initialScan ??= this.#scanStore());
+    return (this.#initialScan ??= this.#scanStore().catch((error: unknown) => {
+      this.#initialScan = null;
+      throw error;
+    }));
   }
 
   async listDigests(): Promise<SliceDigest[]> {
@@ -107,7 +110,7 @@ export class SystemCatalog {
 
   async #scanStore(): Promise<void> {
     for (let from: { name: string; isInclusive: boolean } | null = null; ;) {
-      const { entries, isLast } = this.#store.scanNames(SYSTEM_PREFIX, from, SCAN_BATCH_SIZE);
+      const { entries, isLast } = await this.#store.scanNames(SYSTEM_PREFIX, from, SCAN_BATCH_SIZE);
       for (const { key, name } of entries) this.onAccepted(key, name);
       const last = entries.at(-1);
       if (isLast || last === undefined) return;

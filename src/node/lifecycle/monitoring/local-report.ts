@@ -15,6 +15,7 @@ import {
   isInTokenRange,
   type ObjectKey,
   type Position,
+  type TokenRange,
 } from '../../../common/domain/cluster/ring-position.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { AwaitedBody } from '../../../kv/bodies/download.ts';
@@ -37,6 +38,7 @@ import { sumRebuildShare } from '../../status/health/shard-health.ts';
 import { listBodyCounts } from './body-counts.ts';
 import type { ClusterConflicts } from './cluster-conflicts.ts';
 import type { ConfigurationCheck } from './configuration-check.ts';
+import { ObjectCounter } from './object-counter.ts';
 import type { NodeCore } from '../node-core.ts';
 
 interface Components extends Pick<
@@ -45,6 +47,7 @@ interface Components extends Pick<
 > {
   readonly store: LocalStore;
   readonly scrub: Scrub;
+  readonly isStandby: () => boolean;
   readonly systemRecords: SystemRecords;
   readonly configuration: ConfigurationCheck;
   readonly dials: Pick<PeerClient, 'hasFailedDial' | 'redial' | 'isRedialing'> | null;
@@ -69,9 +72,19 @@ const REBUILD_GRACE_MS = 500;
 /** How long a reply waits for a requested anti-entropy pass or the first read of the fsck results. Both are quick. */
 const REPLY_WAIT_MS = 500;
 const REPLY_POLL_MS = 20;
+/** How long a reply waits for the object counts that it has started. After that, it has estimates. */
+const COUNT_WAIT_MS = 100;
 const NEVER_MS = 2 ** 48;
 
+const COUNT_KINDS = ['system', 'owned', 'degraded'] as const;
+type CountKind = (typeof COUNT_KINDS)[number];
+
 export class LocalReporter {
+  /** For all local ranges that have a down replica. In reports, only one replica counts each of them. */
+  readonly underReplicated: ObjectCounter;
+  readonly #counters: Record<CountKind, ObjectCounter>;
+  /** The keys whose index entries are being loaded for a report. */
+  readonly #loadingKeys = new Set<ObjectKey>();
   readonly #clock: Clock;
   readonly #components: Components;
   /** When this node started or last adopted a layout. */
@@ -88,6 +101,9 @@ export class LocalReporter {
   constructor(clock: Clock, components: Components) {
     this.#clock = clock;
     this.#components = components;
+    const createCounter = (): ObjectCounter => new ObjectCounter({ ...components, clock });
+    this.underReplicated = createCounter();
+    this.#counters = { system: createCounter(), owned: createCounter(), degraded: createCounter() };
     this.#layoutAt = clock.monotonicNow();
     this.#hintsVoidedAt = this.#layoutAt;
     this.#epoch = components.store.layout()?.epoch ?? 0;
@@ -135,7 +151,17 @@ export class LocalReporter {
     // On a busy node, each sleep takes much longer than requested.
     const hasTimeLeft = (): boolean => elapsedMs(requestedAt, this.#clock.monotonicNow()) < REPLY_WAIT_MS;
     while (!transfers.sleeper.isStopped && isPending() && hasTimeLeft()) await transfers.sleeper.wait(REPLY_POLL_MS);
+    await this.#refreshCounts();
     return this.buildReport();
+  }
+
+  async #refreshCounts(): Promise<void> {
+    const { member, transfers } = this.#components;
+    const view = member.driver.current();
+    if (view === null) return;
+    const ranges = this.#findRangesToCount(view);
+    const counts = COUNT_KINDS.flatMap((kind) => this.#counters[kind].refresh(ranges[kind]) ?? []);
+    if (counts.length > 0) await transfers.sleeper.withTimeout(Promise.all(counts), COUNT_WAIT_MS);
   }
 
   buildReport(): MemberReport {
@@ -186,26 +212,32 @@ export class LocalReporter {
     };
   }
 
-  #describeDetails({ layout, self }: ClusterView): ReportDetails {
-    const { store, repair, member, listDriveFaults } = this.#components;
-    const isUp = (nodeId: NodeId): boolean => nodeId === self || member.membership.memberLiveness(nodeId) === 'alive';
-    const counted = findCountedRanges(layout, self, isUp);
-    const gained = repair.catchUp.findGainedRanges(self);
+  readonly #isUp = (nodeId: NodeId): boolean =>
+    nodeId === this.#components.store.nodeId || this.#components.member.membership.memberLiveness(nodeId) === 'alive';
+
+  #findRangesToCount({ layout, self }: ClusterView): Record<CountKind, readonly TokenRange[]> {
     const ringSize = getRingSize(layout.keyBits);
+    return {
+      system: [{ from: ((SYSTEM_POSITION + ringSize - 1) % ringSize) as Position, to: SYSTEM_POSITION }],
+      // Until the cleanup is done, the store can also hold incoming and former ranges.
+      owned: this.#components.repair.cleanup.isDone ? [] : filterRanges(layout, ({ old }) => old.includes(self)),
+      degraded: findCountedRanges(layout, self, this.#isUp),
+    };
+  }
+
+  #describeDetails(view: ClusterView): ReportDetails {
+    const { store, repair, listDriveFaults } = this.#components;
+    const { layout, self } = view;
+    const { system, owned, degraded } = this.#findRangesToCount(view);
+    const gained = repair.catchUp.findGainedRanges(self);
     // Users, buckets and the like would make the count exceed the objects that the operator knows.
-    const systemRecords = store.countObjects([
-      { from: ((SYSTEM_POSITION + ringSize - 1) % ringSize) as Position, to: SYSTEM_POSITION },
-    ]);
-    const countsSystem = counted.some(({ from, to }) => isInTokenRange(SYSTEM_POSITION, from, to));
-    const lagging = this.#listOverdueHintTargets().filter(isUp);
-    // Until the cleanup is done, the store can also hold incoming and former ranges.
-    const objects = repair.cleanup.isDone
-      ? store.totals().objects
-      : store.countObjects(filterRanges(layout, ({ old }) => old.includes(self)));
+    const systemRecords = this.#counters.system.getLast(system) ?? 0;
+    const countsSystem = degraded.some(({ from, to }) => isInTokenRange(SYSTEM_POSITION, from, to));
+    const lagging = this.#listOverdueHintTargets().filter(this.#isUp);
+    const objects = repair.cleanup.isDone ? store.totals().objects : this.#counters.owned.estimate(owned);
     return {
       objects: Math.max(0, objects - systemRecords),
-      degradedObjects:
-        counted.length === 0 ? 0 : Math.max(0, store.countObjects(counted) - (countsSystem ? systemRecords : 0)),
+      degradedObjects: Math.max(0, this.#counters.degraded.estimate(degraded) - (countsSystem ? systemRecords : 0)),
       overdueHints: lagging.reduce((sum, nodeId) => sum + repair.hints.countForNode(nodeId), 0),
       rebuildShare: gained.size === 0 ? 0 : sumRebuildShare(layout, self, gained),
       rebuild: gained.size === 0 ? null : this.#describeRebuild(layout, self, gained),
@@ -248,11 +280,8 @@ export class LocalReporter {
     if (damaged === null || store.totals().missingShards > damaged.length + lostItems.count)
       return { gaps: [getWholeRingGap(keyBits)] };
     const awaited = this.#listOverdueBodies(view).filter((key) => lostItems.get(key) === null);
-    const lacksBody = (key: ObjectKey): boolean => {
-      const bodyId = store.getSummary(key)?.bodyId ?? null;
-      return bodyId !== null && !store.hasBody(key, bodyId);
-    };
-    const positions = [...damaged, ...awaited.filter(lacksBody)]
+    const lacking = new Set(awaited.filter((key) => this.#mayLackBody(key)));
+    const positions = [...damaged, ...lacking]
       .filter((key) => findReplicasOf(layout, key).old.includes(self))
       .map((key) => getKeyPosition(key, keyBits));
     // A majority has the full copies of a gained range, as it has every write.
@@ -263,9 +292,25 @@ export class LocalReporter {
       ...ranges.flatMap(({ from, end }) => toGaps({ from, to: end }, keyBits)),
     ];
     // A write that this node has not accepted is no gap: its acknowledgment did not rely on this node.
-    const isMissedWrite = (key: ObjectKey): boolean => !lacksBody(key) && !gained.has(findReplicasOf(layout, key).end);
+    const isMissedWrite = (key: ObjectKey): boolean =>
+      !lacking.has(key) && !gained.has(findReplicasOf(layout, key).end);
     const awaitsBody = repair.hasFailedDownloads || awaited.some(isMissedWrite);
     return { ...summarizeGaps(layout, self, gaps), ...(awaitsBody && { awaitsBody }) };
+  }
+
+  /** A report cannot wait for the disk, so it assumes the worst of an entry that has yet to be loaded. */
+  #mayLackBody(key: ObjectKey): boolean {
+    const { store } = this.#components;
+    if (this.#loadingKeys.has(key)) return true;
+    let mayLack = true;
+    this.#loadingKeys.add(key);
+    const check = (): void => {
+      this.#loadingKeys.delete(key);
+      const bodyId = store.getSummary(key)?.bodyId ?? null;
+      mayLack = bodyId !== null && !store.hasBody(key, bodyId);
+    };
+    store.hold(key, check).catch(() => this.#loadingKeys.delete(key));
+    return mayLack;
   }
 
   #describeBodies(view: ClusterView | null): BodyState {

@@ -228,7 +228,7 @@ export class StatusReporter {
       self: store.nodeId,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
       nowMs: this.#node.deps.clock.wallNow(),
-      countObjects: (ranges) => store.countObjects(ranges),
+      countObjects: (ranges) => this.#components.reporter.underReplicated.estimate(ranges),
       hints: {
         count: hints.count,
         oldestAt: hints.oldestAt,

@@ -108,7 +108,9 @@ function listEvents(registers: Registers): Promise<(readonly OutboxEvent[])[]> {
 function countFiles(nodes: readonly SimNode[], key: string): number {
   const prefixes = nodes.flatMap((node) => {
     const store = assertDefined(node.instance(), 'a process').store;
-    const entries = store.scanNames('', null, 1_000).entries.filter(({ name }) => name.includes(`${BUCKET}/${key}`));
+    const entries = peek(store)
+      .listNames()
+      .filter(({ name }) => name.includes(`${BUCKET}/${key}`));
     const bodies = entries
       .filter(({ size }) => size > 0)
       .flatMap((entry) => peek(store).getSummary(entry.key)?.bodyId ?? []);

@@ -27,6 +27,7 @@ import type {
   BodyWriter,
   LinkOutcome,
   LoadedRecord,
+  NamedEntry,
   NamedPage,
   PinRelease,
   RegisterSummary,
@@ -209,7 +210,11 @@ export class MemoryStore implements RepairStore {
 
   load(_key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
     if (summary.kind === 'none') return Promise.resolve(null);
-    const entry = this.#log.records[(summary.recordLocation as RecordLocation).position - FIRST_POSITION];
+    return this.loadListed({ recordAt: (summary.recordLocation as RecordLocation).position });
+  }
+
+  loadListed({ recordAt }: Pick<NamedEntry, 'recordAt'>): Promise<LoadedRecord | null> {
+    const entry = this.#log.records[recordAt - FIRST_POSITION];
     return Promise.resolve(entry?.record.kind === 'accept' ? entry.record : null);
   }
 
@@ -421,15 +426,15 @@ export class MemoryStore implements RepairStore {
   }
 
   walkNames(...args: Parameters<RegisterStore['walkNames']>): ReturnType<RegisterStore['walkNames']> {
-    return this.#state.walkNames(...args);
+    return Promise.resolve(this.#state.walkNames(...args));
   }
 
   scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
-    return this.#state.scanNames(...args);
+    return Promise.resolve(this.#state.scanNames(...args));
   }
 
-  scanWork(afterName: string | null, limit: number): NamedPage {
-    return this.#state.scanWork(afterName, limit);
+  scanWork(afterName: string | null, limit: number): Promise<NamedPage> {
+    return Promise.resolve(this.#state.scanWork(afterName, limit));
   }
 
   subscribeToWork(listener: () => void): () => void {
@@ -467,8 +472,8 @@ export class MemoryStore implements RepairStore {
     return Promise.resolve(this.#state.digests(ranges, page));
   }
 
-  countObjects(ranges: readonly TokenRange[]): number {
-    return this.#state.countObjects(ranges);
+  countObjects(ranges: readonly TokenRange[]): Promise<number> {
+    return Promise.resolve(this.#state.countObjects(ranges));
   }
 
   totals(): StoreTotals {
@@ -541,9 +546,9 @@ export class MemoryStore implements RepairStore {
     return { level: 'ample' };
   }
 
-  findName(key: ObjectKey): Promise<string | null> {
-    const { entries } = this.scanNames('', null, Number.MAX_SAFE_INTEGER);
-    return Promise.resolve(entries.find((entry) => entry.key === key)?.name ?? null);
+  async findName(key: ObjectKey): Promise<string | null> {
+    const { entries } = await this.scanNames('', null, Number.MAX_SAFE_INTEGER);
+    return entries.find((entry) => entry.key === key)?.name ?? null;
   }
 
   verify(): Promise<VerifyResult> {

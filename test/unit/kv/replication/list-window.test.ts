@@ -74,13 +74,13 @@ describe.each([3, 4])('with %i replicas, a listing', (replicas) => {
   test('yields to the event loop, although every call resolves as a microtask', async () => {
     const [cluster, { names }] = createCluster();
     let hasYielded = false;
+    const seen: boolean[] = [];
     names.flushed = () => {
+      seen.push(hasYielded);
       cluster.clock.nowMs += TIME_SLICE_MS;
       cluster.clock.after(0, () => (hasYielded = true));
       return Promise.resolve();
     };
-    const seen: boolean[] = [];
-    cluster.injectFault = () => void seen.push(hasYielded);
     await list(cluster);
     expect(seen.at(-1)).toBe(true);
   });

@@ -376,6 +376,19 @@ describe('ListSource', () => {
     expect(cluster.nodes).toHaveLength(3);
   });
 
+  test.each(['pending', 'adopted'])('discards a scan at whose end another layout is %s', async (phase) => {
+    const { views, source } = createCluster(['a']).firstNode;
+    const view = views.current();
+    const adopt = (): void => {
+      views.pendingBarrier = null;
+      views.current = () => view && { ...view, layout: { ...view.layout, epoch: 2 } };
+    };
+    const reply = source.list(LIST_MESSAGE);
+    if (phase === 'adopted') adopt();
+    else views.pendingBarrier = new Promise((resolve) => setImmediate(resolve)).then(adopt);
+    expect(await reply).toMatchObject({ kind: 'stale-epoch', epoch: 2 });
+  });
+
   test('limits a reply to one frame', async () => {
     const { firstNode } = createCluster(
       Array.from({ length: 1000 }, (_, i) => `${i}`.padStart(1024, '0')),

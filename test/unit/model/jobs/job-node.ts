@@ -54,7 +54,9 @@ export function countRows({ registers }: StoreFixture, table: Table): number {
 
 /** Returns the names of the registers whose work bit is set. */
 export function listWork({ registers }: StoreFixture): string[] {
-  return new MemoryReplica(registers).scanWork(null, Infinity).entries.map(({ name }) => name);
+  return [...registers.entries]
+    .flatMap(([name, { record }]) => (record.kind === 'object' && record.hasWork === true ? name : []))
+    .sort();
 }
 
 /** Makes matching updates fail without effect. Returns a function that ends the outage. */

@@ -227,7 +227,7 @@ test('a backlog that exceeds the tracked items is not read again for every full 
     const entries = page
       .filter((name) => backlog.has(name))
       .map((name) => ({ name, position: 1, version: ZERO_BALLOT }));
-    return { entries, next: page.at(-1) ?? null };
+    return Promise.resolve({ entries, next: page.at(-1) ?? null });
   };
   let reads = 0;
   const describeWork = (id: string): Promise<Work> => {

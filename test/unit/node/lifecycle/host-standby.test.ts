@@ -63,7 +63,7 @@ test.each([
       let verified = 0;
       let readsInStandby = 0;
       const store: ScrubTarget = {
-        findNextKey: (after) => (after !== null && verified === registers ? null : buildKeyAt(1)),
+        findNextKey: (after) => Promise.resolve(after !== null && verified === registers ? null : buildKeyAt(1)),
         totals: () => ({ registers, bodyBytes: 0 }),
         verify: async () => {
           verified++;

@@ -100,10 +100,7 @@ async function verifyStore(store: LocalStore, model: Model): Promise<void> {
   for (const [n, key] of model.staged) {
     expect((await store.readBody(key, bodyId(n), 0, 1e6))?.bytes.equals(makeBody(n))).toBe(true);
   }
-  const names = store
-    .scanNames('', null, 100)
-    .entries.map(({ key }) => key)
-    .sort();
+  const names = (await store.scanNames('', null, 100)).entries.map(({ key }) => key).sort();
   const accepted = [0, 1, 2]
     .map(makeKey)
     .filter((key) => peek(store).getSummary(key) !== null && peek(store).getSummary(key)?.kind !== 'none');

@@ -172,7 +172,7 @@ describe('store listings', () => {
         await store.close();
         store = await openStoreOrThrow(disk.boot());
       }
-      const { entries, isLast } = store.scanNames('', null, 100);
+      const { entries, isLast } = await store.scanNames('', null, 100);
       expect(entries.map(({ name }) => name)).toEqual(sorted);
       expect(isLast).toBe(true);
       expect(entries[0]).toMatchObject({
@@ -200,19 +200,19 @@ describe('store listings', () => {
         recordBytes: expect.any(Number),
       });
     }
-    const first = store.scanNames('a', null, 2);
+    const first = await store.scanNames('a', null, 2);
     expect(first).toMatchObject({ entries: [{ name: 'a' }, { name: 'a/1' }], isLast: false });
-    expect(store.scanNames('a', { name: 'a/1', isInclusive: false }, 2)).toMatchObject({
+    expect(await store.scanNames('a', { name: 'a/1', isInclusive: false }, 2)).toMatchObject({
       entries: [{ name: 'a/2' }],
       isLast: true,
     });
-    expect(store.scanNames('a/', { name: 'a', isInclusive: true }, 2)).toMatchObject({
+    expect(await store.scanNames('a/', { name: 'a', isInclusive: true }, 2)).toMatchObject({
       entries: [{ name: 'a/1' }, { name: 'a/2' }],
       isLast: true,
     });
-    expect(store.scanNames('', null, 6).isLast).toBe(true);
-    expect(store.scanNames('c', null, 6)).toEqual({ entries: [], isLast: true });
-    expect(store.scanNames('', null, 0)).toEqual({ entries: [], isLast: false });
+    expect((await store.scanNames('', null, 6)).isLast).toBe(true);
+    expect(await store.scanNames('c', null, 6)).toEqual({ entries: [], isLast: true });
+    expect(await store.scanNames('', null, 0)).toEqual({ entries: [], isLast: false });
   });
 
   test('omit removed objects and include recreated ones', async () => {
@@ -229,7 +229,7 @@ describe('store listings', () => {
         await store.close();
         store = await openStoreOrThrow(disk.boot());
       }
-      const { entries } = store.scanNames('', null, 100);
+      const { entries } = await store.scanNames('', null, 100);
       expect(entries.map(({ name }) => name)).toEqual(sorted.filter((name) => name !== 'b'));
       expect(entries.find(({ name }) => name === 'a/1')).toMatchObject({ kind: 'object', size: 7 });
     }

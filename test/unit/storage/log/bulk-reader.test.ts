@@ -38,7 +38,7 @@ async function createStore() {
 
 function read(store: LocalStore, afterListing = (): unknown => null) {
   async function* list() {
-    const entries = store.scanNames('', null, Infinity).entries.map((entry) => ({ ...entry, location: entry }));
+    const entries = (await store.scanNames('', null, Infinity)).entries.map((entry) => ({ ...entry, location: entry }));
     while (entries.length > 0) yield entries.splice(0, 10);
     await afterListing();
   }
@@ -84,6 +84,22 @@ test('follows the records of segments that are removed during the pass', async (
     }
   };
   expect(await readValues(store, replaceAll)).toEqual(SORTED);
+});
+
+test('loadListed looks up a key only if its listed segment has been removed', async () => {
+  const { store, listFiles } = await createStore();
+  const firstSegment = listFiles().find((path) => path.endsWith('.seg')) ?? '';
+  const { entries } = await store.scanNames('', null, Infinity);
+  const loadNames = (): Promise<unknown[]> =>
+    Promise.all(entries.map(async (entry) => (await store.loadListed(entry))?.name));
+  const lookups = jest.spyOn(KeyIndex.prototype, 'find');
+  expect([await loadNames(), lookups.mock.calls]).toEqual([SORTED, []]);
+  for (let hlc = 2; listFiles().includes(firstSegment); hlc++) {
+    await write(store, hlc);
+    store.requestCheckpoint();
+    await tick();
+  }
+  expect(await loadNames()).toEqual(SORTED);
 });
 
 test('omits only a corrupt record', async () => {
