@@ -555,6 +555,10 @@ export class BodyFiles {
     });
   }
 
+  get orphanCount(): number {
+    return this.#orphans.size;
+  }
+
   /** Returns the orphans that are at least `minAgeMs` old and not in use. */
   listOrphans(minAgeMs: number): readonly BodyId[] {
     return [...this.#orphans.keys()].filter((bodyId) => this.#isIdleOrphan(bodyId, minAgeMs));

@@ -10,6 +10,9 @@
  * orphan only if the current state does not reference it. The state reports every reference that appears or moves
  * during the inventory, because the walk may already have passed it.
  *
+ * After the loss of a log, every file is an orphan. One *round* therefore reports a bounded number of them, and another
+ * follows once half of those have been reused or swept.
+ *
  * Source: protocol R17.
  */
 import { LRUCache } from 'lru-cache';
@@ -29,7 +32,7 @@ import { setBodiesAside } from '../salvage/salvage-writer.ts';
 import type { StoreState } from '../store-state.ts';
 import { readWithRetry } from '../unreadable.ts';
 import type { BodyFiles } from './body-files.ts';
-import { getBodyPath, getDirectoryPrefix } from './body-format.ts';
+import { getBodiesDirectory, getBodyPath, getDirectoryPrefix } from './body-format.ts';
 import { BodyIdSet } from './body-id-set.ts';
 import { listBodyDirectories, type StartupListing } from './body-listing.ts';
 import { walkPages, type BodyReference } from './body-references.ts';
@@ -85,6 +88,7 @@ const MAX_CONFIRMED_FILES = 16_384;
 const MAX_PAUSE_MS = 1_000;
 const MIN_RETRY_MS = 1_000;
 const MAX_RETRY_MS = 3_600_000;
+const ROUND_POLL_MS = 10_000;
 /** Sorts after every hex digit. */
 const END_OF_IDS = 'g';
 
@@ -115,6 +119,8 @@ export class BodyInventory {
   #hasFoundDamage = false;
   #isComplete = false;
   #isRunning = true;
+  /** Whether the last comparison has left orphans to another round. */
+  #hasSkippedOrphans = false;
 
   constructor(deps: BodyInventoryDeps, options: BodyInventoryOptions) {
     this.#deps = deps;
@@ -153,6 +159,7 @@ export class BodyInventory {
     await this.#retry(() => this.#compareAll(rootNames));
     if (this.#options.hasTornWrite) await this.#retry(() => this.#setUnexplainedAside());
     await this.#retry(() => this.#cleanUp(replaced));
+    while (this.#hasSkippedOrphans && !this.isStopped) await this.#retry(() => this.#runNextRound());
     this.#isRunning = false;
   }
 
@@ -200,12 +207,26 @@ export class BodyInventory {
 
   /** Keeps a file that was listed and then deleted from being taken for an orphan. */
   markDeleted(bodyId: BodyId): void {
-    if (!this.#isComplete) this.#listed.mark(bodyId);
+    if (this.#isRunning) this.#listed.mark(bodyId);
   }
 
   /** Whether the body may have a file of an earlier process that is not registered as an orphan yet. */
   hasLeftover(bodyId: BodyId): boolean {
     return this.#leftovers.has(bodyId);
+  }
+
+  /** See `BodyFilesDeps`. */
+  mayBeUnknownOrphan(bodyId: BodyId): boolean {
+    return !this.#isComplete || this.#hasSkippedOrphans || this.hasLeftover(bodyId);
+  }
+
+  async #runNextRound(): Promise<void> {
+    do {
+      await this.#sleeper.wait(ROUND_POLL_MS);
+      this.#throwIfStopped();
+    } while (this.#deps.files.orphanCount > this.#options.bodies.inventoryOrphansMax / 2);
+    await this.#compareAll(await this.#deps.disk.list(getBodiesDirectory(this.#options.directory)));
+    await this.#cleanUp(new Set());
   }
 
   async #retry(step: () => Promise<void>): Promise<void> {
@@ -285,6 +306,8 @@ export class BodyInventory {
     this.#failure = null;
     if (failure !== null) throw failure.error;
     this.#throwIfStopped();
+    this.#hasSkippedOrphans = this.#isRoundFull();
+    if (this.#isComplete) return;
     this.#isComplete = true;
     this.#confirmed.clear();
     this.#deps.onInventoryComplete();
@@ -312,9 +335,15 @@ export class BodyInventory {
     if (!this.#listed.isEmpty || this.#leftovers.size > 0 || fileBytes > 0 || missingBodies > 0)
       await this.#walkIndex();
     while (this.#unlisted.size > 0) await this.#confirmUnlisted();
-    for (const bodyId of this.#listed.listUnmarked()) this.#addUnexplained(null, bodyId);
+    for (const bodyId of this.#listed.listUnmarked())
+      if (!this.#isRoundFull() || this.#leftovers.has(bodyId)) this.#addUnexplained(null, bodyId);
     this.#range = null;
     this.#listed = new BodyIdSet();
+  }
+
+  /** The files of a torn write must all be set aside together. */
+  #isRoundFull(): boolean {
+    return !this.#options.hasTornWrite && this.#unexplained.size >= this.#options.bodies.inventoryOrphansMax;
   }
 
   async #walkIndex(): Promise<void> {
@@ -339,7 +368,7 @@ export class BodyInventory {
     }
     // An operator may put the file back.
     this.#emptyPrefixes.delete(getDirectoryPrefix(bodyId));
-    if (hasFile && !this.#confirmed.has(bodyId)) this.#unlisted.set(bodyId, key);
+    if (hasFile && !this.#isComplete && !this.#confirmed.has(bodyId)) this.#unlisted.set(bodyId, key);
   }
 
   #addUnexplained(key: ObjectKey | null, bodyId: BodyId): void {

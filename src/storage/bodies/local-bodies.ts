@@ -135,7 +135,7 @@ export class LocalBodies {
       if (mark?.kind === 'mismatch' || !options.keepsDisplaced) return;
       await this.displaced.keep(key, bodyId, incoming, key === null ? undefined : this.locate(key, bodyId)?.shard);
     };
-    const mayBeUnknownOrphan = (id: BodyId): boolean => !this.inventory.isComplete || this.inventory.hasLeftover(id);
+    const mayBeUnknownOrphan = (id: BodyId): boolean => this.inventory.mayBeUnknownOrphan(id);
     const dropExpired = (): readonly BodyId[] => this.#dropExpired();
     this.#files = new BodyFiles({ ...deps, beforeReplace, mayBeUnknownOrphan, dropExpired }, options);
     this.inventory = this.#createInventory(options);

@@ -28,6 +28,7 @@ export const SIM_BODIES: BodyLimits = {
   stagingTtlMs: STAGING_TTL_MS,
   handlesMax: 64,
   inventoryFilesMax: 4,
+  inventoryOrphansMax: 1_000,
   inventoryPauseMs: 0,
 };
 

@@ -26,7 +26,7 @@ async function writeStore(disk: SimDisk): Promise<void> {
     for (const i of [1, 2]) await putShard(store, key, bodyId(10 * n + i), i);
     for (const i of [3, 4]) {
       await stageShard(store, key, bodyId(10 * n + i));
-      await store.pinShard(key, key, bodyId(10 * n + i));
+      await store.hold(key, () => store.pinShard(key, key, bodyId(10 * n + i)));
     }
     await store.releasePin(key, bodyId(10 * n + 4), 'unpin');
     if (n === 1) store.requestCheckpoint();

@@ -129,7 +129,7 @@ test('survive a salvage that rewrites the log', async () => {
 test('a salvage also keeps a shard that only a PREPARE has pinned', async () => {
   const { disk, store } = await createStore();
   await stageShard(store, KEY, bodyId(10));
-  await store.pinShard(KEY, 'x', bodyId(10));
+  await store.hold(KEY, () => store.pinShard(KEY, 'x', bodyId(10)));
   const salvaged = await salvage({ disk, store });
   expect(salvaged.getPin(bodyId(10))).toMatchObject({ name: 'x', wasAccepted: false });
   expect((await salvaged.readBody(KEY, bodyId(10), 0, 99))?.bytes).toHaveLength(SHARD_BYTES);
@@ -138,7 +138,7 @@ test('a salvage also keeps a shard that only a PREPARE has pinned', async () => 
 test('survive a round that stages or pins their body again', async () => {
   const { store } = await createStore();
   await store.stage(KEY, bodyId(1), Buffer.alloc(5, 'x'));
-  await store.pinShard(KEY, 'x', bodyId(6));
+  await store.hold(KEY, () => store.pinShard(KEY, 'x', bodyId(6)));
   expect(await readHistory(store)).toEqual(HISTORY);
 });
 
@@ -189,7 +189,7 @@ describe('without a code', () => {
     const { disk, store: first } = await replaceWithMultipart(3);
     const { record } = assertDefined(await first.loadPinnedRecord(KEY, ballot(2)), 'a pin');
     for (const [path] of disk.files()) if (path.includes('/bodies/')) disk.loseFile(path);
-    first.invalidateBodyHandle(KEY, bodyId(1));
+    await first.hold(KEY, () => first.invalidateBodyHandle(KEY, bodyId(1)));
     expect(await first.readBody(KEY, bodyId(1), 0, 12)).toBeNull();
     await first.accept(KEY, 'x', ballot(3), assertDefined(record, 'a record'));
     await stageFile(first, KEY, bodyId(1), Buffer.alloc(12, 'x'));

@@ -31,6 +31,8 @@ export interface BodyLimits {
   readonly handlesMax: number;
   /** Files that the inventory compares with one walk of the index, at 17 bytes of memory each. */
   readonly inventoryFilesMax: number;
+  /** Orphans that one round of the inventory reports, at about 300 bytes of memory each. */
+  readonly inventoryOrphansMax: number;
   /** An extra pause after each step of the inventory, which makes that of a small store last. */
   readonly inventoryPauseMs: number;
 }
@@ -45,6 +47,7 @@ export const BODY_LIMITS: BodyLimits = {
   stagingTtlMs: STAGING_TTL_MS,
   handlesMax: 64,
   inventoryFilesMax: 1_000_000,
+  inventoryOrphansMax: 50_000,
   inventoryPauseMs: 0,
 };
 

@@ -33,6 +33,8 @@ const LIMITS = { ...BODY_LIMITS, inlineBytesMax: 50, chunkBytes: 100, inventoryF
 const id = (n: number): BodyId => n.toString(16).padStart(4, '0').repeat(8) as BodyId;
 const key = (n: number): ReturnType<typeof buildKeyAt> => buildKeyAt(n * 2 ** 32);
 const path = (n: number): string => getBodyPath(DIRECTORY, id(n));
+const confirm = (store: LocalStore, n: number): Promise<unknown> =>
+  store.hold(key(n), () => store.confirmBody(key(n), id(n)));
 
 /** The inventory takes one step per millisecond of the clock. */
 class Fixture {
@@ -158,6 +160,20 @@ describe('the inventory', () => {
     expect(f.listOrphans()).toEqual([id(4)]);
   });
 
+  test('reports many orphans in rounds, as the earlier ones are swept', async () => {
+    const f = await Fixture.create(1);
+    for (const n of [2, 3, 4, 5, 6]) await f.open(n);
+    await f.restart(undefined, { bodies: { ...LIMITS, inventoryOrphansMax: 2 } });
+    await f.put(4);
+    for (const round of [[2, 3], [5, 6], []]) {
+      await f.step(80, 1000);
+      expect(f.listOrphans()).toEqual(round.map(id));
+      await f.store.dropUnreferenced(f.store.listUnreferenced(0), 0);
+    }
+    await f.store.whenInventoryEnds;
+    expect(f.disk.files().flatMap(([file]) => (file.startsWith(ROOT) ? file : []))).toEqual([path(1), path(4)]);
+  });
+
   const RACES: Record<string, (f: Fixture) => Promise<unknown>> = {
     'an upload over an orphan': async (f) => (await f.open(1)).finish(CONTENT),
     'a write over an orphan': (f) => f.put(1),
@@ -200,7 +216,7 @@ describe('the inventory', () => {
     await f.step();
     expect([1, 2, 3, 4].map((n) => f.has(n))).toEqual([true, true, false, false]);
     expect(f.store.isTakingInventory).toBe(true);
-    await expect(f.store.confirmBody(key(2), id(2))).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
+    await expect(confirm(f.store, 2)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
     await f.step(60, 100);
     expect(f.store.isTakingInventory).toBe(false);
   });
@@ -233,7 +249,8 @@ describe('the sample', () => {
     expect(f.store.inventoryStatus).toEqual({ progress: 0, mayLackFiles: true });
     await f.restart(stallListings, options);
     expect(f.store.inventoryStatus).toEqual({ progress: expect.closeTo(0.5), mayLackFiles: false });
-    expect(NUMBERS.filter((n) => f.store.confirmBody(key(n), id(n)) === null)).toHaveLength(SAMPLE_FILES);
+    const results = await Promise.all(NUMBERS.map((n) => confirm(f.store, n)));
+    expect(results.filter((result) => result === null)).toHaveLength(SAMPLE_FILES);
     f.disk.loseFile(path(1));
     await f.store.readBody(key(1), id(1), 0, 1);
     expect(f.store.inventoryStatus?.mayLackFiles).toBe(true);
@@ -298,7 +315,7 @@ describe('after a torn write, orphans are set aside', () => {
 
 describe('before the inventory is complete', () => {
   const CHECKS: Record<string, (store: LocalStore) => unknown> = {
-    confirmBody: (store) => store.confirmBody(key(1), id(1)),
+    confirmBody: (store) => confirm(store, 1),
     'a claim': (store) => store.findReferences([{ key: null, bodyId: deriveLinkId(id(1), id(2)) }]),
     'a repeated link': (store) => store.linkBody(key(1), key(2), deriveLinkId(id(1), id(2)), id(1)),
   };
@@ -318,7 +335,7 @@ describe('before the inventory is complete', () => {
       const open = disk.open.bind(disk);
       disk.open = (file, mode) => (file === path(1) ? opening.promise : open(file, mode));
     });
-    const confirming = f.store.confirmBody(key(1), id(1));
+    const confirming = confirm(f.store, 1);
     await f.put(1);
     opening.reject(createSystemError('ENOENT', 'open'));
     await confirming;

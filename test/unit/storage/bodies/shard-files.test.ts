@@ -105,8 +105,8 @@ describe('a shard file', () => {
     expect(await store.readBody(KEY, ID, SHARD_BYTES - 1, 1)).not.toBeNull();
     await store.dropRegisters([{ key: OTHER_KEY, accepted: ballot(1) }]);
     await waitTicks(2);
-    store.invalidateBodyHandle(KEY, ID);
-    store.invalidateBodyHandle(OTHER_KEY, LINK);
+    await store.hold(KEY, () => store.invalidateBodyHandle(KEY, ID));
+    await store.hold(OTHER_KEY, () => store.invalidateBodyHandle(OTHER_KEY, LINK));
     expect([await read(store), await read(store, OTHER_KEY, LINK), listFiles(disk)]).toEqual([null, INTACT, []]);
   });
 
@@ -136,11 +136,11 @@ describe('a shard file', () => {
     for (const id of [ID, bodyId(2)]) destroyFooter(disk, getBodyPath(DIRECTORY, id));
     expect([await read(store), await read(store, OTHER_KEY, bodyId(2))]).toEqual([INTACT, INTACT]);
     expect((await store.readDamagedChunk(KEY, ID, 0, CHUNK_BYTES))?.shard).toEqual(SHARD);
-    expect([peek(store).hasBody(KEY, ID), store.pinShard(KEY, KEY, ID), store.totals().missingShards]).toEqual([
-      false,
-      null,
-      1,
-    ]);
+    expect([
+      peek(store).hasBody(KEY, ID),
+      await store.hold(KEY, () => store.pinShard(KEY, KEY, ID)),
+      store.totals().missingShards,
+    ]).toEqual([false, null, 1]);
     const summary = peek(store).getSummary(KEY);
     expect(summary && (await describeCorruptRecord(store, KEY, summary))).toMatchObject({
       body: { size: BODY.length, dataShards: 2 },
@@ -191,11 +191,11 @@ describe('a shard file', () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
     await assignSlot(store, 0, [tokenRange(0, 0)]);
-    expect([peek(store).hasBody(KEY, ID), store.pinShard(KEY, KEY, ID), await read(store)]).toEqual([
-      false,
-      null,
-      INTACT,
-    ]);
+    expect([
+      peek(store).hasBody(KEY, ID),
+      await store.hold(KEY, () => store.pinShard(KEY, KEY, ID)),
+      await read(store),
+    ]).toEqual([false, null, INTACT]);
     await stageShard(store, KEY, ID, 0, 'shard');
     expect([peek(store).hasBody(KEY, ID), (await read(store))?.bytes]).toEqual([true, getShard(0)]);
   });
@@ -245,13 +245,13 @@ describe('two files of one shard that differ despite their checksums', () => {
   test('allow the one that is known to be wrong to be replaced, but not with the same bytes', async () => {
     const store = await createWrongAndRight();
     const { body } = buildCodedRecord(1, LINK);
-    store.markWrongShard(OTHER_KEY, LINK);
+    await store.hold(OTHER_KEY, () => store.markWrongShard(OTHER_KEY, LINK));
     expect([await store.linkIdenticalBody(OTHER_KEY, body), await read(store, OTHER_KEY, LINK)]).toEqual([
       true,
       INTACT,
     ]);
     await stageShard(store, KEY, deriveLinkId(ID, '2'.repeat(16)));
-    store.markWrongShard(OTHER_KEY, LINK);
+    await store.hold(OTHER_KEY, () => store.markWrongShard(OTHER_KEY, LINK));
     expect(await store.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
   });
 });
@@ -342,7 +342,7 @@ describe('a displaced shard', () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
     await stageShard(store, KEY, ID, SLOT, 'shard');
-    store.markWrongShard(KEY, ID);
+    await store.hold(KEY, () => store.markWrongShard(KEY, ID));
     await stageShard(store, KEY, ID, 0, 'shard');
     expect(store.listDisplacedShards(ID)).toEqual([]);
   });
@@ -378,7 +378,7 @@ describe('a pinned shard', () => {
     const clock = createTestClock();
     const { disk, store } = await createStore({ stagedBodiesMax: 2 }, { clock });
     await stageShard(store, KEY, ID);
-    await store.pinShard(KEY, 'name', ID);
+    await store.hold(KEY, () => store.pinShard(KEY, 'name', ID));
     for (const n of [1, 2, 3]) await stageShard(store, OTHER_KEY, bodyId(n));
     clock.advance(2 * BODY_LIMITS.stagingTtlMs);
     await store.discardBody(KEY, ID);
@@ -397,7 +397,7 @@ describe('a pinned shard', () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
     await store.accept(KEY, KEY, ballot(2), buildCodedRecord(1, ID));
-    await store.pinShard(KEY, KEY, ID);
+    await store.hold(KEY, () => store.pinShard(KEY, KEY, ID));
     expect(listPins(store)).toEqual([]);
     await remove(store);
     expect(listPins(store)).toEqual([[ID, KEY, true]]);
@@ -412,7 +412,7 @@ describe('a pinned shard', () => {
     const purge = (hlc: number): Promise<number> => store.purgeTombstones([{ key: KEY, ballot: ballot(hlc) }]);
     await stageShard(store, KEY, ID);
     await store.promise(KEY, KEY, ballot(2), null);
-    await store.pinShard(KEY, KEY, ID);
+    await store.hold(KEY, () => store.pinShard(KEY, KEY, ID));
     expect([await purge(2), store.totals().emptyRegisters]).toEqual([0, 1]);
     await store.releasePin(KEY, ID, 'delete');
     expect([await purge(1), await purge(2), store.totals().emptyRegisters]).toEqual([0, 1, 0]);
@@ -424,7 +424,7 @@ describe('a pinned shard', () => {
     await remove(first);
     await first.purgeTombstones([{ key: KEY, ballot: ballot(9) }]);
     await stageShard(first, OTHER_KEY, bodyId(2));
-    await first.pinShard(OTHER_KEY, 'other', bodyId(2));
+    await first.hold(OTHER_KEY, () => first.pinShard(OTHER_KEY, 'other', bodyId(2)));
     await assignSlot(first, SLOT, [tokenRange(0, 0)]);
     const store = await restart(disk, first, from);
     expect(listPins(store)).toEqual([
@@ -441,7 +441,7 @@ describe('a pinned shard', () => {
     async (how) => {
       const { disk, store: first } = await createStore();
       await stageShard(first, KEY, ID);
-      await first.pinShard(KEY, KEY, ID);
+      await first.hold(KEY, () => first.pinShard(KEY, KEY, ID));
       const bytes = disk.snapshot().get(PATH) ?? Buffer.alloc(0);
       disk.loseFile(PATH);
       expect(await read(first)).toBe(null);
@@ -472,10 +472,10 @@ describe('a pinned shard', () => {
     const { store } = await createStore({ stagedBodiesMax: 1 });
     await putShard(store, KEY, ID, 1);
     await stageShard(store, OTHER_KEY, bodyId(1));
-    await store.pinShard(OTHER_KEY, 'other', bodyId(1));
+    await store.hold(OTHER_KEY, () => store.pinShard(OTHER_KEY, 'other', bodyId(1)));
     await stageShard(store, OTHER_KEY, bodyId(2));
-    expect(store.pinShard(OTHER_KEY, 'other', bodyId(2))).toBe(null);
-    await expect(store.pinShard(OTHER_KEY, 'other', bodyId(1))).resolves.toBeUndefined();
+    expect(await store.hold(OTHER_KEY, () => store.pinShard(OTHER_KEY, 'other', bodyId(2)))).toBe(null);
+    await expect(store.hold(OTHER_KEY, () => store.pinShard(OTHER_KEY, 'other', bodyId(1)))).resolves.toBeUndefined();
     await remove(store);
     expect(listPins(store)).toEqual([
       [bodyId(1), 'other', false],
@@ -499,7 +499,10 @@ describe('a pinned shard', () => {
         await assignSlot(store);
         for (let n = 1; n <= 5; n++) {
           await stageShard(store, KEY, bodyId(n));
-          await Promise.all([store.promise(KEY, KEY, ballot(n), null), store.pinShard(KEY, KEY, bodyId(n))]);
+          await Promise.all([
+            store.promise(KEY, KEY, ballot(n), null),
+            store.hold(KEY, () => store.pinShard(KEY, KEY, bodyId(n))),
+          ]);
           required.add(bodyId(n));
           promised = n;
           if (n !== 2) await store.accept(KEY, KEY, ballot(n), buildCodedRecord(n, bodyId(n)));
