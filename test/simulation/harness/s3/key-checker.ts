@@ -102,7 +102,8 @@ export class KeyChecker {
     const { versions } = this.#state;
     const isMarkerAdded = current?.seq === write.seq;
     const deleted = versions.findIndex((version) => isRowChanged(write, version));
-    const index = isMarkerAdded ? 0 : Math.max(deleted, 0);
+    // A delete marker that was never archived has no row change when it expires with the last versions.
+    const index = isMarkerAdded || current === null ? 0 : Math.max(deleted, 0);
     const victim = versions[index];
     if (victim === undefined) this.#fail('I27', `a job committed ${write.seq} to a key without versions`);
     if (!isMarkerAdded) this.#replayBatch(write, versions.slice(index + 1));
