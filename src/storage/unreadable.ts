@@ -42,6 +42,16 @@ export async function catchUnreadable<T>(pendingRead: Promise<T>): Promise<T | n
   }
 }
 
+/** Returns null if the read fails with DHT_ERR_DATA_DAMAGED; other errors propagate. */
+export async function catchDamaged<T>(pendingRead: Promise<T>): Promise<T | null> {
+  try {
+    return await pendingRead;
+  } catch (error) {
+    if (getErrnoCode(error) === 'DHT_ERR_DATA_DAMAGED') return null;
+    throw error;
+  }
+}
+
 /** Rejects if the read fails. If it fails with EIO, and so does a second attempt, calls `onUnreadable` first. */
 export async function readOrReport<T>(read: () => Promise<T>, onUnreadable: () => void): Promise<T> {
   try {

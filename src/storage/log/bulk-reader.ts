@@ -31,7 +31,7 @@ import type { WriteAheadLog } from './write-ahead-log.ts';
 export interface BulkReaderDeps {
   readonly clock: Clock;
   readonly disk: Disk;
-  readonly index: Pick<KeyIndex, 'find'>;
+  readonly index: Pick<KeyIndex, 'find' | 'hold'>;
   readonly log: Pick<WriteAheadLog, 'segments' | 'durablePosition'>;
   readonly cache: Pick<LogCache, 'view' | 'put'>;
   readonly space: Pick<SpaceGuard, 'view' | 'measureFreeBytes'>;
@@ -206,7 +206,7 @@ class LogPass {
     while (await this.#locations.take((item) => locations.push(LOCATION.read(item))))
       for await (const results of reader.read(locations.splice(0))) {
         for (const [location, stored] of results)
-          if (stored === null) this.#requestIfMoved(location);
+          if (stored === null) await this.#requestIfMoved(location);
           else this.#addRecord(location, stored);
         await this.#pause(results.length);
       }
@@ -252,8 +252,9 @@ class LogPass {
   }
 
   /** Records move only to the end of the log, which this pass has yet to reach. */
-  #requestIfMoved(location: Location): void {
-    const entry = this.#deps.index.find(location.key);
+  async #requestIfMoved(location: Location): Promise<void> {
+    const { index } = this.#deps;
+    const entry = await index.hold(location.key, () => index.find(location.key)).catch(() => null);
     if (entry?.kind === 'object' && entry.recordAt > location.position)
       this.#request({ ...location, position: entry.recordAt, bytes: entry.recordBytes });
   }

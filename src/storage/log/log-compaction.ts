@@ -6,13 +6,14 @@
  * The move is a no-op if the index no longer points to that position, so it cannot undo a newer write, even on replay.
  * Checking, appending and applying happen in one synchronous step.
  *
- * The index is scanned first, then each segment is read sequentially. Data is verified before it is copied. A corrupt
- * record or body is reported and left in place, which pins its segment until the item is repaired or deleted.
+ * Live data is found by one walk of the index, unless the index is much larger than the segments. Then they are parsed
+ * and their keys looked up, and only a segment that this may not empty needs a walk. Missing an item loses nothing,
+ * because compaction deletes nothing.
  *
- * Cost: one index scan and one read of each segment. Memory is one read window plus 47 bytes per live item.
+ * Data is verified before it is copied. A corrupt record or body is reported and left in place, which pins its segment
+ * until the item is repaired or deleted.
  *
- * Rejected alternatives: parsing the segment batch by batch (corruption in dead data would abort compaction);
- * incrementally maintained liveness counters (a miscount would delete data).
+ * Memory is one read window or log batch, plus 47 bytes for each of about MAX_LISTED_ITEMS.
  *
  * Source: [LFS] "Segment cleaning mechanism"; [Bitcask]; protocol#log.
  */
@@ -20,15 +21,16 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import { BUCKET_COUNT } from '../index/bucket-table.ts';
-import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
+import { ALL_POSITIONS } from '../index/key-index.ts';
+import { parseDamagedBatch, type ParsedRecord } from './damaged-batch.ts';
+import { WindowedReader, WINDOW_BYTES } from './windowed-reader.ts';
 import { verifyInlineBody, type WriteAheadLog } from './write-ahead-log.ts';
-import { BODY_IN_FILE, BODY_PREFIX_BYTES, SEGMENT_HEADER_BYTES } from './log-format.ts';
+import { BATCH_HEADER_BYTES, BODY_IN_FILE, BODY_PREFIX_BYTES, parseBatchHeader } from './log-format.ts';
 import type { LogRecord } from './log-record.ts';
-import { LogSegments, type Segment } from './log-segments.ts';
+import { findSegment, type Segment } from './log-segments.ts';
 import type { StoreState } from '../store-state.ts';
 import { parseAcceptedRecord } from './stored-record.ts';
-import { catchUnreadable } from '../unreadable.ts';
+import { catchDamaged, catchUnreadable } from '../unreadable.ts';
 
 export interface LogCompactionDeps {
   readonly log: WriteAheadLog;
@@ -44,25 +46,31 @@ export interface LogCompactionDeps {
 
 export interface CompactionResult {
   readonly copiedBytes: number;
-  /** Segments that must be kept because they contain an unreadable record or body. */
+  /** Segments that must be kept because a record, body or index entry is unreadable. */
   readonly corruptSegments: ReadonlySet<number>;
 }
 
-/** Bytes of a segment read into memory at a time. */
-const WINDOW_BYTES = 4 * 1024 * 1024;
 /** Maximum items and bytes copied before yielding to the event loop. */
 const COPY_BATCH_ITEMS = 250;
 const COPY_BATCH_BYTES = 512 * 1024;
 /** Multiplier for both batch limits when compaction is behind. */
 const BACKLOG_BATCH_MULTIPLIER = 4;
-/** For throttling, 16 scanned bytes of the index count as 1 byte of I/O, and each live entry that is found as 128. */
-const SCAN_COST_DIVISOR = 16;
-const LIVE_ENTRY_COST_BYTES = 128;
-/** The index scan awaits the throttle after this much work. */
-const SCAN_BATCH_COST_BYTES = 64 * 1024;
-/** Equals the default segment size. */
-const MIN_GROUP_BYTES = 64 * 1024 * 1024;
+/** Bounds the index reads that a client's request can wait behind. */
+const HOLD_ITEMS = 64;
+/** A walk is sequential, so it is cheaper than lookups while the segments have this many bytes per index entry. */
+const MIN_BYTES_PER_WALKED_ENTRY = 16;
+/** The walk awaits the throttle after this many entries, each of which counts as this much I/O. */
+const WALK_PAGE_ENTRIES = 50_000;
+const WALKED_ENTRY_COST_BYTES = 4;
+/** The walk pauses to copy once it has found this many items. */
+const MAX_LISTED_ITEMS = 250_000;
+/** If a window has more bytes than this for each item, its items are read one by one. */
+const MAX_READ_BYTES_PER_ITEM = 256 * 1024;
 
+/** Parsing misses a body that another key has accepted, so a segment that is compacted again gets a walk. */
+const parsedSegments = new WeakSet<Segment>();
+
+/** A record or body that may be live. */
 interface LiveItem {
   readonly position: number;
   readonly bytes: number;
@@ -72,22 +80,9 @@ interface LiveItem {
   readonly bodyId: BodyId | null;
 }
 
-/**
- * Divides segments into groups, one for each call to `compactSegments`. Each call scans the whole index, so a group is
- * at least as large as the index. With a fixed size, compacting a store would take time quadratic in its key count.
- */
-export function groupSegments(segments: readonly Segment[], indexBytes: number): readonly (readonly Segment[])[] {
-  const groups: Segment[][] = [];
-  let bytes = Infinity;
-  for (const segment of segments) {
-    if (bytes >= Math.max(MIN_GROUP_BYTES, indexBytes)) {
-      groups.push([]);
-      bytes = 0;
-    }
-    groups.at(-1)?.push(segment);
-    bytes += getSegmentEnd(segment) - segment.position;
-  }
-  return groups;
+interface LoadedItem extends LiveItem {
+  readonly segment: Segment;
+  readonly stored: Buffer;
 }
 
 /** Copies the live data out of closed segments. Rejects if the log fails or the store is closing. */
@@ -95,102 +90,141 @@ export async function compactSegments(
   deps: LogCompactionDeps,
   segments: readonly Segment[],
 ): Promise<CompactionResult> {
-  const compaction = new Compaction(deps, segments);
-  await compaction.findLiveItems();
-  return compaction.copy();
+  const compaction = new Compaction(deps);
+  const bytes = segments.reduce((sum, segment) => sum + getSegmentEnd(segment) - segment.position, 0);
+  const prefersWalk = bytes >= MIN_BYTES_PER_WALKED_ENTRY * deps.state.index.registers;
+  const remaining: Segment[] = [];
+  for (const segment of segments)
+    if (prefersWalk || parsedSegments.has(segment) || !(await compaction.copyByParsing(segment)))
+      remaining.push(segment);
+  if (remaining.length > 0) await compaction.copyByWalking(remaining);
+  // The copies must be durable before they are reported.
+  if (segments.length > 0) await deps.log.commit();
+  return { copiedBytes: compaction.copiedBytes, corruptSegments: compaction.corruptSegments };
 }
 
 class Compaction {
+  copiedBytes = 0;
+  readonly corruptSegments = new Set<number>();
   readonly #deps: LogCompactionDeps;
-  readonly #segments: readonly Segment[];
-  /** Live items by segment number and window index. */
-  readonly #liveItems: ReadonlyMap<number, readonly LiveItemList[]>;
-  readonly #segmentsByPosition: Pick<LogSegments, 'find'>;
-  #copiedBytes = 0;
-  readonly #corruptSegments = new Set<number>();
+  /** Items that wait to be moved within one hold. */
+  readonly #queue: LoadedItem[] = [];
   /** Items and bytes copied since the last yield. */
   #batchItems = 0;
   #batchBytes = 0;
 
-  constructor(deps: LogCompactionDeps, segments: readonly Segment[]) {
+  constructor(deps: LogCompactionDeps) {
     this.#deps = deps;
-    this.#segments = segments;
-    this.#liveItems = new Map(
-      segments.map((segment) => [
-        segment.number,
-        Array.from(
-          { length: Math.ceil((getSegmentEnd(segment) - segment.position) / WINDOW_BYTES) },
-          () => new LiveItemList(),
-        ),
-      ]),
-    );
-    this.#segmentsByPosition = new LogSegments(segments.toSorted((a, b) => a.position - b.position));
   }
 
-  async findLiveItems(): Promise<void> {
-    const { state, throttle } = this.#deps;
-    const { ids, locations } = state.snapshotStaged();
+  /** Returns false if the segment is damaged, or has a body whose key is unknown. */
+  async copyByParsing(segment: Segment): Promise<boolean> {
+    const { log, state, throttle } = this.#deps;
+    const source = new WindowedReader(log.segments, getSegmentEnd(segment), () => Promise.resolve(), 0);
+    let position = segment.position;
+    let throttledPosition = position;
+    while (position < source.size) {
+      const batch = await readBatch(source, position, log.salt);
+      if (batch === null) break;
+      const { items, payload } = batch;
+      if (
+        items.some(
+          ({ key, bodyId, position: at }) => key === null && bodyId !== null && !state.isBodyAt(null, bodyId, at),
+        )
+      )
+        break;
+      position += BATCH_HEADER_BYTES;
+      for (const item of items)
+        if (item.bodyId === null || state.getPin(item.bodyId) === null)
+          await this.#enqueue({ ...item, segment, stored: sliceItem(payload, position, item) });
+      position += payload.length;
+      if (position - throttledPosition < COPY_BATCH_BYTES && position < source.size) continue;
+      await throttle(position - throttledPosition);
+      throttledPosition = position;
+    }
+    await this.#drainQueue();
+    parsedSegments.add(segment);
+    return position >= source.size;
+  }
+
+  async copyByWalking(segments: readonly Segment[]): Promise<void> {
+    const found = new LiveItemsByWindow(segments);
+    const { ids, locations } = this.#deps.state.snapshotStaged();
     locations.forEach(({ at, size }, i) => {
-      this.#addLiveItem(at, size, null, ids[i] ?? null);
+      found.add(at, size, null, ids[i] ?? null);
     });
-    let costBytes = 0;
-    for (let bucket = state.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = state.index.nextBucket(bucket + 1)) {
-      const entries = state.index.readBucket(bucket);
-      visitLogPositions(entries, (recordAt, recordBytes, bodyAt, bodyBytes, entryAt) => {
-        if (this.#findSegment(recordAt) === null && this.#findSegment(bodyAt) === null) return;
-        const { key, bodyId } = readEntryIds(bucket, entries, entryAt);
-        // An index entry has the compact format only if the body precedes the record.
-        this.#addLiveItem(bodyAt, bodyBytes, key, bodyId);
-        this.#addLiveItem(recordAt, recordBytes, key, null);
-        costBytes += LIVE_ENTRY_COST_BYTES;
-      });
-      costBytes += entries.bytes.length / SCAN_COST_DIVISOR;
-      if (costBytes < SCAN_BATCH_COST_BYTES) continue;
-      await throttle(costBytes);
-      costBytes = 0;
-    }
+    let after: ObjectKey | null = null;
+    do {
+      const page: { next: ObjectKey | null } | null = await catchDamaged(this.#walkPage(after, found));
+      if (page === null) for (const { number } of segments) this.corruptSegments.add(number);
+      after = page?.next ?? null;
+      if (after === null || found.count >= MAX_LISTED_ITEMS)
+        for (const { segment, from, items } of found.take()) await this.#copyWindow(segment, from, items);
+    } while (after !== null);
   }
 
-  async copy(): Promise<CompactionResult> {
-    for (const segment of this.#segments) {
-      for (const [number, items] of (this.#liveItems.get(segment.number) ?? []).entries()) {
-        if (items.count > 0) await this.#copyWindow(segment, segment.position + number * WINDOW_BYTES, items);
-      }
-    }
-    // The copies must be durable before they are reported.
-    await this.#deps.log.commit();
-    return { copiedBytes: this.#copiedBytes, corruptSegments: this.#corruptSegments };
+  async #walkPage(after: ObjectKey | null, found: LiveItemsByWindow): Promise<{ next: ObjectKey | null }> {
+    const { state, throttle } = this.#deps;
+    let next: ObjectKey | null = null;
+    let count = 0;
+    await state.index.walk(ALL_POSITIONS, after, (entry) => {
+      if (found.covers(entry.bodyAt)) found.add(entry.bodyAt, entry.size, entry.key, entry.bodyId);
+      if (found.covers(entry.recordAt)) found.add(entry.recordAt, entry.recordBytes, entry.key, null);
+      if (++count < WALK_PAGE_ENTRIES) return 'continue';
+      next = entry.key;
+      return 'stop';
+    });
+    await throttle(count * WALKED_ENTRY_COST_BYTES);
+    return { next };
   }
 
   async #copyWindow(segment: Segment, from: number, items: LiveItemList): Promise<void> {
     const { log, throttle } = this.#deps;
     const size = Math.min(WINDOW_BYTES, getSegmentEnd(segment) - from);
-    const window =
-      (await catchUnreadable(segment.file.read(SEGMENT_HEADER_BYTES + from - segment.position, size))) ??
-      Buffer.alloc(0);
-    await throttle(size);
+    const maxBytes = items.count * MAX_READ_BYTES_PER_ITEM;
+    const window = size <= maxBytes ? await catchUnreadable(log.segments.read(from, size)) : null;
+    await throttle(Math.min(size, maxBytes));
     for (let i = 0; i < items.count; i++) {
       const item = items.get(i);
-      const length = item.bodyId === null ? item.bytes : BODY_PREFIX_BYTES + item.bytes;
-      const inWindow = window.subarray(item.position - from, item.position - from + length);
-      const storedBytes =
-        inWindow.length === length ? inWindow : await catchUnreadable(log.read(item.position, length));
-      if (storedBytes === null) {
+      const length = getStoredBytes(item);
+      const inWindow = window && sliceItem(window, from, item);
+      const stored = inWindow?.length === length ? inWindow : await catchUnreadable(log.read(item.position, length));
+      if (stored === null) {
         // Keep the segment: the error may be transient, and scrub detects whether live data was lost.
-        this.#corruptSegments.add(segment.number);
+        this.corruptSegments.add(segment.number);
         this.#deps.onCorruption(`the log is unreadable at position ${item.position}`, item.key);
-        continue;
-      }
-      while (!this.#move(item, storedBytes, segment)) await log.commit();
-      await this.#yieldIfNeeded(length);
+      } else await this.#enqueue({ ...item, segment, stored });
     }
+    await this.#drainQueue();
+  }
+
+  async #enqueue(item: LoadedItem): Promise<void> {
+    if (this.#queue.push(item) === HOLD_ITEMS) await this.#drainQueue();
+  }
+
+  async #drainQueue(): Promise<void> {
+    const items = this.#queue.splice(0);
+    if (await this.#moveAll(items)) return;
+    for (const item of items) if (!(await this.#moveAll([item]))) this.corruptSegments.add(item.segment.number);
+  }
+
+  /** Returns false, and moves nothing, if the index entry of an item is damaged. */
+  async #moveAll(items: readonly LoadedItem[]): Promise<boolean> {
+    const { log, state } = this.#deps;
+    const keys = new Set(items.flatMap(({ key }) => key ?? []));
+    const moving = state.index.hold([...keys], async () => {
+      for (const item of items) {
+        while (!this.#move(item)) await log.commit();
+        await this.#yieldIfNeeded();
+      }
+      return true;
+    });
+    return (await catchDamaged(moving)) ?? false;
   }
 
   /** Commits and yields to the event loop after each batch of copies. */
-  async #yieldIfNeeded(bytes: number): Promise<void> {
+  async #yieldIfNeeded(): Promise<void> {
     const { log, throttle, isBehind } = this.#deps;
-    this.#batchItems++;
-    this.#batchBytes += bytes;
     const factor = isBehind() ? BACKLOG_BATCH_MULTIPLIER : 1;
     if (this.#batchItems < factor * COPY_BATCH_ITEMS && this.#batchBytes < factor * COPY_BATCH_BYTES) return;
     const batchBytes = this.#batchBytes;
@@ -203,27 +237,27 @@ class Compaction {
   /**
    * Moves an item if it is still live. Returns false if the current batch is full; the caller must commit and retry.
    */
-  #move(item: LiveItem, storedBytes: Buffer, segment: Segment): boolean {
+  #move(item: LoadedItem): boolean {
     const { state } = this.#deps;
-    const { position: at, key, bodyId } = item;
+    const { position: at, key, bodyId, segment, stored } = item;
     if (bodyId !== null) {
       if (!state.isBodyAt(key, bodyId, at)) return true;
-      const body = verifyInlineBody(storedBytes, item.bytes);
+      const body = verifyInlineBody(stored, item.bytes);
       if (body !== null) return this.#append({ kind: 'move-body', key, bodyId, from: at }, body);
       if (key === null) state.markBodyLost(key, bodyId, at);
-      else this.#corruptSegments.add(segment.number);
+      else this.corruptSegments.add(segment.number);
       this.#deps.onCorruption(`checksum mismatch in the body at log position ${at}`, key);
       return true;
     }
     const entry = key === null ? null : state.index.find(key);
     if (key === null || entry === null || entry.recordAt !== at) return true;
-    const loaded = parseAcceptedRecord(storedBytes, item.bytes);
+    const loaded = parseAcceptedRecord(stored, item.bytes);
     if (loaded !== null)
       return this.#append(
         { kind: 'move-record', key, name: loaded.name, ballot: entry.accepted, from: at, record: loaded.record },
         null,
       );
-    this.#corruptSegments.add(segment.number);
+    this.corruptSegments.add(segment.number);
     this.#deps.onCorruption(`checksum mismatch in the record at log position ${at}`, key);
     return true;
   }
@@ -234,30 +268,96 @@ class Compaction {
     try {
       const at = log.append(record, body, 'none');
       state.apply(record, at, body?.length ?? 0, now());
-      this.#copiedBytes += at.recordBytes + (body?.length ?? 0);
+      const bytes = at.recordBytes + (body?.length ?? 0);
+      this.copiedBytes += bytes;
+      this.#batchBytes += bytes;
+      this.#batchItems++;
       return true;
     } catch (error) {
       if (error instanceof DhtError && error.code === 'DHT_ERR_OVERLOADED') return false;
       throw error;
     }
   }
+}
 
-  /** Returns null unless the position is being compacted. BODY_IN_FILE is a sentinel, not a position. */
-  #findSegment(at: number): Segment | null {
-    return at > BODY_IN_FILE ? this.#segmentsByPosition.find(at) : null;
-  }
+/** Returns null if the batch at the position is damaged. `source` is addressed by log position. */
+async function readBatch(
+  source: WindowedReader,
+  position: number,
+  salt: Buffer,
+): Promise<{ readonly items: readonly LiveItem[]; readonly payload: Buffer } | null> {
+  const header = parseBatchHeader(await source.read(position, BATCH_HEADER_BYTES), 0, salt);
+  if (header?.position !== position) return null;
+  const payloadAt = position + BATCH_HEADER_BYTES;
+  const payload = await source.read(payloadAt, header.payloadBytes);
+  const { records, firstDamage, unparsedFrom } = parseDamagedBatch(payload, header.count);
+  if (firstDamage !== null || unparsedFrom !== null) return null;
+  return { items: records.flatMap((record) => toItem(record, payloadAt) ?? []), payload };
+}
 
-  #addLiveItem(at: number, bytes: number, key: ObjectKey | null, bodyId: BodyId | null): void {
-    const segment = this.#findSegment(at);
-    if (segment === null) return;
-    this.#liveItems
-      .get(segment.number)
-      ?.[Math.floor((at - segment.position) / WINDOW_BYTES)]?.add(at, bytes, key, bodyId);
-  }
+function toItem({ record, start, end, bodyBytes }: ParsedRecord, payloadAt: number): LiveItem | null {
+  if ('record' in record) return { position: payloadAt + start, bytes: end - start, key: record.key, bodyId: null };
+  if (bodyBytes === null || !('staged' in record || 'bodyId' in record)) return null;
+  const bodyId = 'staged' in record ? record.staged : record.bodyId;
+  return { position: payloadAt + end, bytes: bodyBytes, key: record.key, bodyId };
+}
+
+function getStoredBytes({ bodyId, bytes }: LiveItem): number {
+  return bodyId === null ? bytes : BODY_PREFIX_BYTES + bytes;
+}
+
+/** `data` starts at log position `from`. */
+function sliceItem(data: Buffer, from: number, item: LiveItem): Buffer {
+  return data.subarray(item.position - from, item.position - from + getStoredBytes(item));
 }
 
 function getSegmentEnd(segment: Segment): number {
   return segment.end ?? segment.position;
+}
+
+/** Groups the items of some segments by the read window in which they start. */
+class LiveItemsByWindow {
+  count = 0;
+  readonly #segments: readonly Segment[];
+  readonly #sortedSegments: readonly Segment[];
+  /** By the log position of the window. */
+  readonly #lists = new Map<number, LiveItemList>();
+
+  constructor(segments: readonly Segment[]) {
+    this.#segments = segments;
+    this.#sortedSegments = segments.toSorted((a, b) => a.position - b.position);
+  }
+
+  covers(at: number): boolean {
+    return this.#findSegment(at) !== null;
+  }
+
+  /** Ignores an item of another segment. */
+  add(at: number, bytes: number, key: ObjectKey | null, bodyId: BodyId | null): void {
+    const segment = this.#findSegment(at);
+    if (segment === null) return;
+    const from = at - ((at - segment.position) % WINDOW_BYTES);
+    const list = this.#lists.get(from) ?? new LiveItemList();
+    this.#lists.set(from, list);
+    list.add(at, bytes, key, bodyId);
+    this.count++;
+  }
+
+  /** Removes all items, in the given order of the segments. */
+  *take(): Generator<{ segment: Segment; from: number; items: LiveItemList }, void> {
+    for (const segment of this.#segments)
+      for (let from = segment.position; from < getSegmentEnd(segment); from += WINDOW_BYTES) {
+        const items = this.#lists.get(from);
+        if (items !== undefined) yield { segment, from, items };
+      }
+    this.#lists.clear();
+    this.count = 0;
+  }
+
+  /** BODY_IN_FILE is a sentinel, not a position. */
+  #findSegment(at: number): Segment | null {
+    return at > BODY_IN_FILE ? findSegment(this.#sortedSegments, at) : null;
+  }
 }
 
 const ITEM_BYTES = 47;

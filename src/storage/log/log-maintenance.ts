@@ -36,7 +36,7 @@ import { isOutOfSpace, isTransientDiskError } from '../bodies/disk-errors.ts';
 import { formatCheckpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { verifyCheckpoint } from '../checkpoint/checkpoint-reader.ts';
 import { writeCheckpoint, type Checkpoint } from '../checkpoint/checkpoint-writer.ts';
-import { compactSegments, groupSegments, type CompactionResult } from './log-compaction.ts';
+import { compactSegments } from './log-compaction.ts';
 import type { WriteAheadLog } from './write-ahead-log.ts';
 import { formatSegmentName } from './log-format.ts';
 import type { Segment } from './log-segments.ts';
@@ -139,7 +139,6 @@ const RECLAIM_COPY_FACTOR = 4;
 const MAX_PASSES_WITHOUT_REMOVAL = 3;
 
 const NO_OP = { kind: 'drop-registers', keys: [] } as const;
-const NOTHING_COPIED: CompactionResult = { copiedBytes: 0, corruptSegments: new Set() };
 
 /** Aborts a round when the store is closing. */
 class AbortedError extends Error {}
@@ -537,31 +536,17 @@ export class LogMaintenance {
   /** Compacts the segments and returns the bytes that the next checkpoint will reclaim. */
   async #compact(segments: readonly Segment[], throttle: (bytes: number) => Promise<void>): Promise<number> {
     const { log, state, clock, onCorruption } = this.#deps;
-    const usage = this.#usage;
-    let reclaimedBytes = 0;
-    for (const group of groupSegments(segments, state.index.allocatedBytes)) {
-      const liveSegments = group.filter(({ number }) => usage.liveBytes(number) > 0);
-      const { copiedBytes, corruptSegments: corrupt } =
-        liveSegments.length === 0
-          ? NOTHING_COPIED
-          : await compactSegments(
-              {
-                log,
-                state,
-                onCorruption,
-                now: () => clock.monotonicNow(),
-                throttle,
-                isBehind: () => this.#isOversized(),
-              },
-              liveSegments,
-            );
-      this.#copiedBytes += copiedBytes;
-      this.#compactedSegments += liveSegments.length;
-      for (const number of corrupt) this.#corruptSegments.add(number);
-      for (const { number, position, end } of group)
-        if (!corrupt.has(number)) reclaimedBytes += (end ?? position) - position;
-      reclaimedBytes -= copiedBytes;
-    }
+    const liveSegments = segments.filter(({ number }) => this.#usage.liveBytes(number) > 0);
+    const { copiedBytes, corruptSegments: corrupt } = await compactSegments(
+      { log, state, onCorruption, now: () => clock.monotonicNow(), throttle, isBehind: () => this.#isOversized() },
+      liveSegments,
+    );
+    this.#copiedBytes += copiedBytes;
+    this.#compactedSegments += liveSegments.length;
+    for (const number of corrupt) this.#corruptSegments.add(number);
+    let reclaimedBytes = -copiedBytes;
+    for (const { number, position, end } of segments)
+      if (!corrupt.has(number)) reclaimedBytes += (end ?? position) - position;
     return reclaimedBytes;
   }
 

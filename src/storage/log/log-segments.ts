@@ -69,11 +69,11 @@ export class LogSegments {
 
   /** Returns the segment that contains the position, or null. */
   find(position: number): Segment | null {
-    return this.#find(position);
+    return findSegment(this.#segments, position);
   }
 
   async read(position: number, length: number): Promise<Buffer> {
-    const segment = assertDefined(this.#find(position), 'segment for log position');
+    const segment = assertDefined(findSegment(this.#segments, position), 'segment for log position');
     segment.readers++;
     try {
       return await segment.file.read(SEGMENT_HEADER_BYTES + position - segment.position, length);
@@ -97,18 +97,19 @@ export class LogSegments {
   async close(): Promise<void> {
     for (const segment of this.#segments) await segment.file.close();
   }
+}
 
-  #find(position: number): OpenSegment | null {
-    let low = 0;
-    let high = this.#segments.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#segments[middle]?.position ?? 0) <= position) low = middle + 1;
-      else high = middle;
-    }
-    const candidate = this.#segments[low - 1];
-    return candidate === undefined || (candidate.end !== null && position >= candidate.end) ? null : candidate;
+/** Returns the segment that contains the position, or null. The segments must be sorted. */
+export function findSegment<S extends Segment>(segments: readonly S[], position: number): S | null {
+  let low = 0;
+  let high = segments.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((segments[middle]?.position ?? 0) <= position) low = middle + 1;
+    else high = middle;
   }
+  const candidate = segments[low - 1];
+  return candidate === undefined || (candidate.end !== null && position >= candidate.end) ? null : candidate;
 }
 
 function getSegmentBytes(segment: { readonly position: number }, end: number): number {

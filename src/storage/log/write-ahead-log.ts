@@ -151,6 +151,10 @@ export class WriteAheadLog {
     return this.#options.segmentBytes;
   }
 
+  get salt(): Buffer {
+    return this.#options.salt;
+  }
+
   get segments(): LogSegments {
     return this.#segments;
   }

@@ -1,19 +1,18 @@
 /** Background work on a large index must take bounded steps, and must decode only the entries that it needs. */
 import { hash } from 'node:crypto';
-import { afterEach, describe, expect, jest, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { Disk, DiskFile } from '../../../../src/common/ports/disk.ts';
 import { CHECKPOINT_BLOCK_BYTES } from '../../../../src/storage/checkpoint/checkpoint-format.ts';
 import { writeCheckpoint } from '../../../../src/storage/checkpoint/checkpoint-writer.ts';
 import { COMPACT_FORMAT, NOTHING_ACCEPTED } from '../../../../src/storage/index/entry-format.ts';
-import { compactSegments } from '../../../../src/storage/log/log-compaction.ts';
 import { LogSegments } from '../../../../src/storage/log/log-segments.ts';
 import type { WriteAheadLog } from '../../../../src/storage/log/write-ahead-log.ts';
 import { StoreState } from '../../../../src/storage/store-state.ts';
 import { assignSlot, putShard, SHARD_OPTIONS } from '../shard-fixture.ts';
 import { ballot, bodyId, buildKeyAt, buildLiveRecord, node, openStoreOrThrow, storeOptions } from '../store-fixture.ts';
-import { createTestClock, createTestDisk } from '../test-disk.ts';
+import { createTestDisk } from '../test-disk.ts';
 import { peek } from '../../../support/peek.ts';
 
 const SEGMENT_BYTES = 1_000_000;
@@ -49,14 +48,6 @@ function createLog(segmentCount: number): WriteAheadLog {
   return log as WriteAheadLog;
 }
 
-/** Decoding an entry makes two strings, for its key and its body ID. */
-function watchDecoding(): () => number {
-  const spy = jest.spyOn(Buffer.prototype as Buffer, 'toString');
-  return () => spy.mock.calls.length / 2;
-}
-
-afterEach(() => void jest.restoreAllMocks());
-
 describe('a large index', () => {
   test('a checkpoint buffers a bounded amount while writes touch buckets faster than its rate limit', async () => {
     const [bucketCount, bucketBytes] = [64, CHECKPOINT_BLOCK_BYTES / 2];
@@ -81,24 +72,6 @@ describe('a large index', () => {
     );
     expect(result?.checkpoint.bytes).toBeGreaterThan(bucketCount * bucketBytes);
     expect(Math.max(...writeSizes)).toBeLessThan(4 * CHECKPOINT_BLOCK_BYTES);
-  });
-
-  test('compaction decodes only the entries of its own segments, a few hundred at a time', async () => {
-    const state = createState(22_000, 200);
-    const log = createLog(3);
-    const countDecoded = watchDecoding();
-    const decodedAtPauses = [0];
-    const throttle = (): Promise<void> => {
-      decodedAtPauses.push(countDecoded());
-      return Promise.resolve();
-    };
-    const deps = { log, state, throttle, now: createTestClock().monotonicNow, isBehind: () => false };
-    const segments = log.segments.all().filter(({ number }) => number !== 1);
-    // The segments have no files, so compaction ends after its scan of the index.
-    await expect(compactSegments({ ...deps, onCorruption: () => undefined }, segments)).rejects.toThrow('read');
-    expect(countDecoded()).toBe(22_000 - SEGMENT_BYTES / ENTRY_LOG_BYTES);
-    const steps = [...decodedAtPauses, countDecoded()].map((count, i) => count - (decodedAtPauses[i - 1] ?? 0));
-    expect(Math.max(...steps)).toBeLessThan(1_000);
   });
 
   test.each([[makeKey(1)], [null]])('lists every link of a body with the key %s', async (key) => {

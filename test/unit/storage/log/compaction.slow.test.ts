@@ -2,10 +2,12 @@
  * Compaction must bound the log size under overwrites, change only the location of data, and never undo a concurrent
  * change.
  */
-import { describe, expect, test } from '@jest/globals';
+import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
-import type { DiskFile } from '../../../../src/common/ports/disk.ts';
-import { groupSegments } from '../../../../src/storage/log/log-compaction.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
+import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
+import { compactSegments, type CompactionResult } from '../../../../src/storage/log/log-compaction.ts';
+import { WriteAheadLog } from '../../../../src/storage/log/write-ahead-log.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../../src/storage/log/log-format.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
@@ -19,7 +21,7 @@ import {
   buildLiveRecord,
   openStoreOrThrow,
 } from '../store-fixture.ts';
-import { createTestRandom, createTestDisk, waitTicks, tick } from '../test-disk.ts';
+import { createTestClock, createTestRandom, createTestDisk, waitTicks, tick } from '../test-disk.ts';
 import { peek } from '../../../support/peek.ts';
 
 const CHECKPOINT_BYTES = 20_000;
@@ -42,22 +44,6 @@ const getLogBytes = (disk: SimDisk): number =>
   listSegments(disk).reduce((sum, path) => sum + (disk.snapshot().get(path)?.length ?? 0), 0);
 
 describe('compaction', () => {
-  test.each([1, 10, 100])('scans no more index bytes than it compacts, with %d million keys', (millions) => {
-    const segmentBytes = 2 ** 26;
-    const indexBytes = millions * 64e6;
-    const segments = Array.from({ length: 20 * millions }, (_, number) => ({
-      number,
-      position: number * segmentBytes,
-      end: (number + 1) * segmentBytes,
-      file: {} as DiskFile,
-    }));
-    const groups = groupSegments(segments, indexBytes);
-    expect(groups.flat()).toEqual(segments);
-    expect((groups.length - 1) * indexBytes).toBeLessThanOrEqual(segments.length * segmentBytes);
-    // The size of a group bounds the memory for its live items.
-    for (const group of groups) expect(group.length * segmentBytes).toBeLessThan(indexBytes + segmentBytes);
-  });
-
   test.each(['random order', 'sequential order'] as const)(
     'bounds the log at twice the live data plus a few checkpoint intervals under overwrites in %s',
     async (order) => {
@@ -184,5 +170,68 @@ describe('compaction', () => {
     if (indexEntry === null) throw new Error('no index entry');
     await expect(store.load(makeKey(1001), indexEntry)).rejects.toThrow();
     expect((await store.readBody(makeKey(1002), bodyId(3), 0, BODY_BYTES))?.bytes).toEqual(makeBody(3));
+  });
+});
+
+describe('compaction of one segment of a large index', () => {
+  afterEach(() => void jest.restoreAllMocks());
+
+  /** Key 1 is overwritten, key 2 is live, and body 3 is staged. */
+  async function createFixture() {
+    const disk = createTestDisk('large');
+    const store = await openStoreOrThrow(disk.boot());
+    const append = jest.spyOn(WriteAheadLog.prototype, 'append');
+    for (const n of [1, 2]) await put(store, makeKey(n), n);
+    await store.stage(makeKey(3), bodyId(3), makeBody(3));
+    const log = append.mock.contexts[0] as WriteAheadLog;
+    const { state } = store;
+    jest.spyOn(KeyIndex.prototype, 'registers', 'get').mockReturnValue(10_000);
+    const walk = jest.spyOn(state.index, 'walk');
+    const deps = { log, state, now: createTestClock().monotonicNow, throttle: tick, isBehind: () => false };
+    let version = 10;
+    const compact = async (index: number): Promise<CompactionResult & { walks: number; bodies: unknown[] }> => {
+      log.requestRotation();
+      await put(store, makeKey(1), version++);
+      append.mockClear();
+      walk.mockClear();
+      const result = await compactSegments(
+        { ...deps, onCorruption: jest.fn() },
+        log.segments.all().slice(index, index + 1),
+      );
+      const bodies = append.mock.calls.flatMap(([, body]) => body?.[0] ?? []).sort();
+      return { ...result, walks: walk.mock.calls.length, bodies };
+    };
+    const acceptStaged = (key: ObjectKey): Promise<void> =>
+      store.accept(key, 'late', ballot(3), buildLiveRecord(ballot(3), bodyId(3), BODY_BYTES));
+    return { disk, store, compact, acceptStaged };
+  }
+
+  test('copies all live data without a walk', async () => {
+    const { compact } = await createFixture();
+    expect(await compact(0)).toMatchObject({ walks: 0, bodies: [2, 3] });
+    expect(await compact(0)).toMatchObject({ walks: 1, copiedBytes: 0 });
+  });
+
+  test('walks after damage in dead data, and for a body that was moved without its key', async () => {
+    const { disk, compact, acceptStaged } = await createFixture();
+    disk.flipBit(`${DIRECTORY}/log/000001.seg`, SEGMENT_HEADER_BYTES + 60, 1);
+    expect(await compact(0)).toMatchObject({ walks: 1, bodies: [2, 3], corruptSegments: new Set() });
+    await acceptStaged(makeKey(3));
+    expect(await compact(1)).toMatchObject({ walks: 1, bodies: [2, 3] });
+  });
+
+  test('finds a body that another key has accepted at the second attempt', async () => {
+    const { compact, acceptStaged } = await createFixture();
+    await acceptStaged(makeKey(4));
+    expect([(await compact(0)).bodies, (await compact(0)).bodies]).toEqual([[2], [3]]);
+  });
+
+  test('continues after a damaged index entry, and keeps the segment', async () => {
+    const { store, compact } = await createFixture();
+    const { index } = store.state;
+    const hold = index.hold.bind(index);
+    index.hold = (keys, run) =>
+      keys.includes(makeKey(2)) ? Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', 'lost block')) : hold(keys, run);
+    expect(await compact(0)).toMatchObject({ bodies: [3], corruptSegments: new Set([1]) });
   });
 });
