@@ -26,9 +26,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/volume/identity-file.ts', STORE, [
     ['release 0.5.0 starts after a torn write', 'Math.max(format, INVENTORY_VERSION)', 'format'],
   ]),
-  ...createMutants('src/storage/volume/store-directory.ts', STORE, [
-    ['a rollback sweeps the files of a torn write', "allowsRollback ? 'all' : 'staged'", "'staged'"],
-  ]),
   ...createMutants(
     'src/migration/minio-files.ts',
     ['test/unit/migration/conversion/deletion/reclaim.test.ts'],

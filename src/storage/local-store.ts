@@ -128,7 +128,6 @@ export interface LocalStoreOptions {
   readonly space: SpaceTuning;
   /** See `StoreDirectoryOptions`. */
   readonly mayRename?: boolean;
-  readonly allowsRollback?: boolean;
   /** Test only: makes a small store use temporary files. */
   readonly bulkRead?: BulkReadTuning;
   /** Test only: acknowledges changes before the fsync, violating R1. */

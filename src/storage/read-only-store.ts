@@ -18,18 +18,19 @@ import { BodyVerifier } from './bodies/body-verifier.ts';
 import { openIfExists } from './bodies/disk-errors.ts';
 import { parseDisplacedFiles, type DisplacedFile } from './bodies/displaced-shards.ts';
 import { listBodyFiles, type StoredFile } from './bodies/stored-files.ts';
+import type { IndexEntry } from './index/entry-format.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
 import { verifyInlineBody } from './log/write-ahead-log.ts';
-import type { BodyIdentity, DamagedChunk } from './register-store.ts';
+import type { BodyIdentity, DamagedChunk, NamedPage, RegisterSummary } from './register-store.ts';
 import { findIdentityCorrection, findLogCorrections, toReadOnlyDisk, type Corrections } from './salvage/corrections.ts';
 import { replayLossily, type SalvagedLog } from './salvage/lossy-replay.ts';
 import { reconstructIdentity } from './salvage/lost-identity.ts';
 import { recoverStore, type StoreRecoveryOutcome } from './store-recovery.ts';
 import { StoreState } from './store-state.ts';
 import { SystemCopyFile } from './system-copy-file.ts';
-import { catchUnreadable, readWithRetry } from './unreadable.ts';
+import { catchDamaged, catchUnreadable, readWithRetry } from './unreadable.ts';
 import { hasIdentityFile, readIdentity, type Identity } from './volume/identity-file.ts';
 import { readMinLogEnd } from './volume/log-end-file.ts';
 
@@ -156,14 +157,29 @@ export class ReadOnlyStore {
     this.gapEnd = gap === undefined ? 0 : gap.position + (gap.bytes ?? Infinity);
   }
 
+  /** @throws DhtError DHT_ERR_DATA_DAMAGED if the index entry is unreadable. */
+  readSummary(key: ObjectKey): Promise<RegisterSummary | null> {
+    return this.state.index.hold(key, () => this.state.getSummary(key));
+  }
+
+  /** Like `readSummary`, but with the log positions. */
+  readEntry(key: ObjectKey): Promise<IndexEntry | null> {
+    const { index } = this.state;
+    return index.hold(key, () => index.find(key));
+  }
+
+  scanNames(...request: Parameters<StoreState['scanNames']>): Promise<NamedPage> {
+    return Promise.resolve(this.state.scanNames(...request));
+  }
+
   /** Whether a gap in the log may have held a later change of the key. */
-  mayBeOutdated(key: ObjectKey): boolean {
-    return (this.state.index.find(key)?.recordAt ?? 0) < this.gapEnd;
+  async mayBeOutdated(key: ObjectKey): Promise<boolean> {
+    return this.gapEnd > 0 && ((await catchDamaged(this.readEntry(key)))?.recordAt ?? 0) < this.gapEnd;
   }
 
   /** Returns the body of the key's accepted record, or null unless it is intact and stored in the log. */
   async readInlineBody(key: ObjectKey): Promise<Buffer | null> {
-    const { bodyAt = 0, size = 0 } = this.state.index.find(key) ?? {};
+    const { bodyAt = 0, size = 0 } = (await this.readEntry(key)) ?? {};
     return await this.readInlineBodyAt(bodyAt, size);
   }
 
@@ -179,7 +195,7 @@ export class ReadOnlyStore {
 
   /** Returns the accepted record. Rejects if there is none, or if it is corrupt or unreadable. */
   async load(key: ObjectKey): Promise<ObjectRecord> {
-    const { recordAt = 0, recordBytes = 0 } = this.state.index.find(key) ?? {};
+    const { recordAt = 0, recordBytes = 0 } = (await this.readEntry(key)) ?? {};
     const record = await this.loadAt(recordAt, recordBytes);
     if (record === null) throw createDamageError(`checksum mismatch in the record at log position ${recordAt}`);
     return record;
@@ -187,9 +203,10 @@ export class ReadOnlyStore {
 
   /** Yields each place where this node may have the body, first the one that its log names. */
   async *listCopies(key: ObjectKey, body: RecordBody): AsyncGenerator<OpenCopy, void, void> {
-    const { disk, directory } = this;
+    const { disk, directory, state } = this;
+    const now = this.#deps.clock.monotonicNow();
     const { bodyId, size, digest } = body;
-    const location = this.state.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
+    const location = await catchDamaged(state.index.hold(key, () => state.locateBody(key, bodyId, now)));
     if (location !== null && location.at !== BODY_IN_FILE) {
       const label = `the body at log position ${location.at}`;
       return yield async () => {

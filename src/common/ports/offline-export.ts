@@ -65,7 +65,7 @@ export interface OfflineCluster {
   readonly coverage: RingCoverage;
   readonly skipped: readonly SkippedLogRange[];
   /** Whether a skipped part of a log may have held a later change of the key. */
-  mayBeOutdated(name: string): boolean;
+  mayBeOutdated(name: string): Promise<boolean>;
   /** Rejects if a node has been started since its directory was opened. */
   checkStillStopped(): Promise<void>;
   close(): Promise<void>;

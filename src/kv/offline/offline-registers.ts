@@ -11,6 +11,7 @@ import {
 } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../common/domain/cluster/hasher.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { encodeCursor, getResumeBound, parseCursor } from '../../common/domain/registers/list-cursor.ts';
 import { describeUnreadableRecord, isLostRecord } from '../../common/domain/registers/lost-record.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
@@ -28,16 +29,17 @@ import type { NotApplied, Registers } from '../../common/domain/registers/regist
 import type { LiveRecord, ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { getSlice } from '../../common/encoding/system-record-encoding.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { toMemoryCopy, type OpenCopy } from '../../storage/read-only-store.ts';
+import { toMemoryCopy, type OpenCopy, type ReadOnlyStore } from '../../storage/read-only-store.ts';
 import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import type { RegisterSummary } from '../../storage/register-store.ts';
+import { catchDamaged } from '../../storage/unreadable.ts';
 import { FailoverReader } from './failover-reader.ts';
 import type { StoppedNodes } from './stopped-nodes.ts';
 
 /** What one replica, or one copy of the system records, holds for a register. */
 interface Candidate extends Pick<RegisterSummary, 'accepted' | 'version' | 'kind' | 'size' | 'isHidden'> {
   readonly dataShards?: number;
-  readonly load: () => Promise<ObjectRecord>;
+  readonly load: () => Promise<ObjectRecord | null>;
   /** Set for a copy of the system records, which includes the body. */
   readonly openBody?: OpenCopy;
 }
@@ -74,7 +76,7 @@ class MergedStores {
 
   async get({ name, wantBody }: GetRequest): Promise<GetOutcome> {
     const copies = isSystemName(name) ? await this.#readSystemCopies(name) : [];
-    const winners = this.#selectReadable(name, [...this.#findCandidates(name), ...copies]);
+    const winners = await this.#selectReadable(name, [...(await this.#findCandidates(name)), ...copies]);
     if (winners[0]?.kind !== 'object') return { kind: 'absent' };
     const record = await this.#load(name, winners);
     if (record === null) {
@@ -97,13 +99,13 @@ class MergedStores {
     if (delimiter !== null || (cursor !== null && position?.kind !== 'name'))
       return { kind: 'failed', code: 'DHT_ERR_REQUEST_INVALID', detail: 'unsupported delimiter or cursor' };
     const start = position === null ? from : getResumeBound(position);
-    const pages = this.#nodes.stores.map(({ state }) => state.scanNames(prefix, start, limit));
+    const pages = await Promise.all(this.#nodes.stores.map((store) => store.scanNames(prefix, start, limit)));
     const allNames = [...new Set(pages.flatMap(({ entries }) => entries.map(({ name }) => name)))].sort(compareNames);
     // Each page is complete up to the first `limit` names of the union.
     const names = allNames.slice(0, limit);
     const objects: ListedObject[] = [];
     for (const name of names) {
-      const winners = this.#selectReadable(name, this.#findCandidates(name));
+      const winners = await this.#selectReadable(name, await this.#findCandidates(name));
       const [winner] = winners;
       if (winner?.kind !== 'object' || (winner.isHidden && options.includesHidden !== true)) continue;
       const record = options.records === 'all' ? await this.#load(name, winners) : undefined;
@@ -122,36 +124,35 @@ class MergedStores {
    * Like `selectWinners`, but omits a coded write that was never chosen, because these directories may have too few of
    * its shards. One that may have been acknowledged always wins, so that an outdated version cannot pass for current.
    */
-  #selectReadable(name: string, candidates: readonly Candidate[]): readonly Candidate[] {
+  async #selectReadable(name: string, candidates: readonly Candidate[]): Promise<readonly Candidate[]> {
     const winners = selectWinners(candidates);
     const { dataShards = 1, version = ZERO_BALLOT } = winners[0] ?? {};
     // The version is the lowest ballot under which the record was ever proposed.
-    if (dataShards === 1 || !this.#nodes.isUnchosen(name, version)) return winners;
+    if (dataShards === 1 || !(await this.#nodes.isUnchosen(name, version))) return winners;
     const rest = candidates.filter((candidate) => !winners.includes(candidate));
     // A previous replica, which has no ballot here, must not win.
-    return rest.every(({ accepted }) => equalBallots(accepted, ZERO_BALLOT)) ? [] : this.#selectReadable(name, rest);
+    return rest.every(({ accepted }) => equalBallots(accepted, ZERO_BALLOT))
+      ? []
+      : await this.#selectReadable(name, rest);
   }
 
   /**
    * A previous replica misses later deletes, whose tombstones may have been purged. It therefore counts only where the
    * current replicas lack a quorum, and only if none of them has purged a newer tombstone (R12).
    */
-  #findCandidates(name: string): readonly Candidate[] {
+  async #findCandidates(name: string): Promise<readonly Candidate[]> {
     const { keyBits } = this.#nodes.layout;
     const key = objectKey(name, keyBits);
     const { current, previous, hasQuorum } = this.#nodes.getReplicas(getNamePosition(name, keyBits));
-    const collect = (stores: typeof current): Candidate[] =>
-      stores.flatMap((store) => {
-        const summary = store.state.getSummary(key);
-        return summary === null || summary.kind === 'none' ? [] : [{ ...summary, load: () => store.load(key) }];
-      });
-    const candidates = collect(current);
+    const collect = async (stores: typeof current): Promise<Candidate[]> =>
+      (await Promise.all(stores.map((store) => readCandidates(store, key, name)))).flat();
+    const candidates = await collect(current);
     // Without its ballot, a previous replica cannot win, but can supply the last intact copy of the winning version.
-    if (hasQuorum && candidates.length > 0) return [...candidates, ...collect(previous).map(withoutBallot)];
+    if (hasQuorum && candidates.length > 0) return [...candidates, ...(await collect(previous)).map(withoutBallot)];
     if (hasQuorum) return candidates;
     const mayBePurged = ({ accepted }: Candidate): boolean =>
       candidates.length === 0 && current.some(({ state }) => compareBallots(accepted, state.getWatermark(key)) <= 0);
-    return [...candidates, ...collect(previous).filter((candidate) => !mayBePurged(candidate))];
+    return [...candidates, ...(await collect(previous)).filter((candidate) => !mayBePurged(candidate))];
   }
 
   /** Buckets, KMS keys and the keyring are never deleted, so an old copy cannot resurrect one. */
@@ -204,6 +205,18 @@ class MergedStores {
       this.#log.warn('Skipping a damaged replica', { register: name, detail: formatDiskError(error) });
     };
   }
+}
+
+/** Returns at most one. If the index is damaged at the key, it is searched by name. */
+async function readCandidates(store: ReadOnlyStore, key: ObjectKey, name: string): Promise<readonly Candidate[]> {
+  const toCandidates = (summary: RegisterSummary | null): Candidate[] =>
+    summary === null || summary.kind === 'none' ? [] : [{ ...summary, load: () => store.load(key) }];
+  const candidates = await catchDamaged(store.readSummary(key).then(toCandidates));
+  if (candidates !== null) return candidates;
+  const { entries } = await store.scanNames(name, null, 1);
+  return entries
+    .filter((entry) => entry.key === key)
+    .map((entry) => ({ ...entry, load: () => store.loadAt(entry.recordAt, entry.recordBytes) }));
 }
 
 function withoutBallot(candidate: Candidate): Candidate {

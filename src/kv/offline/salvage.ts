@@ -33,12 +33,12 @@ import type { NamedEntry } from '../../storage/register-store.ts';
 import { buildLostRecord } from '../../storage/salvage/lossy-replay.ts';
 import {
   correctFile,
-  findUnexplainedBodies,
   getSalvagedDirectory,
   LogRewriter,
   removeUnfinishedLog,
   setBodiesAside,
 } from '../../storage/salvage/salvage-writer.ts';
+import { findUnexplainedBodies } from '../../storage/salvage/unexplained-bodies.ts';
 import {
   raiseFormat,
   describeUnmigrated,
@@ -158,7 +158,7 @@ class NodeSalvage {
     const store = this.#store;
     const { directory, state } = store;
     if (store.identity.name === '') throw new DhtError('DHT_ERR_DATA_DAMAGED', `${directory}: the node's name is lost`);
-    const soleLayout = findSoleLayout(store);
+    const soleLayout = await findSoleLayout(store);
     const identity: Identity = {
       ...store.identity,
       logName: `log-${this.#id}`,
@@ -182,17 +182,25 @@ class NodeSalvage {
       if (pin.shard !== undefined && !this.#replayedPins.has(pin.bodyId))
         await this.#output.append({ ...pin, recordAt: 0, recordBytes: 0 });
     const logEnd = await this.#output.commit();
-    const bodyIds = await findUnexplainedBodies(disk, directory, state);
-    for (const bodyId of bodyIds) this.#report({ status: 'set-aside', bodyId });
-    await this.#flushReport();
+    await this.#setUnexplainedBodiesAside();
     if (!this.#options.isDryRun) {
-      await setBodiesAside(disk, directory, bodyIds);
       if (await hasIdentityFile(disk, directory))
         await correctFile(disk, getIdentityPath(directory), [], keepDirectory);
       this.#unfinishedLog = null;
       await writeIdentity(disk, directory, { ...identity, logEnd });
     }
     return soleLayout === null;
+  }
+
+  async #setUnexplainedBodiesAside(): Promise<void> {
+    const { disk } = this.#deps;
+    const { directory, state } = this.#store;
+    for await (const bodyIds of findUnexplainedBodies(disk, directory, state)) {
+      for (const bodyId of bodyIds) this.#report({ status: 'set-aside', bodyId });
+      await this.#flushReport();
+      if (this.#options.isDryRun) continue;
+      await setBodiesAside(disk, directory, bodyIds);
+    }
   }
 
   /** The copy of the system records can know of epochs that the log has lost. */
@@ -210,12 +218,15 @@ class NodeSalvage {
 
   async #copyRegisters(restored: ReadonlySet<ObjectKey>): Promise<void> {
     const { state } = this.#store;
-    let from: { name: string; isInclusive: boolean } | null = null;
+    let from = { name: '', isInclusive: true };
     for (let pages = 0; ; pages++) {
       if (pages % PAGES_PER_PROGRESS_LINE === 0)
         this.#deps.log.info('Verifying the records', { done: pages * PAGE_SIZE, total: state.index.registers });
-      const { entries, isLast } = state.scanNames('', from, PAGE_SIZE);
-      for (const entry of entries) if (!restored.has(entry.key)) await this.#copyRegister(entry);
+      const { entries, isLast } = await this.#store.scanNames('', from, PAGE_SIZE);
+      const keys = entries.map(({ key }) => key);
+      await state.index.hold(keys, async () => {
+        for (const entry of entries) if (!restored.has(entry.key)) await this.#copyRegister(entry);
+      });
       await this.#flushReport();
       if (isLast) return;
       from = { name: entries.at(-1)?.name ?? '', isInclusive: false };
@@ -226,7 +237,7 @@ class NodeSalvage {
     const { key, name, accepted: ballot } = entry;
     const store = this.#store;
     await this.#replayPinnedRecords(key);
-    const { bodyId = null, bodyAt: storedAt = 0, shard: indexed } = store.state.index.find(key) ?? {};
+    const { bodyId = null, bodyAt: storedAt = 0, shard: indexed } = (await store.readEntry(key)) ?? {};
     const record = entry.kind === 'tombstone' ? await this.#loadTombstone(entry) : await this.#load(key);
     let bodyAt = storedAt === BODY_IN_FILE ? BODY_IN_FILE : 0;
     const shard = storedAt === BODY_IN_FILE ? indexed : undefined;
@@ -239,7 +250,7 @@ class NodeSalvage {
     await this.#output.append(copy);
     if (record === null) this.#report({ status: 'lost', name });
     else if (entry.size > 0 && bytes === null && bodyAt === 0) this.#report({ status: 'body-lost', name });
-    else if (store.mayBeOutdated(key)) this.#report({ status: 'may-be-outdated', name });
+    else if (await store.mayBeOutdated(key)) this.#report({ status: 'may-be-outdated', name });
     // The gap may have held the row to which an overwrite moved the previous version.
     else if (
       store.overwrittenKeys.has(key) &&
@@ -271,11 +282,9 @@ class NodeSalvage {
   }
 
   /** Returns null if the record is corrupt. Any other failure must not pass for a loss. */
-  #load(key: ObjectKey): Promise<ObjectRecord | null> {
-    return this.#store.load(key).catch((error: unknown) => {
-      if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED') return null;
-      throw error;
-    });
+  async #load(key: ObjectKey): Promise<ObjectRecord | null> {
+    const entry = await this.#store.readEntry(key);
+    return entry && (await this.#store.loadAt(entry.recordAt, entry.recordBytes));
   }
 
   /**
@@ -293,7 +302,8 @@ class NodeSalvage {
       restored.add(key);
     };
     const authKey = objectKey(AUTH_REQUIRED_NAME, layout.keyBits);
-    const stored = Map.groupBy(listSystemEntries(store), ({ key }) => getSlice(key));
+    const hasAuthRecord = ((await store.readSummary(authKey))?.kind ?? 'none') !== 'none';
+    const stored = Map.groupBy(await listSystemEntries(store), ({ key }) => getSlice(key));
     for (let slice = 0; slice < SLICE_COUNT; slice++) {
       const { state, watermark, records } = await store.systemCopy.readSlice(layout.clusterId, slice);
       for (const record of records) if (await this.#isCopyBetter(record, watermark)) await restore(record);
@@ -303,7 +313,7 @@ class NodeSalvage {
         if (wasDeleted && state === 'intact' && accepted.epoch > ZERO_BALLOT.epoch)
           await restore({ key, name, accepted: watermark, record: buildTombstone(watermark), body: Buffer.alloc(0) });
       }
-      const isAuthUnknown = slice === getSlice(authKey) && state !== 'intact' && !store.state.index.isAccepted(authKey);
+      const isAuthUnknown = slice === getSlice(authKey) && state !== 'intact' && !hasAuthRecord;
       if (isAuthUnknown && store.gapEnd > 0) await restore(buildAuthRequiredRecord(layout));
     }
     return restored;
@@ -311,7 +321,7 @@ class NodeSalvage {
 
   async #isCopyBetter({ key, accepted }: SystemRecord, copyWatermark: Ballot): Promise<boolean> {
     const store = this.#store;
-    const summary = store.state.getSummary(key);
+    const summary = await store.readSummary(key);
     if (summary === null || summary.kind === 'none') {
       // An old copy may have missed a deletion whose tombstone has been purged (R12).
       const watermark = store.state.getWatermark(key);
@@ -336,8 +346,9 @@ class NodeSalvage {
 }
 
 /** Omits the records that have no copy. */
-function listSystemEntries({ state }: ReadOnlyStore): readonly NamedEntry[] {
-  return state.scanNames(SYSTEM_PREFIX, null, Infinity).entries.filter(({ name }) => !name.startsWith(USAGE_PREFIX));
+async function listSystemEntries(store: ReadOnlyStore): Promise<readonly NamedEntry[]> {
+  const { entries } = await store.scanNames(SYSTEM_PREFIX, null, Infinity);
+  return entries.filter(({ name }) => !name.startsWith(USAGE_PREFIX));
 }
 
 function buildTombstone(version: Ballot): ObjectRecord {

@@ -3,7 +3,7 @@ import { createInitialLayout } from '../../cluster/layout/initial-layout.ts';
 import type { ClusterId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { SALVAGE_AUTHOR } from '../../common/domain/cluster/restore.ts';
-import type { TokenRange } from '../../common/domain/cluster/ring-position.ts';
+import { ALL_POSITIONS } from '../../storage/index/key-index.ts';
 import type { ReadOnlyStore } from '../../storage/read-only-store.ts';
 
 /** The default settings. They have no effect until a second node joins. */
@@ -15,7 +15,7 @@ const EPOCH_JUMP = 100;
  * Returns the layout of a node that is certainly the only member of its cluster, or else null. A gap may have held a
  * layout with more members, or the only layout.
  */
-export function findSoleLayout({ identity, state, gapEnd }: ReadOnlyStore): Layout | null {
+export async function findSoleLayout({ identity, state, gapEnd }: ReadOnlyStore): Promise<Layout | null> {
   const { nodeId, name, keyBits } = identity;
   const { layout } = state.node;
   if (layout !== null && (layout.members.length > 1 || layout.members[0]?.nodeId !== nodeId)) return null;
@@ -24,7 +24,8 @@ export function findSoleLayout({ identity, state, gapEnd }: ReadOnlyStore): Layo
   // Release 0.3.0 did not store the members in the identity file.
   if (state.node.toLogRecords().some(({ kind }) => kind === 'peer-position')) return null;
   let epoch = 0;
-  const scan = state.visitRange({ from: 0, to: 0 } as TokenRange, null, (_key, { promised }) => {
+  const scan = await state.index.walk(ALL_POSITIONS, null, (entry) => {
+    const { promised } = entry.decode();
     epoch = Math.max(epoch, promised.epoch);
     const isExplained = promised.nodeId === nodeId || promised.epoch <= (layout?.epoch ?? 0);
     return isExplained ? 'continue' : 'stop';

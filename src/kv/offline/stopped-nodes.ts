@@ -12,6 +12,7 @@ import type { Disk } from '../../common/ports/disk.ts';
 import type { RingCoverage } from '../../common/ports/offline-export.ts';
 import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
+import { catchDamaged } from '../../storage/unreadable.ts';
 import { describeUnmigrated, hasIdentityFile, listLogs } from '../../storage/volume/identity-file.ts';
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { isSystemEntry } from '../../common/domain/drives/system-entries.ts';
@@ -83,22 +84,24 @@ export class StoppedNodes {
   }
 
   /** Whether a gap in a log may have held a later change of the register, which no other store rules out. */
-  mayBeOutdated(name: string): boolean {
+  async mayBeOutdated(name: string): Promise<boolean> {
     const { keyBits } = this.layout;
     const { current, hasQuorum } = this.getReplicas(getNamePosition(name, keyBits));
-    return !hasQuorum && current.some((store) => store.mayBeOutdated(objectKey(name, keyBits)));
+    if (hasQuorum) return false;
+    for (const store of current) if (await store.mayBeOutdated(objectKey(name, keyBits))) return true;
+    return false;
   }
 
   /** Whether so many replicas have accepted only lower ballots that no quorum can have accepted this one (R4). */
-  isUnchosen(name: string, ballot: Ballot): boolean {
+  async isUnchosen(name: string, ballot: Ballot): Promise<boolean> {
     const { keyBits } = this.layout;
     const [key, position] = [objectKey(name, keyBits), getNamePosition(name, keyBits)];
     const { old } = findReplicaSets(this.layout, position);
-    const behind = this.getReplicas(position).current.filter(
-      (store) =>
-        isComplete(store) &&
-        old.includes(store.identity.nodeId) &&
-        compareBallots(store.state.getSummary(key)?.accepted ?? ZERO_BALLOT, ballot) < 0,
+    const reads = this.getReplicas(position)
+      .current.filter((store) => isComplete(store) && old.includes(store.identity.nodeId))
+      .map((store) => catchDamaged(store.readSummary(key).then((summary) => summary?.accepted ?? ZERO_BALLOT)));
+    const behind = (await Promise.all(reads)).filter(
+      (accepted) => accepted !== null && compareBallots(accepted, ballot) < 0,
     );
     return !isRecoveryLayout(this.layout) && behind.length >= majoritySize(old.length);
   }
@@ -190,7 +193,7 @@ async function openStore(deps: StoppedNodesDeps, directory: string): Promise<Rea
   }
   for (const file of outcome.store.corrections.keys())
     deps.log.warn('Reading a corrupt file with corrections', { file });
-  outcome.store.state.node.layout ??= findSoleLayout(outcome.store);
+  outcome.store.state.node.layout ??= await catchDamaged(findSoleLayout(outcome.store));
   if (outcome.store.state.node.layout === null)
     deps.log.warn('Skipping the records of a node that has not joined a cluster, or has lost its layout', {
       directory,

@@ -16,7 +16,7 @@ import { formatCheckpointName, parseCheckpointName } from '../checkpoint/checkpo
 import { readCheckpoint } from '../checkpoint/checkpoint-reader.ts';
 import type { ParsedRecord } from '../log/damaged-batch.ts';
 import { BATCH_HEADER_BYTES } from '../log/log-format.ts';
-import type { LogRecord } from '../log/log-record.ts';
+import { listRecordKeys, type LogRecord } from '../log/log-record.ts';
 import { LogSegments, type Segment } from '../log/log-segments.ts';
 import type { RegisterSummary } from '../register-store.ts';
 import type { StoreRecoveryDeps, StoreRecoveryOptions } from '../store-recovery.ts';
@@ -28,13 +28,15 @@ export interface SalvagedLog {
   readonly segments: LogSegments;
   readonly skipped: readonly SkippedLogRange[];
   /** The keys that existed before a gap and were overwritten after it. What they were in between is unknown. */
-  readonly overwrittenKeys: ReadonlySet<ObjectKey>;
+  readonly overwrittenKeys: Pick<ReadonlySet<ObjectKey>, 'has'>;
 }
 
 type PromiseRecord = Extract<LogRecord, { kind: 'promise' }>;
 
 /** The location of a record that is not in the log. Loading it fails. */
 const NOWHERE = { recordAt: 0, recordBytes: 0, bodyAt: 0 };
+/** With this many, every key counts as overwritten. */
+const MAX_OVERWRITTEN_KEYS = 250_000;
 
 /** Leaves the segments open. Rejects only on a disk error. */
 export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<SalvagedLog> {
@@ -45,25 +47,25 @@ export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecov
   let hasDamagedTail = false;
   for await (const scan of openSegments(deps.disk, options)) {
     lastPath = scan.path;
-    for await (const batch of scan.readBatches(position)) replay.applyBatch(scan.path, batch);
+    for await (const batch of scan.readBatches(position)) await replay.applyBatch(scan.path, batch);
     // A later batch shows by its position whether anything is missing before it.
     hasDamagedTail = scan.hasDamagedTail;
     if (scan.position === null) {
       await scan.file.close();
       continue;
     }
-    replay.skipTo(scan.path, scan.position);
+    await replay.skipTo(scan.path, scan.position);
     const previous = segments.pop();
     if (previous !== undefined) segments.push({ ...previous, end: Math.min(previous.end ?? Infinity, scan.position) });
     segments.push({ ...scan, position: scan.position, end: scan.position + scan.dataBytes });
   }
-  if (hasDamagedTail || segments.length === 0 || replay.position < options.minEnd) replay.skipTail(lastPath);
+  if (hasDamagedTail || segments.length === 0 || replay.position < options.minEnd) await replay.skipTail(lastPath);
   state.finishLoading();
   return {
     state,
     segments: new LogSegments(segments),
     skipped: replay.skipped,
-    overwrittenKeys: replay.overwrittenKeys,
+    overwrittenKeys: replay.overwrittenKeys.size < MAX_OVERWRITTEN_KEYS ? replay.overwrittenKeys : { has: () => true },
   };
 }
 
@@ -133,39 +135,43 @@ class LossyReplay {
     this.position = position;
   }
 
-  applyBatch(file: string, batch: ScannedBatch): void {
-    this.skipTo(file, batch.position);
+  async applyBatch(file: string, batch: ScannedBatch): Promise<void> {
+    await this.skipTo(file, batch.position);
     this.#promises = [this.#promises[1], []];
     const base = batch.position + BATCH_HEADER_BYTES;
     for (const parsed of batch.records) {
-      if (parsed.isIntact) this.#applyRecord(parsed, base);
+      if (parsed.isIntact)
+        await this.#state.index.hold(listRecordKeys(parsed.record), () => this.#applyRecord(parsed, base));
       else {
         const range = { file, position: base + parsed.start, bytes: parsed.end - parsed.start };
-        this.#skip({ ...range, isGap: !this.#attributeDamage(parsed.record) });
+        await this.#skip({ ...range, isGap: !(await this.#attributeDamage(parsed.record)) });
       }
     }
     this.position = batch.unparsedFrom === null ? batch.end : base + batch.unparsedFrom;
-    this.skipTo(file, batch.end);
+    await this.skipTo(file, batch.end);
+    // No file is deleted here, so the list would only grow.
+    this.#state.takeUnreferenced();
   }
 
-  skipTo(file: string, position: number): void {
+  async skipTo(file: string, position: number): Promise<void> {
     if (position <= this.position) return;
-    this.#skip({ file, position: this.position, bytes: position - this.position, isGap: true });
+    await this.#skip({ file, position: this.position, bytes: position - this.position, isGap: true });
     this.position = position;
   }
 
-  skipTail(file: string): void {
-    this.#skip({ file, position: this.position, bytes: null, isGap: true });
+  async skipTail(file: string): Promise<void> {
+    await this.#skip({ file, position: this.position, bytes: null, isGap: true });
   }
 
-  #skip(range: SkippedLogRange): void {
+  async #skip(range: SkippedLogRange): Promise<void> {
     this.skipped.push(range);
     if (!range.isGap) return;
     this.#gapAt = range.position;
-    for (const { key, name, ballot } of this.#promises.flat()) {
-      const accepted = this.#state.getSummary(key)?.accepted;
-      if (accepted !== undefined && compareBallots(ballot, accepted) > 0) this.#markLost(key, name);
-    }
+    for (const { key, name, ballot } of this.#promises.flat())
+      await this.#state.index.hold(key, () => {
+        const accepted = this.#state.getSummary(key)?.accepted;
+        if (accepted !== undefined && compareBallots(ballot, accepted) > 0) this.#markLost(key, name);
+      });
   }
 
   #applyRecord({ record, start, end, bodyBytes }: ParsedRecord, base: number): void {
@@ -175,6 +181,7 @@ class LossyReplay {
       const previous = this.#state.index.find(record.key);
       if (
         previous?.kind === 'object' &&
+        this.overwrittenKeys.size < MAX_OVERWRITTEN_KEYS &&
         previous.recordAt < this.#gapAt &&
         !equalBallots(previous.accepted, record.ballot)
       )
@@ -199,7 +206,7 @@ class LossyReplay {
   }
 
   /** Marks the key of a damaged record as lost. Returns false if the record may have changed an unknown key. */
-  #attributeDamage(record: LogRecord): boolean {
+  async #attributeDamage(record: LogRecord): Promise<boolean> {
     if (record.kind === 'adopt-layout') return false;
     if (record.kind !== 'accept' && record.kind !== 'move-record' && record.kind !== 'lost-record') return true;
     const nameKey = computeObjectKey(record.name, this.#keyBits);
@@ -208,9 +215,11 @@ class LossyReplay {
         ? record
         : (this.#promises.flat().findLast((promise) => promise.key === record.key || promise.key === nameKey) ?? {});
     if (key === undefined || name === undefined) return false;
-    const entry = this.#state.index.find(key);
-    const isCopy = entry !== null && equalBallots(entry.accepted, record.ballot);
-    if (!isCopy) this.#markLost(key, name);
+    await this.#state.index.hold(key, () => {
+      const entry = this.#state.index.find(key);
+      const isCopy = entry !== null && equalBallots(entry.accepted, record.ballot);
+      if (!isCopy) this.#markLost(key, name);
+    });
     return true;
   }
 

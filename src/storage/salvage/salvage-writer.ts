@@ -16,15 +16,7 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { isSystemEntry } from '../../common/domain/drives/system-entries.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import {
-  getBodiesDirectory,
-  getBodyDirectory,
-  getBodyPath,
-  getStagingDirectory,
-  getSetAsideDirectory,
-} from '../bodies/body-format.ts';
-import { BodyIdSet } from '../bodies/body-id-set.ts';
-import { listBodyDirectories, listStagedIds } from '../bodies/body-listing.ts';
+import { getBodyDirectory, getBodyPath, getStagingDirectory, getSetAsideDirectory } from '../bodies/body-format.ts';
 import { removeIfExists } from '../bodies/disk-errors.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import type { WatermarkMap } from '../index/watermark-map.ts';
@@ -34,8 +26,6 @@ import { LogSegments } from '../log/log-segments.ts';
 import { WindowedReader, WINDOW_BYTES } from '../log/windowed-reader.ts';
 import { WriteAheadLog } from '../log/write-ahead-log.ts';
 import type { RecoveredStore } from '../store-recovery.ts';
-import type { StoreState } from '../store-state.ts';
-import { readWithRetry } from '../unreadable.ts';
 import type { Identity } from '../volume/identity-file.ts';
 
 const SEGMENT_BYTES = 64 * 1024 * 1024;
@@ -100,21 +90,13 @@ async function createFile(
   await disk.syncDirectory(directory);
 }
 
-/**
- * Sets aside the torn tail of the log, and the uploads whose records it may contain.
- *
- * @param scope - `staged` omits the files that the log does not name. Finding those takes a listing of every directory.
- */
+/** Sets aside the torn tail of the log, and the staged uploads whose records it may contain. */
 export async function keepTornWrite(
   disk: Disk,
   directory: string,
   { state, segments, end, truncateTo }: RecoveredStore,
-  scope: 'staged' | 'all',
 ): Promise<{ readonly file: string; readonly bodyFiles: number }> {
-  const candidates =
-    scope === 'all'
-      ? await findUnexplainedBodies(disk, directory, state)
-      : state.listStagedFiles().filter((id) => state.getPin(id) === null);
+  const candidates = state.listStagedFiles().filter((id) => state.getPin(id) === null);
   const bodyIds: BodyId[] = [];
   for (const bodyId of candidates)
     if ((await disk.getFileId(getBodyPath(directory, bodyId)).catch(() => null)) !== null) bodyIds.push(bodyId);
@@ -122,26 +104,6 @@ export async function keepTornWrite(
   const [target, name] = [getSalvagedDirectory(directory), `torn-${end.position}`];
   await copyFile(disk, assertDefined(segments.last(), 'torn segment').file, truncateTo ?? 0, target, name);
   return { file: `${target}/${name}`, bodyFiles: bodyIds.length };
-}
-
-/** Returns the bodies that have a file, but that no accepted record or pin references. */
-export async function findUnexplainedBodies(
-  disk: Disk,
-  directory: string,
-  state: StoreState,
-): Promise<readonly BodyId[]> {
-  const files = new BodyIdSet();
-  const list = async (path: string): Promise<string[]> => (await readWithRetry(() => disk.list(path))) ?? [];
-  const rootNames = await disk.list(getBodiesDirectory(directory));
-  for await (const { bodyIds } of listBodyDirectories(list, directory, rootNames)) files.addDirectory(bodyIds);
-  const unexplained = new Set(await listStagedIds(disk, directory));
-  state.visitBodyFiles((bodyId, key) => {
-    if ((key !== null || state.getPin(bodyId) !== null) && files.mark(bodyId)) unexplained.delete(bodyId);
-  });
-  for (const bodyId of files.listUnmarked()) unexplained.add(bodyId);
-  // A record may have outlived the log record that says that its body is stored.
-  for (const { bodyId, at } of state.findBodiesWithoutFile(unexplained)) if (at === 0) unexplained.delete(bodyId);
-  return [...unexplained].sort();
 }
 
 /** Moves the files out of the reach of garbage collection. */

@@ -60,8 +60,6 @@ export interface StoreDirectoryOptions {
   readonly name: string;
   /** Whether `name` replaces another one in the identity file. Otherwise, that directory is `foreign`. */
   readonly mayRename?: boolean;
-  /** Whether release 0.5.0 must be able to open the directory at any time. Slows down a start after a torn write. */
-  readonly allowsRollback?: boolean;
   readonly keyBits: number;
   /**
    * Test only: reuses the node ID after a disk wipe, which is unsafe because the node has lost its Paxos state (R16).
@@ -253,19 +251,18 @@ async function removeUnusedBallast(disk: Disk, directory: string): Promise<boole
  */
 async function keepTornTail(
   deps: StoreDirectoryDeps,
-  { directory, allowsRollback = false }: StoreDirectoryOptions,
+  { directory }: StoreDirectoryOptions,
   identity: Identity,
   recovered: RecoveredStore,
 ): Promise<Pick<Identity, 'hasTornWrite'>> {
   const { disk, log } = deps;
   try {
-    const kept = await keepTornWrite(disk, directory, recovered, allowsRollback ? 'all' : 'staged');
+    const kept = await keepTornWrite(disk, directory, recovered);
     log.warn('Set aside an incomplete write at the end of the log, and the body files that it may refer to', kept);
   } catch (error) {
     if (!isOutOfSpace(error)) throw error;
     log.warn('No space to set aside an incomplete write at the end of the log', { directory });
   }
-  if (allowsRollback) return {};
   const change = { hasTornWrite: true } as const;
   await writeReclaimingBallast(deps, directory, () => writeIdentity(disk, directory, { ...identity, ...change }));
   return change;

@@ -515,7 +515,14 @@ class DamageRun {
   async #checkExport(): Promise<void> {
     this.#noteRebuiltNodes();
     const unnumbered = this.#findUnnumbered(({ disk }) => disk.hasCorruptFile(SEGMENT_SUFFIX));
-    const { bodies, reasons, mayBeOutdated } = await exportCopy(this.#sim, this.#cluster.nodes(), '', this.#chunkBytes);
+    const names = [...this.#values.keys(), ...this.#objects.flatMap((object) => [...object.names])];
+    const { bodies, reasons, mayBeOutdated } = await exportCopy(
+      this.#sim,
+      this.#cluster.nodes(),
+      '',
+      this.#chunkBytes,
+      names,
+    );
     const check = (name: string, expected: Buffer | undefined, isBodyLost = false): void => {
       const actual = bodies.get(name);
       if (actual === expected || (actual && expected?.equals(actual))) return;

@@ -16,6 +16,7 @@ export interface ExportResult {
   /** By name, why a body could not be read. */
   readonly reasons: ReadonlyMap<string, string>;
   /** Whether the export warns that the register may have had a later change. */
+  /** Knows the exported and the expected names. */
   readonly mayBeOutdated: (name: string) => boolean;
   /** Whether the export reports a range of a log that it could not interpret. */
   readonly hasGap: boolean;
@@ -29,6 +30,7 @@ export async function exportCopy(
   nodes: readonly SimNode[],
   prefix: string,
   chunkBytes: number = BODY_LIMITS.chunkBytes,
+  expectedNames: readonly string[] = [],
 ): Promise<ExportResult> {
   const { clock } = sim;
   const snapshots = nodes.map(({ disk }) => disk.takeSnapshot());
@@ -60,11 +62,14 @@ export async function exportCopy(
         : null;
     bodies.set(name, reader && (await readAllBytes(reader).catch(recordDamage)));
   }
+  const outdatedNames = new Set<string>();
+  for (const name of [...bodies.keys(), ...expectedNames])
+    if (await stopped.mayBeOutdated(name)) outdatedNames.add(name);
   await stopped.close();
   return {
     bodies,
     reasons,
-    mayBeOutdated: (name) => stopped.mayBeOutdated(name),
+    mayBeOutdated: (name) => outdatedNames.has(name),
     hasGap: stopped.stores.some(({ skipped }) => skipped.some(({ isGap }) => isGap)),
   };
 }

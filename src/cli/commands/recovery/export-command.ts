@@ -151,7 +151,7 @@ class ExportRun {
   async #exportEntry(entry: ExportEntry): Promise<void> {
     if (entry.kind === 'unreadable') return this.#recordFailure({ name: entry.name }, entry.reason);
     const { name, versionId, isLatest } = entry;
-    const mayBeOutdated = this.#cluster.mayBeOutdated(name);
+    const mayBeOutdated = await this.#cluster.mayBeOutdated(name);
     if (mayBeOutdated && isLatest) printNotice(this.#context.deps.terminal, `${name}: may have lost its latest change`);
     const modified = new Date(entry.modifiedMs).toISOString();
     const version = { name, versionId, isLatest, modified, ...(mayBeOutdated && { mayBeOutdated }) };

@@ -25,6 +25,8 @@ const EXPLANATIONS = {
   restored: 'restored from the copy of the system records',
 } as const;
 const LOSS_STATUSES: ReadonlySet<SalvageFinding['status']> = new Set(['skipped', 'lost', 'body-lost']);
+/** Bounds the findings that are kept in order to sort and deduplicate the output. */
+const MAX_KEPT_FINDINGS = 10_000;
 
 export function registerSalvageCommand(program: Command, context: CommandContext): void {
   program
@@ -51,12 +53,13 @@ async function runSalvage(context: CommandContext, { dataDir, dryRun: isDryRun =
   const print = (finding: SalvageFinding): void => {
     const line = describeFinding(finding);
     if (!context.flags.json && printedRows.has(line)) return;
+    if (printedRows.size === MAX_KEPT_FINDINGS) printedRows.clear();
     if ('name' in finding && findPartitionKey(finding.name) !== null) printedRows.add(line);
     printResult(context, finding, [line]);
   };
   const onFinding = (finding: SalvageFinding): void => {
     counts[finding.status] = (counts[finding.status] ?? 0) + 1;
-    if (LOSS_STATUSES.has(finding.status)) losses.push(finding);
+    if (LOSS_STATUSES.has(finding.status) && losses.length < MAX_KEPT_FINDINGS) losses.push(finding);
     else print(finding);
   };
   try {

@@ -8,7 +8,7 @@ import { getErrnoCode } from '../../../common/domain/errors/caught-errors.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../../common/domain/ids.ts';
 import { formatAddress, type NodeAddress } from '../../../common/domain/cluster/node-address.ts';
-import { getMinVersion, INVENTORY_VERSION } from '../../../common/domain/cluster/protocol-versions.ts';
+import { getMinVersion } from '../../../common/domain/cluster/protocol-versions.ts';
 import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import type { RequestHandler } from '../../../rpc/peer/peer-caller.ts';
 import { Dialer } from '../../../rpc/peer/dialer.ts';
@@ -192,7 +192,6 @@ function open({
       name: formatAddress(address),
       // The supervisor renames a node by renaming its directory, which is atomic.
       mayRename: options.deployment?.command === 'server',
-      allowsRollback: options.versions.max < INVENTORY_VERSION,
       keyBits: options.ring.keyBits,
       ...options.tuning.store,
       bodies: options.tuning.bodies,

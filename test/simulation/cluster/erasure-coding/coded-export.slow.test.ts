@@ -191,6 +191,7 @@ test('salvage keeps shards, pins and the data format', () =>
     expect(identity.isCoded).toBe(true);
     expect(state.snapshotPins()).toMatchObject([{ name: 'x', bodyId: replaced.bodyId, shard: { index: 0 } }]);
     expect(state.getTotals()).toMatchObject({ missingShards: 0 });
-    expect(state.index.find(objectKey('x', KEY_BITS))?.shard).toEqual({ dataShards: 2, index: 0 });
+    const key = objectKey('x', KEY_BITS);
+    expect(await state.index.hold(key, () => state.index.find(key)?.shard)).toEqual({ dataShards: 2, index: 0 });
     expect(await cluster.exportFrom(cluster.nodes.slice(0, 2))).toBe('second');
   }));

@@ -305,12 +305,6 @@ describe('after a torn write, orphans are set aside', () => {
     await f.step();
     expect(f.disk.list(`${DIRECTORY}/salvaged/files`)).toEqual([id(2)]);
   });
-
-  test('before the start, if a rollback must stay possible', async () => {
-    const f = await tearWrite();
-    await f.restart(undefined, { allowsRollback: true });
-    expect([readFormat(f), ...f.disk.list(`${DIRECTORY}/salvaged/files`)]).toEqual([11, id(2)]);
-  });
 });
 
 describe('before the inventory is complete', () => {

@@ -8,7 +8,7 @@ import { buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { BODY_FOOTER_BYTES, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
 import { describeCorruptRecord } from '../../../../src/storage/corrupt-copy.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
-import { findUnexplainedBodies } from '../../../../src/storage/salvage/salvage-writer.ts';
+import { findUnexplainedBodies } from '../../../../src/storage/salvage/unexplained-bodies.ts';
 import { ReadOnlyStore } from '../../../../src/storage/read-only-store.ts';
 import { renewIdentity } from '../../../../src/storage/volume/identity-renewal.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
@@ -465,7 +465,10 @@ describe('a pinned shard', () => {
     const deps = createStoreDeps(disk.boot());
     const outcome = await ReadOnlyStore.open(deps, DIRECTORY);
     if (outcome.kind !== 'opened') throw new Error(outcome.kind);
-    expect(await findUnexplainedBodies(deps.disk, DIRECTORY, outcome.store.state)).toEqual([bodyId(2)]);
+    for (const filesPerWalk of [0, 100]) {
+      const pages = findUnexplainedBodies(deps.disk, DIRECTORY, outcome.store.state, filesPerWalk);
+      expect(await Array.fromAsync(pages)).toEqual([[bodyId(2)]]);
+    }
   });
 
   test('is refused at the limit, which spares existing pins and replaced shards', async () => {
