@@ -24,6 +24,14 @@ export const MUTANTS: readonly Mutant[] = [
       ';',
     ],
   ]),
+  ...createMutants(
+    'src/storage/log/log-segments.ts',
+    ['test/unit/storage/log/log-segments.test.ts'],
+    [
+      ['a foreign segment is read', '!isForeign(headers, segment, salt)', 'true'],
+      ['a segment is unlinked while a read opens it', 'await Promise.allSettled(this.#pendingOpens);', ''],
+    ],
+  ),
   ...createMutants('src/storage/log/damaged-batch.ts', TESTS, [
     ['the length of a damaged body is trusted', 'return fallback ?? ', 'return '],
   ]),

@@ -23,7 +23,7 @@ import type { Checkpoint } from './checkpoint/checkpoint-writer.ts';
 import type { LogEnd } from './log/write-ahead-log.ts';
 import { formatSegmentName } from './log/log-format.ts';
 import { recoverLog, type BatchBytes, type LogCorruption } from './log/log-recovery.ts';
-import { LogSegments } from './log/log-segments.ts';
+import type { LogSegments } from './log/log-segments.ts';
 import { SegmentUsage } from './log/segment-usage.ts';
 import { isSpoolName } from './log/spool.ts';
 import type { StoreState } from './store-state.ts';
@@ -163,7 +163,7 @@ async function replayLog(
   if (recovered.kind !== 'recovered') return recovered;
   const { end, truncateTo, lastBatch, corruptBodies } = recovered;
   state.finishLoading();
-  const segments = new LogSegments(recovered.segments);
+  const { segments } = recovered;
   if (end.position < options.minEnd && segments.last() !== null) {
     await segments.close();
     const detail = `the log ends at position ${end.position}, but had reached ${options.minEnd}`;

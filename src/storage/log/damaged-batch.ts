@@ -19,6 +19,9 @@ import {
   BODY_PREFIX_BYTES,
   RECORD_HEADER_BYTES,
   parseBatchHeader,
+  SALT_BYTES,
+  SEGMENT_CRC_DATA_OFFSET,
+  SEGMENT_HEADER_BYTES,
 } from './log-format.ts';
 import { readLogRecord, type LogRecord } from './log-record.ts';
 import type { WindowedReader } from './windowed-reader.ts';
@@ -54,7 +57,7 @@ export interface ParsedBatch {
 /** Records and bodies both start with a CRC of their other bytes, and have a header that ends with a length. */
 const CRC_BYTES = 4;
 const LENGTH_BYTES = 4;
-export const CRC32_POLYNOMIAL = 0xedb88320;
+const CRC32_POLYNOMIAL = 0xedb88320;
 /** The smallest unit that a disk writes atomically. */
 const SECTOR_BYTES = 512;
 
@@ -259,4 +262,16 @@ function isFollowedByBody(record: LogRecord): boolean {
   return (
     record.kind === 'stage' || record.kind === 'move-body' || (record.kind === 'promise' && record.staged !== null)
   );
+}
+
+/** Runs a segment header's CRC backwards. The result is not the original salt, but yields the same checksums. */
+export function deriveSalt(header: Buffer): Buffer {
+  const salt = Buffer.alloc(SALT_BYTES);
+  let state = ~header.readUInt32BE(SEGMENT_CRC_DATA_OFFSET - 4);
+  for (const byte of Buffer.concat([salt, header.subarray(SEGMENT_CRC_DATA_OFFSET, SEGMENT_HEADER_BYTES)]).reverse()) {
+    for (let bit = 0; bit < 8; bit++) state = state < 0 ? ((state ^ CRC32_POLYNOMIAL) << 1) | 1 : state << 1;
+    state ^= byte;
+  }
+  salt.writeInt32LE(~state);
+  return salt;
 }

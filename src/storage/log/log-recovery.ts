@@ -10,7 +10,7 @@
  *
  * A corrupt object body in a durable batch is reported but does not fail recovery, which needs only the metadata.
  *
- * With a checkpoint, only later batches are replayed. Earlier segments are opened but not scanned, and their contents
+ * With a checkpoint, only later batches are replayed. Earlier segments are listed but not opened, and their contents
  * are verified on use. The checkpoint records where each segment starts, so their headers are not required.
  *
  * A valid final batch may exist only in the page cache, if the process was killed or a failed fsync marked its pages
@@ -22,7 +22,6 @@
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { SegmentExtent } from '../checkpoint/checkpoint-reader.ts';
@@ -44,7 +43,7 @@ import {
   type SegmentHeader,
 } from './log-format.ts';
 import { readLogRecord, type LogRecord } from './log-record.ts';
-import type { Segment } from './log-segments.ts';
+import { LogSegments } from './log-segments.ts';
 import { readWithRetry } from '../unreadable.ts';
 
 export interface LogRecoveryDeps {
@@ -59,8 +58,8 @@ export interface LogRecoveryOptions {
   readonly salt: Buffer;
 }
 
-/** Applies one replayed record. `bodyBytes` is the size of its inline body. */
-export type ApplyRecord = (record: LogRecord, at: AppendResult, bodyBytes: number) => void;
+/** Applies one replayed record. `bodyBytes` is the size of its inline body. A promise is awaited. */
+export type ApplyRecord = (record: LogRecord, at: AppendResult, bodyBytes: number) => void | Promise<void>;
 
 /** The checkpoint position at which replay starts. */
 export interface ReplayStart extends LogBoundary {
@@ -70,7 +69,7 @@ export interface ReplayStart extends LogBoundary {
 
 export interface RecoveredLog {
   readonly kind: 'recovered';
-  readonly segments: readonly Segment[];
+  readonly segments: LogSegments;
   readonly end: LogEnd;
   /** Length to truncate the last segment to, or null if its tail is not torn. */
   readonly truncateTo: number | null;
@@ -100,7 +99,7 @@ export interface LogCorruption {
   readonly detail: string;
 }
 
-/** Replays the log from `start`, or from the first segment if it is null. On success the segments are left open. */
+/** Replays the log from `start`, or from the first segment if it is null. The caller closes the segments. */
 export async function recoverLog(
   deps: LogRecoveryDeps,
   options: LogRecoveryOptions,
@@ -113,7 +112,7 @@ export async function recoverLog(
     outcome = await recovery.run(start);
     return outcome;
   } finally {
-    if (outcome?.kind !== 'recovered') for (const segment of recovery.segments) await segment.file.close();
+    if (outcome?.kind !== 'recovered') await recovery.closeFile();
   }
 }
 
@@ -126,7 +125,9 @@ class LogRecovery {
   readonly #deps: LogRecoveryDeps;
   readonly #options: LogRecoveryOptions;
   readonly #apply: ApplyRecord;
-  readonly segments: { number: number; position: number; end: number | null; file: DiskFile }[] = [];
+  readonly #segments: { number: number; position: number; end: number | null }[] = [];
+  /** Of the last segment. */
+  #file: DiskFile | null = null;
   readonly #orphanedFiles: string[] = [];
   readonly #corruptBodies = new Map<number, ObjectKey | null>();
 
@@ -146,21 +147,20 @@ class LogRecovery {
     const firstSegment = start?.segments.at(-1)?.number ?? 1;
     for (const number of numbers.filter((number) => number < firstSegment)) {
       const extent = extents.get(number);
-      if (extent === undefined) {
-        this.#orphanedFiles.push(this.#path(number));
-        continue;
-      }
-      const opened = await this.#open(number, extent);
-      if (opened.kind !== 'opened') return opened;
-      // If the file is shorter than the checkpoint records, end the segment at the actual end of the file.
-      const dataBytes = Math.max(0, opened.source.size - SEGMENT_HEADER_BYTES);
-      assertDefined(this.segments.at(-1), 'opened segment').end = Math.min(extent.end, extent.position + dataBytes);
+      if (extent === undefined) this.#orphanedFiles.push(this.#path(number));
+      else this.#segments.push(extent);
     }
     return this.#replay(
       numbers.filter((number) => number >= firstSegment),
       firstSegment,
       start,
     );
+  }
+
+  async closeFile(): Promise<void> {
+    const file = this.#file;
+    this.#file = null;
+    await file?.close();
   }
 
   async #replay(
@@ -174,7 +174,7 @@ class LogRecovery {
     let lastBatch: BatchBytes | null = null;
     const buildResult = (): RecoveredLog => ({
       kind: 'recovered',
-      segments: this.segments,
+      segments: new LogSegments({ ...this.#options, disk: this.#deps.disk }, this.#segments, this.#file),
       end,
       truncateTo,
       lastBatch,
@@ -200,8 +200,7 @@ class LogRecovery {
           truncateTo === null &&
           (await classifyTail(source, SEGMENT_HEADER_BYTES, salt, end.position)) === 'zeros';
         if (!isUninitialized) return toCorruption(0, 'invalid segment header');
-        await this.segments.pop()?.file.close();
-        this.#orphanedFiles.push(this.#path(number));
+        await this.#dropLastSegment(number);
         return buildResult();
       }
       if (extent === null && (segmentStart.position !== end.position || header?.sequence !== end.sequence)) {
@@ -210,7 +209,7 @@ class LogRecovery {
           `the segment starts at position ${segmentStart.position}, but the previous one ends at ${end.position}`,
         );
       }
-      const previous = this.segments.at(-2);
+      const previous = this.#segments.at(-2);
       if (previous !== undefined && extent === null) previous.end = segmentStart.position;
       const from = SEGMENT_HEADER_BYTES + end.position - segmentStart.position;
       if (from > source.size)
@@ -237,15 +236,24 @@ class LogRecovery {
     return buildResult();
   }
 
+  async #dropLastSegment(number: number): Promise<void> {
+    await this.closeFile();
+    this.#orphanedFiles.push(this.#path(number));
+    this.#segments.pop();
+    if (this.#segments.length > 0) this.#file = await this.#deps.disk.open(this.#path(number - 1), 'update');
+  }
+
   /** Opens a segment and appends it to `segments`. `extent` is its position according to the checkpoint, if any. */
   async #open(number: number, extent: SegmentExtent | null): Promise<OpenSegmentResult> {
     const { disk, retryDelay } = this.#deps;
     const { keyBits, salt } = this.#options;
+    await this.closeFile();
     const file = await disk.open(this.#path(number), 'update');
-    const segment = { number, position: extent?.position ?? 0, end: null, file };
-    this.segments.push(segment);
+    this.#file = file;
+    const segment = { number, position: extent?.position ?? 0, end: null };
+    this.#segments.push(segment);
     const source = new WindowedReader(file, await file.size(), retryDelay);
-    // Read only the header. Most segments are not replayed, and a bad sector in one must not fail startup.
+    // Read only the header. A bad sector before the checkpoint position must not fail startup.
     const bytes = await readWithRetry(() => file.read(0, SEGMENT_HEADER_BYTES), retryDelay);
     const parsed = parseSegmentHeader(bytes ?? Buffer.alloc(0), salt);
     if (parsed.kind === 'unsupported-version') return parsed;
@@ -324,11 +332,12 @@ async function replayBatches(
       const recordBytes = slice.end - slice.start;
       if (slice.isBodyCorrupt) corruptBodies.set(recordAt + recordBytes, 'key' in record ? record.key : null);
       if (record.kind === 'accept' && corruptBodies.has(record.bodyAt)) corruptBodies.set(record.bodyAt, record.key);
-      apply(
+      const applying = apply(
         record,
         { recordAt, recordBytes, bodyAt: slice.bodyBytes === null ? 0 : recordAt + recordBytes },
         slice.bodyBytes ?? 0,
       );
+      if (applying !== undefined) await applying;
     }
     lastBatchOffset = at.offset;
     at = next;

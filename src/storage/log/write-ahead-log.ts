@@ -29,7 +29,7 @@ import {
   formatSegmentName,
 } from './log-format.ts';
 import { getRecordTypeNumber, writeLogRecord, type LogRecord } from './log-record.ts';
-import type { LogSegments, Segment } from './log-segments.ts';
+import type { ActiveSegment, LogSegments } from './log-segments.ts';
 
 export interface LogDeps {
   readonly disk: Disk;
@@ -353,7 +353,7 @@ export class WriteAheadLog {
   }
 
   /** Creates a segment. Its header and directory entry are durable before its first batch is written. */
-  async #createSegment(number: number, { position, sequence }: LogBoundary): Promise<Segment> {
+  async #createSegment(number: number, { position, sequence }: LogBoundary): Promise<ActiveSegment> {
     await this.#deps.verifyOwnership();
     const { directory, nodeId, keyBits, salt } = this.#options;
     const path = `${directory}/${formatSegmentName(number)}`;

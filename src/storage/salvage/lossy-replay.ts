@@ -38,7 +38,7 @@ const NOWHERE = { recordAt: 0, recordBytes: 0, bodyAt: 0 };
 /** With this many, every key counts as overwritten. */
 const MAX_OVERWRITTEN_KEYS = 250_000;
 
-/** Leaves the segments open. Rejects only on a disk error. */
+/** The caller closes the segments. Rejects only on a disk error. */
 export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<SalvagedLog> {
   const { state, position } = await loadCheckpoint(deps, options);
   const replay = new LossyReplay(deps, options.keyBits, state, position);
@@ -50,20 +50,18 @@ export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecov
     for await (const batch of scan.readBatches(position)) await replay.applyBatch(scan.path, batch);
     // A later batch shows by its position whether anything is missing before it.
     hasDamagedTail = scan.hasDamagedTail;
-    if (scan.position === null) {
-      await scan.file.close();
-      continue;
-    }
+    await scan.file.close();
+    if (scan.position === null) continue;
     await replay.skipTo(scan.path, scan.position);
     const previous = segments.pop();
     if (previous !== undefined) segments.push({ ...previous, end: Math.min(previous.end ?? Infinity, scan.position) });
-    segments.push({ ...scan, position: scan.position, end: scan.position + scan.dataBytes });
+    segments.push({ number: scan.number, position: scan.position, end: scan.position + scan.dataBytes });
   }
   if (hasDamagedTail || segments.length === 0 || replay.position < options.minEnd) await replay.skipTail(lastPath);
   state.finishLoading();
   return {
     state,
-    segments: new LogSegments(segments),
+    segments: new LogSegments({ ...options, disk: deps.disk }, segments),
     skipped: replay.skipped,
     overwrittenKeys: replay.overwrittenKeys.size < MAX_OVERWRITTEN_KEYS ? replay.overwrittenKeys : { has: () => true },
   };

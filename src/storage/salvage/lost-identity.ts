@@ -1,11 +1,9 @@
 /** Reconstructs an unreadable identity file from the headers of the log (protocol#salvage). */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { CRC32_POLYNOMIAL } from '../log/damaged-batch.ts';
+import { deriveSalt } from '../log/damaged-batch.ts';
 import {
   BATCH_HEADER_BYTES,
-  SALT_BYTES,
-  SEGMENT_CRC_DATA_OFFSET,
   SEGMENT_HEADER_BYTES,
   parseBatchHeader,
   parseSegmentHeader,
@@ -31,16 +29,4 @@ export async function reconstructIdentity(disk: Disk, directory: string): Promis
     return { name: '', keyBits, nodeId: nodeId as NodeId, bootCount: 0, rejoinSeeds: [], ...log };
   }
   return null;
-}
-
-/** Runs the header's CRC backwards. The result differs from the original salt, but yields the same checksums. */
-function deriveSalt(header: Buffer): Buffer {
-  const salt = Buffer.alloc(SALT_BYTES);
-  let state = ~header.readUInt32BE(SEGMENT_CRC_DATA_OFFSET - 4);
-  for (const byte of Buffer.concat([salt, header.subarray(SEGMENT_CRC_DATA_OFFSET, SEGMENT_HEADER_BYTES)]).reverse()) {
-    for (let bit = 0; bit < 8; bit++) state = state < 0 ? ((state ^ CRC32_POLYNOMIAL) << 1) | 1 : state << 1;
-    state ^= byte;
-  }
-  salt.writeInt32LE(~state);
-  return salt;
 }

@@ -145,6 +145,7 @@ export class LogRewriter {
 
   private constructor(disk: Disk, directory: string, { logName, nodeId, keyBits, logSalt }: Identity) {
     const ignore = (): void => undefined;
+    const files = { disk, directory: `${directory}/${logName}`, salt: Buffer.from(logSalt, 'hex') };
     this.#log = new WriteAheadLog(
       {
         disk,
@@ -154,14 +155,8 @@ export class LogRewriter {
         retryUntilSpace: (write) => write(),
         verifyOwnership: () => Promise.resolve(),
       },
-      {
-        directory: `${directory}/${logName}`,
-        nodeId,
-        keyBits,
-        salt: Buffer.from(logSalt, 'hex'),
-        segmentBytes: SEGMENT_BYTES,
-      },
-      new LogSegments([]),
+      { ...files, nodeId, keyBits, segmentBytes: SEGMENT_BYTES },
+      new LogSegments(files),
       { position: 0, sequence: 1, fileBytes: 0 },
     );
   }

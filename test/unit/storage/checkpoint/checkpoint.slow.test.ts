@@ -330,14 +330,6 @@ describe('checkpoints', () => {
     await store.close();
   });
 
-  test('fails startup if a referenced segment is truncated', async () => {
-    const { disk } = await createTwoCheckpoints('short');
-    const file = await disk.boot().open(listFiles(disk, '.seg').sort()[0] ?? '', 'update');
-    await file.truncate(0);
-    await file.sync();
-    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'corrupt' });
-  });
-
   test('fsyncs the directory after every rename', async () => {
     const order: string[] = [];
     const disk = createTestDisk('order', (operation) => order.push(operation));

@@ -3,11 +3,11 @@ import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
-import type { Disk, DiskFile } from '../../../../src/common/ports/disk.ts';
+import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { CHECKPOINT_BLOCK_BYTES } from '../../../../src/storage/checkpoint/checkpoint-format.ts';
 import { writeCheckpoint } from '../../../../src/storage/checkpoint/checkpoint-writer.ts';
 import { COMPACT_FORMAT, NOTHING_ACCEPTED } from '../../../../src/storage/index/entry-format.ts';
-import { LogSegments } from '../../../../src/storage/log/log-segments.ts';
+import { LogSegments, type SegmentFiles } from '../../../../src/storage/log/log-segments.ts';
 import type { WriteAheadLog } from '../../../../src/storage/log/write-ahead-log.ts';
 import { StoreState } from '../../../../src/storage/store-state.ts';
 import { assignSlot, putShard, SHARD_OPTIONS } from '../shard-fixture.ts';
@@ -35,12 +35,11 @@ function createState(entryCount: number, bucketCount: number): StoreState {
 }
 
 function createLog(segmentCount: number): WriteAheadLog {
-  const file = {} as DiskFile;
   const segments = Array.from({ length: segmentCount }, (_, number) => {
-    return { number, position: number * SEGMENT_BYTES, end: (number + 1) * SEGMENT_BYTES, file };
+    return { number, position: number * SEGMENT_BYTES, end: (number + 1) * SEGMENT_BYTES };
   });
   const log: Partial<WriteAheadLog> = {
-    segments: new LogSegments(segments),
+    segments: new LogSegments({} as SegmentFiles, segments),
     durablePosition: Infinity,
     commit: () => Promise.resolve(),
     runAtBatchBoundary: (callback) => callback({ position: segmentCount * SEGMENT_BYTES, sequence: 1 }),

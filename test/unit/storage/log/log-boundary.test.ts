@@ -4,7 +4,7 @@
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { expect, test } from '@jest/globals';
 import { WriteAheadLog } from '../../../../src/storage/log/write-ahead-log.ts';
-import { LogSegments } from '../../../../src/storage/log/log-segments.ts';
+import { LogSegments, type SegmentFiles } from '../../../../src/storage/log/log-segments.ts';
 import { DIRECTORY, ballot, buildKeyAt, node } from '../store-fixture.ts';
 import { createTestDisk } from '../test-disk.ts';
 
@@ -23,7 +23,7 @@ test('runAtBatchBoundary commits the open batch if it contains uncommitted recor
       },
     },
     { directory: DIRECTORY, nodeId: node(1), keyBits: 48, salt: Buffer.alloc(16), segmentBytes: 4096 },
-    new LogSegments([]),
+    new LogSegments({} as SegmentFiles),
     { position: 0, sequence: 1, fileBytes: 0 },
   );
   log.append({ kind: 'promise', key: buildKeyAt(1), name: 'n', ballot: ballot(1), staged: null }, null, 'none');
