@@ -20,6 +20,8 @@ export class FaultyStore extends MemoryStore {
   isFull = false;
   /** When true, new keys are rejected. */
   isIndexFull = false;
+  /** How long it takes to load an index entry that is not held. */
+  loadMs = 0;
   /** Awaited before each append, to simulate a slow or failing disk. */
   beforeAppend: (bodyId: BodyId) => Promise<void> = () => Promise.resolve();
   readonly #writers = new Set<BodyId>();
@@ -38,7 +40,12 @@ export class FaultyStore extends MemoryStore {
         return { cancel: () => undefined };
       },
     };
-    super(new MemoryLog(nodeId), syncClock, { keyBits: 48, bodies: BODY_LIMITS, syncMs: () => 0 });
+    super(new MemoryLog(nodeId), syncClock, {
+      keyBits: 48,
+      bodies: BODY_LIMITS,
+      syncMs: () => 0,
+      loads: { clock, drawMs: () => this.loadMs },
+    });
     this.#syncs = syncs;
   }
 

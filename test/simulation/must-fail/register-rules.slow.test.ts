@@ -9,6 +9,7 @@ import { checkLinearizability, type HistoryEntry } from '../harness/checkers/lin
 import { OBJECT_MODEL, type ModelOp, type ModelResult } from '../harness/checkers/object-model.ts';
 import { runRegisters } from '../harness/memory/register-run.ts';
 import { findFirstViolation } from '../../support/seed-search.ts';
+import { peek } from '../../support/peek.ts';
 import { DurableReplica } from '../../support/durable-replica.ts';
 import { ballot, createLiveRecord, nodeId, RegisterReplica } from '../../support/register-replica.ts';
 import { createSingleRangeLayout, ReplicaCluster } from '../../support/replica-cluster.ts';
@@ -240,5 +241,53 @@ describe('a promise lost in a crash before it was durable', () => {
   test('does not allow a duplicate create when the rule is enabled', async () => {
     const history = await createTwice(ALL_RULES);
     expect(history.map(({ result }) => result)).toEqual([null, null]);
+  });
+});
+
+/**
+ * A range moves from a, b and c to b, c and d. The ACCEPT of epoch 1 reaches a, and waits for a load on b. Meanwhile,
+ * b and c adopt epoch 2, and catch-up finds nothing on them. After the move, a client reads from c and d.
+ */
+async function writeDuringMove(rules: Rules): Promise<readonly HistoryEntry<ModelOp, ModelResult>[]> {
+  const cluster = new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), {
+    ...rules,
+    acceptNeedsBody: false,
+  });
+  const ids = cluster.nodes.map(({ id }) => id);
+  const [a, b, c, d] = [cluster.node(0), cluster.node(1), cluster.node(2), cluster.node(3)];
+  const round = { epoch: 1, name: 'n', ballot: ballot(1) };
+  const request = {
+    kind: 'accept',
+    ...round,
+    record: createLiveRecord(round.ballot),
+    holders: [],
+    freesSpace: false,
+  } as const;
+  b.store.loadMs = 10;
+  const accepting = Promise.all([a, b].map(({ replica }) => replica.accept(request, 1_000)));
+  for (const { views, store } of [b, c, d]) {
+    await views.adopt(createSingleRangeLayout(2, ids, ids.slice(0, 3), ids.slice(1)));
+    expect(peek(store).listRegisters()).toEqual([]);
+  }
+  const replies = await cluster.clock.runUntilSettled(accepting);
+  const isStored = replies.every((reply) => reply.kind === 'accept-reply' && reply.state === 'accepted');
+  for (const { views } of cluster.nodes) await views.adopt(createSingleRangeLayout(3, ids, ids.slice(1)));
+  cluster.injectFault = (_from, to) => (to === b.id ? 'lose-request' : undefined);
+  const outcome = await cluster.clock.runUntilSettled(d.coordinator.get({ name: 'n', wantBody: false }));
+  expect(outcome.kind).toBe('absent');
+  const put = { kind: 'put', writeId: 'v', condition: { kind: 'absent' } } as const;
+  return [
+    isStored ? historyEntry(0, 1, put, { kind: 'stored', isCreated: true }) : historyEntry(0, null, put, null),
+    historyEntry(2, 3, { kind: 'get' }, { kind: 'value', writeId: null }),
+  ];
+}
+
+describe('a layout that is adopted while an index entry loads', () => {
+  test('loses an acknowledged write if the epoch is checked before the load', async () => {
+    const history = await writeDuringMove({ ...ALL_RULES, fenceAfterLoad: false });
+    expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('violation');
+  });
+  test('leaves the write unacknowledged when the rule is enabled', async () => {
+    expect(checkLinearizability(await writeDuringMove(ALL_RULES), OBJECT_MODEL, 1000).kind).toBe('linearizable');
   });
 });

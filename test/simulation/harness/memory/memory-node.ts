@@ -11,6 +11,7 @@ import type { BodyId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts
 import { STAGING_TTL_MS } from '../../../../src/common/domain/limits.ts';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
+import type { Random } from '../../../../src/common/ports/random.ts';
 import { Recoder } from '../../../../src/kv/repair/recoder.ts';
 import { buildCore, type NodeCore, type NodeCoreOptions } from '../../../../src/node/lifecycle/node-core.ts';
 import { StoreOperationMetrics } from '../../../../src/storage/store-operations.ts';
@@ -39,6 +40,8 @@ export interface MemoryNodeDeps {
 export interface MemoryNodeOptions extends Omit<NodeCoreOptions, 'versions'> {
   /** Maximum sync latency, in whole milliseconds. */
   readonly syncMsMax: number;
+  /** Maximum latency of an index load, in whole milliseconds. By default, the whole index is cached. */
+  readonly loadMsMax?: number;
 }
 
 interface NodeProcess {
@@ -48,6 +51,7 @@ interface NodeProcess {
 }
 
 const RECODER_TICK_MS = 100;
+const CACHE_MISS_RATE = 0.3;
 
 export class MemoryNode implements ShardNode {
   readonly name: string;
@@ -81,17 +85,10 @@ export class MemoryNode implements ShardNode {
   start(): void {
     if (this.process !== null) return;
     const { sim, network, rules, onLayout, onStart, coverage } = this.#deps;
-    const { ring, tuning, syncMsMax } = this.#options;
     const gate = new ProcessGate(sim.clock);
     const clock = new ProcessClock(sim.clock, gate, this.skew);
     const random = sim.random.fork(`${this.name}, life ${this.#startCount++}`);
-    const syncRandom = random.fork('syncs');
-    const store = new MemoryStore(this.log, clock, {
-      keyBits: ring.keyBits,
-      bodies: tuning.bodies,
-      rules,
-      syncMs: () => 1 + syncRandom.intBelow(syncMsMax),
-    });
+    const store = this.#openStore(clock, random);
     const { nodeId } = store;
     const names = { name: this.name, advertise: this.name };
     const peerEpochs = new Map<NodeId, Epoch>();
@@ -166,6 +163,18 @@ export class MemoryNode implements ShardNode {
     core.clockMonitor.start();
     const layout = store.layout();
     if (layout !== null) core.repair.resume(layout);
+  }
+
+  #openStore(clock: ProcessClock, random: Random): MemoryStore {
+    const { ring, tuning, syncMsMax, loadMsMax = 0 } = this.#options;
+    const [syncRandom, loadRandom] = [random.fork('syncs'), random.fork('loads')];
+    return new MemoryStore(this.log, clock, {
+      keyBits: ring.keyBits,
+      bodies: tuning.bodies,
+      rules: this.#deps.rules,
+      syncMs: () => 1 + syncRandom.intBelow(syncMsMax),
+      loads: { clock, drawMs: () => (loadRandom.float() < CACHE_MISS_RATE ? loadRandom.intBelow(loadMsMax + 1) : 0) },
+    });
   }
 
   async #runRecoder(store: MemoryStore, { member, replication, lostItems, transfers }: NodeCore): Promise<void> {

@@ -40,6 +40,7 @@ import type { BodyLocation } from '../../../../src/storage/bodies/staged-bodies.
 import { PromiseCeiling } from '../../../../src/storage/promise-ceiling.ts';
 import { StoreState, type PinRules, type RecordLocation } from '../../../../src/storage/store-state.ts';
 import type { StoredShard } from '../checkers/shards.ts';
+import { LoadDelays } from './load-delays.ts';
 
 /** Position of the first record. Lower positions are reserved. */
 const FIRST_POSITION = 16;
@@ -80,6 +81,8 @@ export interface MemoryStoreOptions {
   readonly bodies: BodyLimits;
   /** Returns the latency of the next sync. */
   readonly syncMs: () => number;
+  /** Delays holds and scans. `drawMs` returns the latency of the next load, or 0 for a cache hit. */
+  readonly loads?: { readonly clock: Clock; readonly drawMs: () => number };
   readonly rules?: PinRules;
 }
 
@@ -92,6 +95,7 @@ export class MemoryStore implements RepairStore {
   readonly #clock: Clock;
   readonly #options: MemoryStoreOptions;
   readonly #state: StoreState;
+  readonly #loads: LoadDelays;
   #waiters: { readonly end: number; readonly resolve: () => void }[] = [];
   #isSyncing = false;
   readonly #promiseCeiling: PromiseCeiling;
@@ -108,6 +112,8 @@ export class MemoryStore implements RepairStore {
     this.#clock = clock;
     this.#options = options;
     this.#state = new StoreState({ ...options, stagedBodiesMax: 1000 });
+    const { loads = { clock, drawMs: () => 0 } } = options;
+    this.#loads = new LoadDelays(this.#state.index, loads.clock, loads.drawMs);
     log.records.forEach((_, i) => {
       this.#state.index.peek(() => {
         this.#apply(i);
@@ -185,7 +191,7 @@ export class MemoryStore implements RepairStore {
   }
 
   hold<T>(keys: ObjectKey | readonly ObjectKey[], run: () => T | Promise<T>): Promise<T> {
-    return this.#state.index.hold(keys, run);
+    return this.#loads.hold(keys, run);
   }
 
   readSummary(key: ObjectKey): Promise<RegisterSummary | null> {
@@ -422,19 +428,19 @@ export class MemoryStore implements RepairStore {
   }
 
   scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
-    return Promise.resolve(this.#state.scan(range, after, limit));
+    return this.#loads.scan(() => this.#state.scan(range, after, limit));
   }
 
   walkNames(...args: Parameters<RegisterStore['walkNames']>): ReturnType<RegisterStore['walkNames']> {
-    return Promise.resolve(this.#state.walkNames(...args));
+    return this.#loads.scan(() => this.#state.walkNames(...args));
   }
 
   scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
-    return Promise.resolve(this.#state.scanNames(...args));
+    return this.#loads.scan(() => this.#state.scanNames(...args));
   }
 
   scanWork(afterName: string | null, limit: number): Promise<NamedPage> {
-    return Promise.resolve(this.#state.scanWork(afterName, limit));
+    return this.#loads.scan(() => this.#state.scanWork(afterName, limit));
   }
 
   subscribeToWork(listener: () => void): () => void {
@@ -446,7 +452,7 @@ export class MemoryStore implements RepairStore {
     after: ObjectKey | null,
     scanLimit: number,
   ): ReturnType<RegisterStore['scanTombstones']> {
-    return Promise.resolve(this.#state.scanTombstones(range, after, scanLimit));
+    return this.#loads.scan(() => this.#state.scanTombstones(range, after, scanLimit));
   }
 
   raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void> {
@@ -469,11 +475,11 @@ export class MemoryStore implements RepairStore {
   }
 
   digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array> {
-    return Promise.resolve(this.#state.digests(ranges, page));
+    return this.#loads.scan(() => this.#state.digests(ranges, page));
   }
 
   countObjects(ranges: readonly TokenRange[]): Promise<number> {
-    return Promise.resolve(this.#state.countObjects(ranges));
+    return this.#loads.scan(() => this.#state.countObjects(ranges));
   }
 
   totals(): StoreTotals {

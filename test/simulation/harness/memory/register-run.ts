@@ -144,6 +144,7 @@ class RegisterRun {
       metricsPerPeer: false,
       tuning: code === null ? drawTuning(random, seed) : drawCodedTuning(random, drawTuning(random, seed), code),
       syncMsMax: 1 + random.intBelow(30),
+      loadMsMax: pick(sim.random.fork('loads'), [0, 0, 5, 60]),
     };
     const onLayout: LayoutOracle['onAdopted'] = (nodeId, layout) => {
       this.#oracle.onAdopted(nodeId, layout);

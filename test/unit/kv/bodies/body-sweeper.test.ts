@@ -155,6 +155,14 @@ describe('BodySweeper', () => {
     await expect(sweeper.handle({ kind: 'claims', epoch: 2, body: [BODY] })).rejects.toThrow('not settled');
   });
 
+  test('reports no claims if a layout arrives during the lookups', async () => {
+    const conditions = { isUnconfirmed: false };
+    const { sweeper } = createSweeper(() => 'none', conditions);
+    const reply = sweeper.handle({ kind: 'claims', epoch: 1, body: [BODY] });
+    conditions.isUnconfirmed = true;
+    await expect(reply).rejects.toThrow('not settled');
+  });
+
   test('deletes nothing on a node that was removed from the cluster', async () => {
     const { runPasses } = createSweeper(() => 'none', { layout: { members: MEMBERS.slice(1) } });
     expect(await runPasses(4)).toBe(false);
