@@ -92,7 +92,7 @@ test('a small shard is written again', async () => {
   const body = getShard().subarray(0, 10);
   const request = { kind: 'prepare-shard', ...ROUND, ...SHARD, size: 2 * body.length, body } as const;
   await store.hold(KEY, () => uploadSessions.storeShard(KEY, request));
-  expect(store.confirmBody(KEY, ID)).toBeNull();
+  expect(await store.hold(KEY, () => store.confirmBody(KEY, ID))).toBeNull();
   expect(peek(store).hasBody(KEY, ID)).toBe(true);
 });
 

@@ -420,7 +420,7 @@ describe('reads', () => {
     await put(cluster, cluster.node(0), 'x');
     await flushMicrotasks();
     for (const { store } of cluster.nodes)
-      store.load = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', 'Checksum mismatch.'));
+      store.load = store.loadListed = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', 'Checksum mismatch.'));
     const fault = isolate(...cluster.nodes.slice(0, downCount).map(({ id }) => id));
     cluster.injectFault = (from, to, { kind }) => (kind === 'read' ? fault(from, to) : undefined);
     const request = { prefix: '', delimiter: null, limit: 10, cursor: null } as const;
