@@ -619,7 +619,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return (this.isTakingInventory || this.#mayNeedRemains()) && this.#bodies.references.hasVersion(key, isDamaged);
   }
 
-  mayLackBodies(): boolean {
+  mayLackBodies(areSlotsChecked = false): boolean {
+    if (areSlotsChecked) return this.#bodies.hasDamage();
     // Whether a shard counts as stored depends on the layout, so no counter covers it.
     return this.#bodies.hasDamage() || this.#state.index.fileBodies.some(({ count }, k) => count > 0 && k > 1);
   }

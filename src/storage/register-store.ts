@@ -366,8 +366,12 @@ export interface RegisterStore {
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
   /** Whether a record at the key's ring position, such as a version, has a missing, damaged or unconfirmed body. */
   hasDamagedVersion(key: ObjectKey): Promise<boolean>;
-  /** Returns false only if `hasBody` holds for every accepted record, and no body is coded. Takes constant time. */
-  mayLackBodies(): boolean;
+  /**
+   * Returns false only if `hasBody` holds for every accepted record. Takes constant time.
+   *
+   * @param areSlotsChecked - The caller has checked every shard in the current layout. Otherwise any may be misplaced.
+   */
+  mayLackBodies(areSlotsChecked?: boolean): boolean;
   /** Returns the numbers of the body's shards that this node has kept when it replaced their file (C8). */
   listDisplacedShards(bodyId: BodyId): readonly number[];
   /** Like `readBody`, for one of those shards. */

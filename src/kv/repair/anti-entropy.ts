@@ -10,8 +10,10 @@
  *
  * It is safe to pull from a single peer instead of a quorum, because a lagging node has not lost any Paxos state.
  *
- * Cost: about 100 bytes per identical peer; otherwise 2 KiB, plus 2 KiB per differing page and 1.5 KiB per differing
- * hash bucket. Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
+ * Cost: about 100 bytes per identical peer; otherwise 2 KiB, plus 2 KiB per differing page and 92 bytes per key of a
+ * differing hash bucket, which is read in batches.
+ *
+ * Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
  */
 import { DhtError, ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -21,6 +23,7 @@ import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 import { MAX_DIGEST_PAGES } from '../../rpc/protocol/repair-messages.ts';
 import { findReplicaPeers, findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { findMember, getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
@@ -36,6 +39,7 @@ export interface AntiEntropyDeps extends RangeSyncDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly standby?: Standby | undefined;
   readonly onRun: (result: 'ok' | 'failed', seconds: number) => void;
   readonly onPass: () => void;
 }
@@ -136,9 +140,13 @@ export class AntiEntropy {
 
   #scheduleNextPass(): void {
     const delayMs = this.#options.intervalMs * (1 + this.#deps.random.float() / 4);
-    this.#timer = this.#deps.clock.after(delayMs, () => {
-      this.#startPass(false);
-    });
+    this.#timer = this.#deps.clock.after(delayMs, () => void this.#startWhenAwake(this.#passId));
+  }
+
+  /** Both sides read the disk for the digest of a bucket that they share only partly. */
+  async #startWhenAwake(passId: number): Promise<void> {
+    await this.#deps.standby?.waitUntilAwake();
+    if (passId === this.#passId) this.#startPass(false);
   }
 
   #startPass(isRecovering: boolean): void {

@@ -13,7 +13,7 @@
 import { ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import { compareBallots, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
-import type { BodyId } from '../../common/domain/ids.ts';
+import type { BodyId, Epoch } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { LostItems } from '../../common/domain/status/lost-items.ts';
 import {
@@ -31,6 +31,7 @@ import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-qu
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ScanEntry } from '../../storage/register-store.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
+import { getScanPauseMs } from './scan-pacing.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export type RepairCause = 'body' | 'write' | 'read';
@@ -48,10 +49,12 @@ export interface KeyRepairDeps extends RangeSyncDeps {
 
 /** A queued key takes about 300 bytes, and twice that while it backs off. Overflow is left to anti-entropy. */
 export interface KeyRepairOptions extends RangeSyncOptions, RetryQueueOptions {
-  /** Keys that `scanBodies` checks per batch, sized to take less than a millisecond. */
+  /** Keys that `scanBodies` checks per batch. */
   readonly scanEntries: number;
 }
 
+/** Limits a scan to 20,000 keys per second, because it looks up each of them. */
+const SCAN_DELAY_MS_PER_KEY = 0.05;
 const WHOLE_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 
 export class KeyRepair {
@@ -61,6 +64,10 @@ export class KeyRepair {
   readonly #bodiless = new Set<ObjectKey>();
   #overflowedAt: MonotonicMs | null = null;
   #isScanning = false;
+  /** In monotonic milliseconds. */
+  #nextScanAt = -Infinity;
+  /** The epoch of the last scan, if it has found nothing to repair. */
+  #intactEpoch: Epoch | undefined;
 
   constructor(deps: KeyRepairDeps, options: KeyRepairOptions) {
     this.#deps = deps;
@@ -99,7 +106,7 @@ export class KeyRepair {
   /** Returns false if the queue is full or stopped. */
   add(key: ObjectKey, cause: RepairCause, delayMs?: number): boolean {
     const isQueued = this.#queue.add(key, cause, delayMs);
-    if (!isQueued) this.#overflowedAt = this.#deps.scope.clock.monotonicNow();
+    if (!isQueued) this.#nextScanAt = this.#overflowedAt = this.#deps.scope.clock.monotonicNow();
     else if (cause === 'body') this.#trackIfBodiless(key).catch(ignoreDhtError);
     return isQueued;
   }
@@ -123,29 +130,45 @@ export class KeyRepair {
 
   /** Queues every accepted record whose body is missing locally, and not known to be lost. May scan the index. */
   async scanBodies(): Promise<void> {
-    if (this.#isScanning || !this.#deps.store.mayLackBodies()) return;
+    const { store, scope, views } = this.#deps;
+    // A running scan may have passed the keys that this call is about.
+    this.#nextScanAt = -Infinity;
+    if (this.#isScanning || !store.mayLackBodies()) return;
     this.#isScanning = true;
-    await this.#scanIndex().catch(ignoreDhtError);
+    this.#nextScanAt = scope.clock.monotonicNow() + getScanPauseMs(store.totals().registers);
+    const epoch = views.current()?.layout.epoch;
+    const foundCount = await this.#scanIndex().catch(ignoreDhtError);
+    this.#intactEpoch = foundCount === 0 ? epoch : undefined;
     this.#isScanning = false;
   }
 
-  async #scanIndex(): Promise<void> {
-    const { store, scope } = this.#deps;
-    for (let after: ObjectKey | null = null, isLast = false; !isLast && !scope.isStopped;) {
-      const page = await store.scan(WHOLE_RING, after, this.#options.scanEntries);
-      await this.#queueBodiless(page.entries);
-      after = page.entries.at(-1)?.key ?? after;
-      isLast = page.isLast;
-      if (!isLast) await scope.wait(1);
-    }
+  /** For periodic calls. A large store is scanned rarely, unless the queue has overflowed. */
+  async scanBodiesIfDue(): Promise<void> {
+    const { store, scope, views } = this.#deps;
+    if (this.#isScanning || scope.clock.monotonicNow() < this.#nextScanAt) return;
+    if (store.mayLackBodies(this.#intactEpoch === views.current()?.layout.epoch)) await this.scanBodies();
   }
 
-  #queueBodiless(entries: readonly ScanEntry[]): Promise<void> {
+  /** Returns the number of keys that need a repair. Stops when the queue is full. */
+  async #scanIndex(): Promise<number> {
+    const { store, scope } = this.#deps;
+    const { scanEntries } = this.#options;
+    let foundCount = 0;
+    for (let after: ObjectKey | null = null; !scope.isStopped;) {
+      const page = await store.scan(WHOLE_RING, after, scanEntries);
+      const found = await this.#findBodiless(page.entries);
+      foundCount += found.length;
+      if (!found.every((key) => this.add(key, 'body', 0)) || page.isLast) break;
+      after = page.entries.at(-1)?.key ?? after;
+      await scope.wait(Math.ceil(scanEntries * SCAN_DELAY_MS_PER_KEY));
+    }
+    return foundCount;
+  }
+
+  #findBodiless(entries: readonly ScanEntry[]): Promise<ObjectKey[]> {
     const { store, lostItems } = this.#deps;
     const keys = entries.filter(({ kind }) => kind === 'object').map(({ key }) => key);
-    return store.hold(keys, () => {
-      for (const key of keys) if (this.#lacksBody(key) && lostItems.get(key) === null) this.add(key, 'body', 0);
-    });
+    return store.hold(keys, () => keys.filter((key) => this.#lacksBody(key) && lostItems.get(key) === null));
   }
 
   /** Retries all queued keys without waiting for their backoff. */

@@ -34,9 +34,11 @@ import type { LiveRecord, RecordBody } from '../../common/domain/registers/store
 import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 import type { ScanEntry } from '../../storage/register-store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { RepairStore } from './repair.ts';
+import { getScanPauseMs } from './scan-pacing.ts';
 
 export interface RecoderDeps {
   readonly store: Pick<RepairStore, 'scan' | 'load' | 'totals' | 'spaceView'>;
@@ -46,6 +48,7 @@ export interface RecoderDeps {
   readonly lostBodies: Pick<LostBodies, 'query'>;
   readonly sleeper: Sleeper;
   readonly log: Log;
+  readonly standby?: Standby | undefined;
   readonly rules: Rules;
   /** Call after reading that many bytes. Resolves when more may be read. */
   readonly throttle: (bytes: number) => Promise<void>;
@@ -58,7 +61,7 @@ export interface RecoderDeps {
 export interface RecoderOptions {
   /** The minimum delay between passes. */
   readonly intervalMs: number;
-  /** The delay doubles up to this value while passes change nothing, as with a lost body. */
+  /** The delay doubles up to this value while passes change nothing, as with a lost body. A large store raises it. */
   readonly intervalMaxMs: number;
   /** Bodies that one node rewrites at a time. 0 disables recoding. */
   readonly concurrency: number;
@@ -119,10 +122,13 @@ export class Recoder {
     const view = views.current();
     const dataShards = view?.layout.code?.dataShards;
     if (view === null || dataShards === undefined || concurrency === 0 || this.#isRunning || isRestoring()) return;
-    const { fileBodies } = store.totals();
+    const { fileBodies, registers } = store.totals();
     const pendingCount = fileBodies.reduce((sum, { count }, k) => sum + (k === dataShards ? 0 : count), 0);
     const last = this.#lastPass;
-    const delayMs = last?.view === view && last.pendingCount === pendingCount ? last.delayMs : intervalMs;
+    const isUnchanged = last?.view === view && last.pendingCount === pendingCount;
+    if (isUnchanged && this.#deps.standby?.isActive() === true) return;
+    const delayMs = isUnchanged ? last.delayMs : intervalMs;
+    const delayMaxMs = Math.max(intervalMaxMs, getScanPauseMs(registers));
     if (pendingCount === 0) this.#lastPass = null;
     if (pendingCount === 0 || (last !== null && elapsedMs(last.endedAt, sleeper.clock.monotonicNow()) < delayMs))
       return;
@@ -131,7 +137,7 @@ export class Recoder {
       .catch(ignoreDhtError)
       .then(() => {
         const endedAt = sleeper.clock.monotonicNow();
-        this.#lastPass = { view, pendingCount, endedAt, delayMs: Math.min(2 * delayMs, intervalMaxMs) };
+        this.#lastPass = { view, pendingCount, endedAt, delayMs: Math.min(2 * delayMs, delayMaxMs) };
         this.#isRunning = false;
       });
   }

@@ -193,7 +193,7 @@ export class Repair {
     );
     const onPass = (): void => {
       metrics.recordPass(clock.wallNow());
-      void this.#keys.scanBodies();
+      void this.#keys.scanBodiesIfDue();
     };
     const antiEntropyCallbacks = {
       onRecordsStreamed: metrics.recordObjectsRepaired,
@@ -201,7 +201,7 @@ export class Repair {
       onPass,
     };
     this.antiEntropy = new AntiEntropy(
-      { ...syncDeps, ...antiEntropyCallbacks, log, random: random.fork('anti-entropy') },
+      { ...syncDeps, ...antiEntropyCallbacks, log, standby: deps.standby, random: random.fork('anti-entropy') },
       { ...pageOptions, ...options.antiEntropy, rangeConcurrency },
     );
     this.cleanup = new ReplicaCleanup(

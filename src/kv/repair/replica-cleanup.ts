@@ -35,6 +35,7 @@ import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/rin
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
 import type { BodySweeper } from '../bodies/body-sweeper.ts';
 import type { BodyRef, LostBodies } from '../bodies/lost-bodies.ts';
+import { getScanPauseMs } from './scan-pacing.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 import { resolveMinorityRecord, type WriteBackKeyFn } from './minority-record.ts';
 
@@ -80,6 +81,9 @@ interface Page {
 /** Stands for the body of a tombstone, which every replica reports as absent. */
 const NO_BODY_ID = '0'.repeat(ID_HEX_LENGTH) as BodyId;
 const READ_CONCURRENCY = 8;
+const MAX_FAILED_KEYS = 100_000;
+/** A leave waits for the next pass, however many keys that has to read. */
+const RETRY_MAX_MS = 60_000;
 
 export class ReplicaCleanup {
   readonly #deps: ReplicaCleanupDeps;
@@ -133,7 +137,8 @@ export class ReplicaCleanup {
   }
 
   #scheduleRetry(passId: number, layout: Layout): void {
-    this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
+    const delayMs = Math.max(this.#options.retryMs, Math.min(RETRY_MAX_MS, getScanPauseMs(this.#keysLeft)));
+    this.#retryTimer = this.#deps.clock.after(delayMs, () => {
       this.#startPass(passId, layout);
     });
   }
@@ -156,7 +161,7 @@ export class ReplicaCleanup {
       }
     }
     if (passId !== this.#passId) return;
-    if (this.#writeBacksLeft > 0) this.#failedKeys.clear();
+    if (this.#writeBacksLeft > 0 || this.#failedKeys.size >= MAX_FAILED_KEYS) this.#failedKeys.clear();
     this.#keysLeft = keysLeft;
     this.#bytesLeft = bytesLeft;
     if (released > 0)

@@ -178,8 +178,8 @@ export class SyncSource {
       if (!isDamagedAt.has(position)) isDamagedAt.set(position, await store.hasDamagedVersion(key));
       if (isDamagedAt.get(position) === true) states[i] = 'missing';
     }
-    const staleAfterScan = checkEpochMismatch(views, request.epoch, rules);
-    if (staleAfterScan !== null) return staleAfterScan;
+    const staleAfterVersions = checkEpochMismatch(views, request.epoch, rules);
+    if (staleAfterVersions !== null) return staleAfterVersions;
     await store.waitForFlush();
     return { kind: 'receipts-reply', epoch: request.epoch, states };
   }

@@ -32,6 +32,7 @@ import type { KeyBallot, RegisterStore, TombstoneEntry } from '../../storage/reg
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Standby } from '../../common/ports/standby.ts';
+import { getScanPauseMs } from './scan-pacing.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface TombstoneGcDeps {
@@ -92,18 +93,23 @@ export class TombstoneGc {
 
   async #run(): Promise<void> {
     const { sleeper, store } = this.#deps;
+    let completedAt = -Infinity;
     for (;;) {
       await sleeper.wait(this.#options.passDurationMs);
       await this.#deps.standby?.waitUntilAwake();
       if (sleeper.isStopped) return;
-      const { tombstones, emptyRegisters } = store.totals();
-      if (tombstones + emptyRegisters > 0 && !this.#deps.isRestoring()) await this.#runPass();
+      const { registers, tombstones, emptyRegisters } = store.totals();
+      const candidates = tombstones + emptyRegisters;
+      const isDue = sleeper.clock.monotonicNow() - completedAt >= getScanPauseMs(registers - candidates);
+      if (candidates === 0 || !isDue || this.#deps.isRestoring()) continue;
+      if (await this.#runPass()) completedAt = sleeper.clock.monotonicNow();
     }
   }
 
-  async #runPass(): Promise<void> {
+  /** Resolves to false if the pass was interrupted or has used up its write-backs. */
+  async #runPass(): Promise<boolean> {
     const view = this.#deps.views.current();
-    if (view?.layout.phase !== 'stable') return;
+    if (view?.layout.phase !== 'stable') return false;
     const { layout, self } = view;
     this.#writeBacksLeft = this.#options.maxWriteBacksPerPass;
     for (const sets of getAllReplicaSets(layout)) {
@@ -112,9 +118,10 @@ export class TombstoneGc {
       if (replicaIndex < 0 || this.#hasUnreachableReplica(sets)) continue;
       for (const range of splitWrappingRange({ from: sets.from, to: sets.end }, layout.keyBits)) {
         // An unreadable range is left to the next pass.
-        if ((await this.#scanRange(layout, sets, range, replicaIndex).catch(ignoreDhtError)) === false) return;
+        if ((await this.#scanRange(layout, sets, range, replicaIndex).catch(ignoreDhtError)) === false) return false;
       }
     }
+    return this.#writeBacksLeft > 0;
   }
 
   #hasUnreachableReplica({ old }: ReplicaSets): boolean {
@@ -135,6 +142,7 @@ export class TombstoneGc {
       if (!this.#isLayoutCurrent(layout)) return false;
       if (page.next === null) return true;
       await sleeper.wait(this.#options.stepMs);
+      await this.#deps.standby?.waitUntilAwake();
       if (sleeper.isStopped || !this.#isLayoutCurrent(layout)) return false;
       page = await store.scanTombstones(range, page.next, this.#options.scanBatchSize);
     }

@@ -131,7 +131,7 @@ export async function assembleNode(
     standby,
     systemRecords,
     lostKeys,
-    recoder: createRecoder({ ...deps, store, caller, isRestoring }, core, options),
+    recoder: createRecoder({ ...deps, store, caller, standby, isRestoring }, core, options),
     caller,
     addressBook,
     discovery,
@@ -368,7 +368,7 @@ function createSystemRecords(
 }
 
 function createRecoder(
-  deps: Pick<RecoderDeps, 'store' | 'log' | 'rules' | 'isRestoring'> & { readonly caller: PeerCaller },
+  deps: Pick<RecoderDeps, 'store' | 'log' | 'rules' | 'standby' | 'isRestoring'> & { readonly caller: PeerCaller },
   { member, replication, lostItems, transfers: { sleeper, rate, lostBodies } }: NodeCore,
   { tuning }: NodeOptions,
 ): Recoder {

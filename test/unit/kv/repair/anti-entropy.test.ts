@@ -9,7 +9,7 @@ import { SimRandom } from '../../../simulation/harness/sim-random.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { buildPut } from '../../../support/builders.ts';
-import { buildSyncDeps, createSyncSource } from './repair-fixture.ts';
+import { buildSyncDeps, createSyncSource, sleep } from './repair-fixture.ts';
 import { peek } from '../../../support/peek.ts';
 
 interface Fixture {
@@ -22,7 +22,7 @@ interface Fixture {
 }
 
 /** Runs anti-entropy on the last of three nodes. Its requests call the other two nodes' handlers directly. */
-function createFixture(): Fixture {
+function createFixture(awake = Promise.resolve()): Fixture {
   const cluster = new ReplicaCluster(3, (ids) => createSingleRangeLayout(1, ids, ids));
   const node = cluster.node(2);
   const call = async (target: { readonly nodeId: never }, request: PeerRequest): Promise<unknown> => {
@@ -45,6 +45,7 @@ function createFixture(): Fixture {
       writeBack: (name, minBallot) => node.coordinator.writeBack(name, minBallot),
       random: new SimRandom('anti-entropy'),
       log: silentLog,
+      standby: { isActive: () => false, getIdleMs: () => 0, waitUntilAwake: () => awake },
       onRun: (result) => {
         fixture.results.push(result);
       },
@@ -87,6 +88,17 @@ async function runToCompletion(fixture: Fixture): Promise<void> {
   await flushMicrotasks();
 }
 
+test('a periodic pass waits until the standby ends', async () => {
+  const awake = Promise.withResolvers<undefined>();
+  const { antiEntropy, cluster, requestKinds } = createFixture(awake.promise);
+  antiEntropy.onLayout(cluster.node(2).views.view.layout);
+  await sleep(cluster, 3_600_000);
+  expect(requestKinds).toEqual([]);
+  awake.resolve(undefined);
+  await flushMicrotasks();
+  expect(requestKinds).toEqual(['digests', 'digests']);
+});
+
 describe('anti-entropy after an outage', () => {
   test('sends one request per peer if the replicas are identical', async () => {
     const fixture = createFixture();
@@ -95,6 +107,32 @@ describe('anti-entropy after an outage', () => {
     await runToCompletion(fixture);
     expect([fixture.requestKinds, fixture.results, fixture.passes]).toEqual([['digests', 'digests'], ['ok', 'ok'], 1]);
     fixture.antiEntropy.stop();
+  });
+
+  test.each(['digests', 'hold'] as const)('retries if %s cannot read the index', async (method) => {
+    const fixture = createFixture();
+    const { store, id } = fixture.cluster.node(2);
+    fixture.cluster.injectFault = (_from, to) => (to === id ? 'lose-request' : undefined);
+    await put(fixture.cluster, 'one');
+    jest.spyOn(store, method).mockRejectedValueOnce(new DhtError('DHT_ERR_DATA_DAMAGED', 'bad block'));
+    fixture.antiEntropy.startAfterOutage();
+    await runToCompletion(fixture);
+    expect([fixture.results, store.totals().objects]).toEqual([['failed', 'ok', 'ok'], 1]);
+  });
+
+  test('copies nothing if the layout changes while an entry is loaded', async () => {
+    const { cluster, antiEntropy, requestKinds } = createFixture();
+    const { store, id, views } = cluster.node(2);
+    cluster.injectFault = (_from, to) => (to === id ? 'lose-request' : undefined);
+    await put(cluster, 'one');
+    const hold = store.hold.bind(store);
+    store.hold = (keys, run) => {
+      if (requestKinds.includes('records')) void views.adopt({ ...views.view.layout, epoch: 2 });
+      return hold(keys, run);
+    };
+    antiEntropy.startAfterOutage();
+    await flushMicrotasks();
+    expect([views.view.layout.epoch, store.totals().objects]).toEqual([2, 0]);
   });
 
   test('pulls only the missing record', async () => {

@@ -15,7 +15,7 @@ import {
   advanceUntil,
 } from '../../../support/large-bodies.ts';
 import { silentLog } from '../../../support/silent-log.ts';
-import { buildSyncDeps, createSyncSource } from './repair-fixture.ts';
+import { buildSyncDeps, createSyncSource, sleep } from './repair-fixture.ts';
 import { peek } from '../../../support/peek.ts';
 
 const BYTES = generateBytes(330);
@@ -95,6 +95,24 @@ describe('key repair', () => {
     await createKeyRepair(cluster).scanBodies();
     expect(scan).toHaveBeenCalledTimes(Number(mayLackBodies));
   });
+
+  test.each([false, true])(
+    'rescans a large coded store after hours, and only if it is damaged: %s',
+    async (isDamaged) => {
+      const cluster = createLargeBodyCluster();
+      const { store } = cluster.node(2);
+      const totals = { ...store.totals(), registers: 50e6 };
+      store.totals = () => totals;
+      store.mayLackBodies = (areSlotsChecked = false) => isDamaged || !areSlotsChecked;
+      const scan = jest.spyOn(store, 'scan');
+      const repair = createKeyRepair(cluster);
+      for (let hour = 0; hour < 24; hour++) {
+        await repair.scanBodiesIfDue();
+        await sleep(cluster, 3_600_000);
+      }
+      expect(scan).toHaveBeenCalledTimes(isDamaged ? 2 : 1);
+    },
+  );
 
   test('retries with backoff until the other replicas are reachable', async () => {
     const cluster = await createClusterWithStaleReplica();

@@ -29,3 +29,8 @@ export function buildSyncDeps({ store, views, lostBodies, lostItems }: ReplicaNo
 export function createRebalancingRing(): ReplicaCluster {
   return new ReplicaCluster(4, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3), ids.toSpliced(1, 1)));
 }
+
+/** Advances the fake clock. */
+export function sleep({ clock }: ReplicaCluster, ms: number): Promise<void> {
+  return clock.runUntilSettled(new Promise<void>((resolve) => clock.after(ms, resolve)));
+}

@@ -107,6 +107,16 @@ describe('cleanup on a previous replica', () => {
     expect([fixture.cleanup.isDone, fixture.doneCount]).toEqual([true, 1]);
   });
 
+  test('keeps a record if the pass is superseded while its entry is loaded', async () => {
+    const { store } = fixture.previousReplica;
+    const hold = store.hold.bind(store);
+    store.hold = (keys, run) => {
+      fixture.cleanup.stop();
+      return hold(keys, run);
+    };
+    expect(await fixture.runPass()).toBe('kept');
+  });
+
   test('keeps a corrupt record that it cannot set aside', async () => {
     fixture.previousReplica.store.setAsideIfCorrupt = () => Promise.resolve(false);
     expect([await fixture.runPass(), fixture.cleanup.isDone]).toEqual(['kept', false]);
