@@ -3,7 +3,7 @@
  * were being taken, and then writes a system record. No node may serve clients or run background jobs before it has
  * read that record. Source: protocol#snapshot-restore.
  */
-import pMap from 'p-map';
+import { pMapIterable } from 'p-map';
 import { getBallotWallMs } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { findPartitionKey } from '../../common/domain/registers/partition.ts';
@@ -29,6 +29,8 @@ export interface ReconciliationDeps extends Omit<KeyReconcilerDeps, 'uploadData'
 
 const POLL_MS = 250;
 const KEY_CONCURRENCY = 16;
+/** How far the other keys may get ahead of a slow one. */
+const MAX_KEYS_AHEAD = 1024;
 
 /** Resolves once the cluster is reconciled or the scope stops. Retries for as long as registers are unavailable. */
 export async function reconcileSnapshots(deps: ReconciliationDeps): Promise<void> {
@@ -61,7 +63,6 @@ async function reconcileKeys(deps: ReconciliationDeps): Promise<number> {
       if (!isCorruption(error)) throw error;
       deps.log.error('Cannot reconcile a corrupt object; run dht fsck', { key, detail: error.message });
     });
-    deps.onProgress(`reconciling objects: ${++count} keys done`);
   };
   // Parts in other partitions can be missing even though all snapshots of the key's own partition agree.
   const isUnverified = (record: LiveRecord): boolean => {
@@ -70,7 +71,8 @@ async function reconcileKeys(deps: ReconciliationDeps): Promise<number> {
   };
   deps.onProgress('reconciling objects');
   for (const keys of [listKeys(deps, SALVAGE_PREFIX), listKeys(deps, getTablePrefix('upload'), isUnverified)])
-    await pMap(keys, reconcile, { concurrency: KEY_CONCURRENCY });
+    for await (const _ of pMapIterable(keys, reconcile, { concurrency: KEY_CONCURRENCY, backpressure: MAX_KEYS_AHEAD }))
+      deps.onProgress(`reconciling objects: ${++count} keys done`);
   return count;
 }
 
