@@ -147,7 +147,7 @@ export class ListingCluster {
       random: new SimRandom(coordinator.id),
       rules: ALL_RULES,
       getLocalSummary: () => null,
-      loadLocalRecord: () => Promise.resolve(null),
+      describeLocally: () => Promise.resolve(null),
       onRetry: () => undefined,
       onWrite: () => undefined,
       retries: new RetryBudget(this.clock.monotonicNow(), OPTIONS.retries),

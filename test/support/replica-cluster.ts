@@ -305,10 +305,8 @@ export class ReplicaCluster {
           random: new SimRandom(id),
           rules,
           getLocalSummary: (key) => peek(store).getSummary(key),
-          loadLocalRecord: async (key) => {
-            const summary = await store.readSummary(key);
-            return summary && (await store.load(key, summary));
-          },
+          // Bound now, because MeasuredCluster adds a network delay to the method.
+          describeLocally: listSource.describe.bind(listSource),
           repair,
           onRetry: (op) => {
             this.retriedOperations.push(op);

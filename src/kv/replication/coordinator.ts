@@ -67,7 +67,7 @@ export interface CoordinatorDeps {
   readonly random: Random;
   readonly rules: Rules;
   readonly getLocalSummary: OperationContext['getLocalSummary'];
-  readonly loadLocalRecord: OperationContext['loadLocalRecord'];
+  readonly describeLocally: OperationContext['describeLocally'];
   readonly repair: RepairListener;
   readonly onRetry: (op: RetriedOp) => void;
   readonly latencies?: PeerLatencies;

@@ -4,7 +4,6 @@
  * to a linearizable read if a record has been replaced since or the replica does not reply.
  */
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
-import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { toCorruptCopy } from '../../common/domain/registers/lost-record.ts';
@@ -116,7 +115,7 @@ async function createBalancer(
   entries: readonly RecordRef[],
 ): Promise<typeof findNearest> {
   const local = entries.filter(({ holders }) => holders.includes(view.self));
-  const prefersSelf = local.length <= PROBE_RECORDS || (await loadsQuickly(context, view, local));
+  const prefersSelf = local.length <= PROBE_RECORDS || (await loadsQuickly(context, local));
   const counts = new Map<NodeId, number>([[view.self, PROBE_RECORDS]]);
   return ({ self, overload }, holders) => {
     if (prefersSelf && holders.includes(self)) return self;
@@ -133,16 +132,16 @@ async function createBalancer(
  * fixed one would be cached when the listing is repeated, although the other records were loaded by peers.
  */
 async function loadsQuickly(
-  { loadLocalRecord, largeBodies, random }: OperationContext,
-  { layout }: ClusterView,
+  { describeLocally, largeBodies, random }: OperationContext,
   local: readonly RecordRef[],
 ): Promise<boolean> {
   const stride = Math.floor(local.length / PROBE_RECORDS);
-  const loads = Array.from({ length: PROBE_RECORDS }, async (_, i) => {
-    const key = objectKey((local[i * stride + random.intBelow(stride)] as RecordRef).name, layout.keyBits);
-    await loadLocalRecord(key);
+  const entries = Array.from({ length: PROBE_RECORDS }, (_, i) => {
+    const { name, version } = local[i * stride + random.intBelow(stride)] as RecordRef;
+    return { name, version };
   });
-  return (await largeBodies.sleeper.withTimeout(Promise.allSettled(loads), PROBE_TIMEOUT_MS)) !== null;
+  const load = describeLocally({ kind: 'describe', entries });
+  return (await largeBodies.sleeper.withTimeout(load, PROBE_TIMEOUT_MS)) !== null;
 }
 
 function findNearest({ self, overload }: ClusterView, holders: readonly NodeId[]): NodeId | undefined {

@@ -10,7 +10,7 @@ import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
 import type { NotApplied } from '../../common/domain/registers/register-update.ts';
 import type { Position } from '../../common/domain/cluster/ring-position.ts';
-import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { DescribeRequest } from '../../rpc/protocol/message.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
@@ -101,7 +101,7 @@ export interface OperationContext {
    */
   readonly getLocalSummary: RegisterStore['getSummary'];
   /** Only for timing this node's disk. */
-  readonly loadLocalRecord: (key: ObjectKey) => Promise<unknown>;
+  readonly describeLocally: (request: DescribeRequest) => Promise<unknown>;
   /** Replicas that a write has waited for in vain, until they reply to a PREPARE or are suspected. */
   readonly stalledReplicas: Set<NodeId>;
   readonly latencies: PeerLatencies;

@@ -158,10 +158,7 @@ export class Replication {
         random,
         rules,
         getLocalSummary: (key) => this.#replica.getCachedSummary(key),
-        loadLocalRecord: async (key) => {
-          const summary = await store.readSummary(key);
-          return summary && (await store.load(key, summary));
-        },
+        describeLocally: (request) => this.#listSource.describe(request),
         repair: {
           onMissedWrite: (...args) => {
             getRepairListener().onMissedWrite(...args);
