@@ -13,7 +13,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['an inaccessible file counts as seen', 'if (failure !== null) throw failure.error;', ''],
     ['a stored body becomes an orphan', 'if (this.#hasFile(key, bodyId)) this.#deps', 'if (false) this.#deps'],
     ['references behind the walk are missed', 'if (!this.#isRunning) return;', 'return;'],
-    ['the files of a torn write are swept', 'this.#options.hasTornWrite', 'false'],
+    ['the files of a torn write are swept', 'if (this.#options.hasTornWrite)', 'if (false)'],
     ['a drive counts before its sample', '!this.#isSampled || ', ''],
     ['a drive counts despite missing files', ' || this.#hasFoundDamage', ''],
     ['the sample has only the first keys', 'random.intBelow(count)', 'count'],
