@@ -1,0 +1,15 @@
+/** The interface between merged-cursor.ts and its inputs. */
+import type { ValueSlice } from './block-format.ts';
+import type { KeyBuffer } from './key-buffer.ts';
+import type { KeyInterval } from './run.ts';
+
+export type CursorStep = 'ready' | 'blocked' | 'end';
+
+/** Starts before its first item, which is a row or a gap. */
+export interface RowCursor {
+  /** The key of the row, or the start of the gap. */
+  readonly key: KeyBuffer;
+  readonly gap: KeyInterval | null;
+  next(): CursorStep;
+  readValue?(target: ValueSlice): void;
+}

@@ -1,0 +1,238 @@
+/**
+ * Log-structured merge trees that share a directory, a cache and a manifest. They have no log of their own: changes are
+ * durable after a flush, which commits all tables and the owner's state atomically.
+ *
+ * Every file has a twin. If both copies of a block are bad, its key interval becomes a gap, in which reads fail instead
+ * of reporting absence or an older value. Source: O'Neil et al., "The Log-Structured Merge-Tree" (1996).
+ */
+import { removeIfExists } from '../bodies/disk-errors.ts';
+import { Catalog, type CatalogChange, type NewFile } from './catalog.ts';
+import { NO_BYTES } from './key-buffer.ts';
+import type { LsmTable } from './lsm-table.ts';
+import { findTableManifest } from './manifest-reader.ts';
+import type { Memtable } from './memtable.ts';
+import { chooseFilePages } from './merge-policy.ts';
+import { extendRun } from './run-writer.ts';
+import { createEmptyRun, isEmptyRun, type Run, sumBy } from './run.ts';
+import { SerialQueue } from './serial-queue.ts';
+import { readTableState, writeTableState } from './state-file.ts';
+import { MANIFEST_NAMES, TableDirectory } from './table-directory.ts';
+import { TableMaintenance } from './table-maintenance.ts';
+import type {
+  OpenFailure,
+  Table,
+  TableHooks,
+  TableSetDeps,
+  TableSetOptions,
+  TableStats,
+  TableTuning,
+} from './table-types.ts';
+import { scrubFile } from './twin-repair.ts';
+
+export type * from './table-types.ts';
+
+export const TABLE_TUNING: TableTuning = { blockBytes: 4096, fileBytes: 64 * 1024 * 1024, mergeWidth: 8 };
+
+/** A run's entry in the manifest, without its files. */
+const RUN_ENTRY_BYTES = 1024;
+
+export type TableSetOpening =
+  { readonly kind: 'opened'; readonly tables: TableSet; readonly state: Buffer } | OpenFailure;
+
+type GetState = () => Promise<readonly Buffer[]>;
+
+export class TableSet {
+  readonly tables: readonly Table[];
+  readonly #catalog: Catalog;
+  readonly #directory: TableDirectory;
+  readonly #maintenance: TableMaintenance;
+  readonly #flushes = new SerialQueue();
+
+  private constructor(catalog: Catalog) {
+    this.tables = catalog.tables;
+    this.#catalog = catalog;
+    this.#directory = catalog.directory;
+    this.#maintenance = new TableMaintenance(catalog);
+  }
+
+  /** Reads the manifests and the state. Writes nothing, and leaves no file open. */
+  static async open(deps: TableSetDeps, options: TableSetOptions): Promise<TableSetOpening> {
+    const found = await findTableManifest(deps.disk, options);
+    if (found.kind !== 'found') return found;
+    const directory = new TableDirectory(deps, { ...options, blockBytes: found.manifest.pageBytes });
+    const catalog = new Catalog(directory, found);
+    try {
+      const state = await readTableState(directory, catalog.twins, found.manifest.state);
+      return 'kind' in state ? state : { kind: 'opened', tables: new TableSet(catalog), state };
+    } finally {
+      await directory.handles.evictAll();
+    }
+  }
+
+  /** Returns an empty set. Its first flush begins by deleting the set that the directory may hold. */
+  static create(deps: TableSetDeps, options: TableSetOptions): TableSet {
+    return new TableSet(new Catalog(new TableDirectory(deps, options), null));
+  }
+
+  /** Of the active memtables. */
+  get memtableBytes(): number {
+    return sumBy(this.#catalog.tables, ({ active }) => active.memoryBytes);
+  }
+
+  /** Of the cache and all memtables. */
+  get memoryBytes(): number {
+    const measure = ({ memtables }: LsmTable): number => sumBy(memtables, (memtable) => memtable.memoryBytes);
+    return this.#directory.cache.memoryBytes + sumBy(this.#catalog.tables, measure);
+  }
+
+  /** Of both copies of the committed files. */
+  get diskBytes(): number {
+    return this.#catalog.diskBytes;
+  }
+
+  /** Enables flushes, merges, repairs and the removal of leftovers. */
+  start(hooks: TableHooks): void {
+    this.#directory.start(hooks);
+    if (this.#hasGaps())
+      hooks.onDamage(`the index in ${this.#directory.options.directory} has lost key intervals`, true);
+    this.#maintenance.wake();
+  }
+
+  /**
+   * Resolves once a restart can no longer find a state older than the one that `open` returned. Until then, the owner
+   * must keep what that older state needs. Requires `start`, and rejects like `flush`.
+   */
+  async whenDurable(): Promise<void> {
+    if (this.#catalog.needsCleanup) await this.#catalog.cleanUp();
+  }
+
+  /** Returns the disk space for flushing all memtables, without the state, which takes twice its size. */
+  estimateFlushBytes(): number {
+    const { blockBytes } = this.#directory.options;
+    const estimate = ({ memtables }: LsmTable): number => this.#estimatePages(memtables) * blockBytes + RUN_ENTRY_BYTES;
+    return 2 * (sumBy(this.#catalog.tables, estimate) + (this.#catalog.manifestBytes?.length ?? 0) + blockBytes);
+  }
+
+  /** Starts new active memtables. The frozen ones stay readable until a flush succeeds. */
+  freeze(): void {
+    for (const table of this.#catalog.tables) table.freeze();
+  }
+
+  /**
+   * Writes the memtables that are frozen now, awaits `getState`, and commits both. After a rejection the flush can be
+   * repeated, and a restart finds either all of it or nothing.
+   *
+   * @param getState - May be null before the first commit: the runs are then used, but a restart does not find them.
+   */
+  async flush(getState: GetState | null): Promise<void> {
+    const frozen = new Set(this.#catalog.tables.flatMap(({ memtables }) => memtables.slice(1)));
+    try {
+      await this.#flushes.run(() => this.#catalog.transact((create) => this.#writeFlush(frozen, getState, create)));
+      this.#directory.counters.flushes++;
+    } finally {
+      this.#maintenance.wake();
+    }
+  }
+
+  /** Backpressure for writers. Returns null unless merges are far behind and can progress. Never rejects. */
+  whenCaughtUp(): Promise<void> | null {
+    return this.#maintenance.whenCaughtUp();
+  }
+
+  /** Resolves when the background work has ended, or is waiting for a retry. */
+  whenIdle(): Promise<void> {
+    return this.#maintenance.whenIdle();
+  }
+
+  /**
+   * Reads both copies of every file and, if started, repairs them.
+   *
+   * @param throttle - Awaited before each 128 pages.
+   * @returns False if something is bad in both copies. If it is the state, the next flush replaces it.
+   */
+  async verify(throttle: () => Promise<void>): Promise<boolean> {
+    let isComplete = true;
+    await this.#catalog.verifyManifests();
+    this.#maintenance.wake();
+    for (const file of this.#catalog.listFiles())
+      if (!(await scrubFile(this.#catalog, file, throttle))) isComplete = false;
+    await this.#maintenance.repair();
+    return isComplete && !this.#hasGaps();
+  }
+
+  /** Aborts flushes and merges. Reads that need the disk reject from now on. */
+  async close(): Promise<void> {
+    this.#directory.isClosed = true;
+    await this.#maintenance.stop();
+    await this.#flushes.drain();
+    await this.#catalog.queue.drain();
+    await this.#directory.handles.evictAll();
+  }
+
+  /** Closes the set and empties its directory. A crash leaves the set complete or missing. */
+  async destroy(): Promise<void> {
+    await this.close();
+    const { deps, options } = this.#directory;
+    const names = await deps.disk.list(options.directory);
+    if (names.length === 0) return;
+    for (const group of [MANIFEST_NAMES, names]) {
+      await this.#directory.verifyOwnership();
+      for (const name of group) await removeIfExists(deps.disk, this.#directory.getPath(name));
+      await deps.disk.syncDirectory(options.directory);
+    }
+  }
+
+  stats(): TableStats {
+    const runs = sumBy(this.#catalog.tables, (table) => table.runs.length);
+    return { ...this.#directory.counters, evictions: this.#directory.cache.evictions, runs };
+  }
+
+  #hasGaps(): boolean {
+    return this.#catalog.tables.some(({ runs }) => runs.some(({ gaps }) => gaps.length > 0));
+  }
+
+  /** Each block may waste the room of one row, and each file ends with partly filled data, fence and filter pages. */
+  #estimatePages(memtables: readonly Memtable[]): number {
+    const { options } = this.#directory;
+    const { blockBytes } = options;
+    const pages = sumBy(
+      memtables,
+      (table) => table.arenaBytes / Math.max(blockBytes / 2, blockBytes - table.maxRowBytes),
+    );
+    return Math.ceil(pages) + 3 * Math.ceil(pages / chooseFilePages(options, pages, 0));
+  }
+
+  async #writeFlush(
+    frozen: ReadonlySet<Memtable>,
+    getState: GetState | null,
+    createFile: () => NewFile,
+  ): Promise<CatalogChange> {
+    if (getState === null && this.#catalog.state !== null)
+      throw new Error('A flush after the first commit needs a state');
+    const newRuns = new Map<LsmTable, Run>();
+    for (const table of this.#catalog.tables) {
+      const memtables = table.memtables.filter((memtable) => frozen.has(memtable));
+      if (memtables.length > 0) newRuns.set(table, await this.#writeRun(table, memtables, createFile));
+    }
+    const state = getState && (await writeTableState(this.#directory, createFile(), await getState()));
+    const getRuns = (table: LsmTable): readonly Run[] => {
+      const run = newRuns.get(table);
+      return run === undefined || isEmptyRun(run) ? table.runs : [run, ...table.runs];
+    };
+    return { getRuns, state, flushed: frozen };
+  }
+
+  async #writeRun(table: LsmTable, memtables: readonly Memtable[], createFile: () => NewFile): Promise<Run> {
+    const directory = this.#directory;
+    const maxDataPages = chooseFilePages(
+      directory.options,
+      this.#estimatePages(memtables),
+      directory.countSparePages(),
+    );
+    const plan = { table, sources: { memtables, runs: [] }, isOldest: table.runs.length === 0, maxDataPages };
+    let output = createEmptyRun();
+    for (let start: Buffer | null = NO_BYTES; start !== null;)
+      ({ output, next: start } = await extendRun(directory, createFile(), { ...plan, start, output }));
+    return output;
+  }
+}
