@@ -288,8 +288,8 @@ function buildRuntimeRow(): Row {
         title: 'Memory',
         unit: 'bytes',
         description:
-          'Resident memory and JavaScript heap. Compare with the container limit. The index grows with object ' +
-          'count, not object size.',
+          'Resident memory and JavaScript heap. Compare with the container limit. The index cache grows up to ' +
+          'DHT_INDEX_MEMORY.',
         queries: [
           query(`max by (instance) (${onlyNodes(selector('process_resident_memory_bytes'))})`, '{{instance}}'),
           query(`max by (instance) (${onlyNodes(selector('nodejs_heap_size_used_bytes'))})`, '{{instance}} heap'),

@@ -205,8 +205,8 @@ export const settingsSchema = z.object({
   }),
   protocolMax: setting(integer(PROTOCOL_VERSIONS.min, PROTOCOL_VERSIONS.max, 'VERSION'), PROTOCOL_VERSIONS.max, {
     help:
-      'Highest peer protocol version to negotiate. To keep a rollback possible during an upgrade, set it to the ' +
-      'version of the oldest node.',
+      'Highest peer protocol version to negotiate. It does not keep a data directory readable by an ' +
+      'older release.',
   }),
   clusterSecret: setting(SECRET, null, {
     help: 'Cluster secret, which authenticates and encrypts traffic between nodes.',
@@ -390,10 +390,9 @@ export const settingsSchema = z.object({
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
     help:
-      'Memory budget for the key index, in MiB. Each object replica on this node uses about 70 bytes, plus 1.3 ' +
-      'times the part of its key that is not shared with adjacent keys. Above 80% usage, new keys are rejected with ' +
-      '507; overwrites and deletes still succeed.',
-    defaultText: "half of the container's or machine's memory",
+      'Size of the index cache, in MiB. It affects speed, and does not limit the number of objects. The drives of a ' +
+      'host share it, and each gets at least 16.',
+    defaultText: 'a third of the memory that the processes leave',
   }),
   diskReserve: setting(integer(64, 99_999_999, 'MIB'), null, {
     help:

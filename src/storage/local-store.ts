@@ -52,7 +52,7 @@ import { LogCache } from './log/log-cache.ts';
 import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './log/bulk-reader.ts';
 import { findInlineBodies, LocalBodies } from './bodies/local-bodies.ts';
 import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from './volume/identity-file.ts';
-import { IndexBudget, type IndexMemory } from './index/index-budget.ts';
+import { estimateIndexBytes } from './index/index-budget.ts';
 import { NameFinder } from './index/name-finder.ts';
 import { WriteAheadLog } from './log/write-ahead-log.ts';
 import { listRecordKeys, type LogRecord } from './log/log-record.ts';
@@ -119,7 +119,7 @@ export interface LocalStoreOptions {
   readonly bodyCacheBytes: number;
   /** Limit on staged (stored but not yet accepted) bodies, at about 200 bytes of memory each, and on pins. */
   readonly stagedBodiesMax: number;
-  /** Memory budget of the index. Bounds the number of objects. */
+  /** Memory for the index's cache and memtables. */
   readonly indexBytesMax: number;
   /** Chunk size and retention times for object bodies. */
   readonly bodies: BodyLimits;
@@ -138,6 +138,12 @@ export interface LocalStoreOptions {
   readonly reuseIdAfterWipe: boolean;
   /** Test only: disables parts of C3, C8 or R17. */
   readonly rules?: PinRules & Partial<Pick<Rules, 'keepDisplaced' | 'keepLinked' | 'confirmBodies'>>;
+}
+
+/** The index's cache and memtables. */
+export interface IndexMemory {
+  readonly usedBytes: number;
+  readonly budgetBytes: number;
 }
 
 export type OpenOutcome =
@@ -182,7 +188,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #recordCache: LogCache;
   readonly #bodies: LocalBodies;
   readonly #spaceGuard: SpaceGuard;
-  readonly #indexBudget: IndexBudget;
   readonly #nameFinder: NameFinder;
   readonly #promiseCeiling: PromiseCeiling;
   /** The pins that have deferred a discard (C3). After a restart, the body sweeper deletes their shards instead. */
@@ -258,7 +263,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#ownership = new OwnershipMonitor(deps, options.directory, identity);
     const verifyOwnership = (): Promise<void> => this.#ownership.verifyOwnership();
     this.#spaceGuard = space;
-    this.#indexBudget = new IndexBudget(state, options.indexBytesMax, deps.log);
     this.#nameFinder = new NameFinder(state.names, deps.clock);
     this.#recordCache = new LogCache(options.recordCacheBytes);
     this.recoveredPosition = end.position;
@@ -722,12 +726,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return Promise.resolve(this.#state.countObjects(ranges));
   }
 
-  checkCapacity(key: ObjectKey, source: WriteOrigin): DhtError | null {
-    return this.#indexBudget.checkCapacity(key, source) ?? this.#spaceGuard.checkCapacity(source);
+  checkCapacity(_key: ObjectKey, source: WriteOrigin): DhtError | null {
+    return this.#spaceGuard.checkCapacity(source);
   }
 
   indexMemory(): IndexMemory {
-    return this.#indexBudget.getUsage();
+    return { usedBytes: estimateIndexBytes(this.#state), budgetBytes: this.#options.indexBytesMax };
   }
 
   /** @see SpaceGuard.releaseBallast */
@@ -855,7 +859,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const confirming = this.confirmBody(key, newBodyId);
     if (confirming !== null) await confirming;
     if (this.#bodies.locate(key, newBodyId) === null) {
-      const rejection = this.#log.failure ?? this.#checkAdmission(key, true, origin);
+      const rejection = this.#log.failure ?? this.#checkAdmission(true, origin);
       if (rejection !== null) throw rejection;
       const link = (): Promise<LinkOutcome> => this.#bodies.links.link(key, sourceKey, sourceBodyId, newBodyId);
       const outcome = await this.#runWithReserve(origin, link).catch((error: unknown) => {
@@ -874,7 +878,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     origin: WriteOrigin = 'replica',
   ): Promise<boolean | 'busy'> {
     const failure = body.dataShards === undefined ? false : 'busy';
-    if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) !== null) return failure;
+    if ((this.#log.failure ?? this.#checkAdmission(true, origin)) !== null) return failure;
     // A retry cannot get past a bad sector.
     return this.hold(key, () => this.#bodies.links.linkIdentical(key, body)).catch((error: unknown) =>
       isUnreadable(error) ? false : failure,
@@ -882,7 +886,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   async linkPartialBody(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin = 'replica'): Promise<void> {
-    if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) === null)
+    if ((this.#log.failure ?? this.#checkAdmission(true, origin)) === null)
       await this.hold(key, () => this.#bodies.links.linkPartial(key, body)).catch(() => undefined);
   }
 
@@ -1186,7 +1190,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     for (const key of listRecordKeys(record)) this.#state.index.assertHeld(key);
     const location = this.#log.append(record, body, affectedKeys);
     this.#state.apply(record, location, body?.length ?? 0, this.#deps.clock.monotonicNow());
-    this.#indexBudget.update();
     if (record.kind === 'accept') this.#recordCache.put(location.recordAt, this.#log.viewLastRecord(location));
     if (body !== null) this.#bodies.cacheBody(location.bodyAt, body);
   }
@@ -1202,19 +1205,19 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /**
-   * Admission control. A nearly full volume rejects bodies, and a full index rejects new registers. While the log is
-   * blocked on disk space, promises, accepts and staged bodies are all rejected.
+   * Admission control. A nearly full volume rejects bodies. While the log is blocked on disk space,
+   * promises, accepts and staged bodies are all rejected.
    */
-  #checkAdmission(key: ObjectKey, hasData: boolean, origin: WriteOrigin): DhtError | null {
+  #checkAdmission(hasData: boolean, origin: WriteOrigin): DhtError | null {
     if (this.#spaceGuard.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log');
-    return (hasData ? this.#spaceGuard.checkCapacity(origin) : null) ?? this.#indexBudget.checkCapacity(key, origin);
+    return hasData ? this.#spaceGuard.checkCapacity(origin) : null;
   }
 
   /** System records are few, and revoking access must work on any volume. */
   #admitRecord(key: ObjectKey, bodyBytes: number, origin: WriteOrigin): DhtError | null {
     const isCopy =
       origin === 'frees-space' && bodyBytes > 0 && getKeyPosition(key, this.#options.keyBits) !== SYSTEM_POSITION;
-    return this.#checkAdmission(key, bodyBytes > 0, origin) ?? (isCopy ? this.#spaceGuard.admitCopy(bodyBytes) : null);
+    return this.#checkAdmission(bodyBytes > 0, origin) ?? (isCopy ? this.#spaceGuard.admitCopy(bodyBytes) : null);
   }
 
   #appendPeerPositions(): void {

@@ -8,7 +8,7 @@
  * step. The method resolves once the change is fsynced, and a handler must reply only after that (R1). Reads use
  * `whenDurable` to wait for earlier changes to the key.
  *
- * A change rejected with DHT_ERR_DISK_FULL, DHT_ERR_INDEX_FULL or DHT_ERR_OVERLOADED had no effect. Any other rejection
+ * A change rejected with DHT_ERR_DISK_FULL or DHT_ERR_OVERLOADED had no effect. Any other rejection
  * is a disk failure and the process exits, because the on-disk state is unknown after a failed fsync.
  *
  * Source: protocol#registers, protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
@@ -127,7 +127,7 @@ export type SyncScheduler = (sync: () => Promise<void>) => Promise<void>;
 
 /**
  * Origin of a write. As capacity runs out, client writes are rejected before replication is. `frees-space` is any step
- * of a delete, abort or revocation. It may use the disk space and index memory that the other two must leave free.
+ * of a delete, abort or revocation. It may use the disk space that the other two must leave free.
  */
 export type WriteOrigin = 'client' | 'replica' | 'frees-space';
 
@@ -517,12 +517,12 @@ export interface RegisterStore {
   countObjects(ranges: readonly TokenRange[]): Promise<number>;
 
   /**
-   * Returns an error if there is too little disk space or index memory for a write of this key from `source`, otherwise
+   * Returns an error if there is too little disk space for a write of this key from `source`, otherwise
    * null. Callers need not check before a promise, a delete, or an accept whose body is already stored.
    *
    * The store also enforces the limits of a change's `origin` (by default `replica`), rejecting without side effects.
    * `openBody`, `linkBody`, `stage` and `promise` with a body are rejected when the volume is nearly full. Any change
-   * is rejected when the key is new and the index is full, or while the log is blocked on disk space.
+   * is rejected while the log is blocked on disk space.
    */
   checkCapacity(key: ObjectKey, source: WriteOrigin): DhtError | null;
 

@@ -324,7 +324,6 @@ export class HttpFixture {
           kmsKeys,
           federation,
           configBackup: { export: rejectAsUnavailable, import: rejectAsUnavailable },
-          getIndexCapacity: () => Promise.resolve({ index: null }),
           declarations: { getStatus: rejectAsUnavailable, plan: rejectAsUnavailable },
         },
         getUploadWeight: () => uploadWeight,

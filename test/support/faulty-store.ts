@@ -18,10 +18,10 @@ export class FaultyStore extends MemoryStore {
   readonly staging = new Map<BodyId, Buffer[]>();
   /** When true, new large bodies are rejected. */
   isFull = false;
-  /** When true, new keys are rejected. */
-  isIndexFull = false;
   /** How long it takes to load an index entry that is not held. */
   loadMs = 0;
+  /** When true, `checkCapacity` reports a full volume. */
+  isOutOfSpace = false;
   /** Awaited before each append, to simulate a slow or failing disk. */
   beforeAppend: (bodyId: BodyId) => Promise<void> = () => Promise.resolve();
   readonly #writers = new Set<BodyId>();
@@ -76,9 +76,9 @@ export class FaultyStore extends MemoryStore {
     this.#recoveredPromiseCeiling = ceiling;
   }
 
-  override checkCapacity(key: ObjectKey, origin?: WriteOrigin): DhtError | null {
-    return this.isIndexFull && origin !== 'frees-space' && peek(this).getSummary(key) === null
-      ? new DhtError('DHT_ERR_INDEX_FULL', 'Index is full.')
+  override checkCapacity(_key: ObjectKey, origin?: WriteOrigin): DhtError | null {
+    return this.isOutOfSpace && origin !== 'frees-space'
+      ? new DhtError('DHT_ERR_DISK_FULL', 'The volume is full.')
       : null;
   }
 

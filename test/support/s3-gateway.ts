@@ -224,8 +224,6 @@ export class S3Gateway {
           configBackup,
           declarations,
           tracer,
-          getIndexCapacity: () =>
-            Promise.resolve({ index: { totalObjects: 1000, freeObjects: 900, limitedBy: 'a:1' } }),
         },
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },

@@ -391,16 +391,6 @@ groups:
           summary: "A volume is predicted to fill within 24 hours."
           description: "{{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} has {{ $value | humanizePercentage }} free space and will run out within 24 hours at the rate of the last 6 hours."
           runbook: docs/operations/runbooks/DhtDiskFillingUp.md
-      - alert: DhtIndexNearlyFull
-        expr: |
-          max by (namespace, job, instance, drive) (dht_storage_index_bytes{job="dht"} / (dht_storage_index_max_bytes{job="dht"} > 0)) > 0.7
-        for: 5m
-        labels:
-          severity: critical
-        annotations:
-          summary: "A node's index is near its memory limit."
-          description: "The index of {{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} uses {{ $value | humanizePercentage }} of its memory limit. New keys are rejected at 80%."
-          runbook: docs/operations/runbooks/DhtIndexNearlyFull.md
       - alert: DhtStorageSlow
         expr: |
           histogram_quantile(0.99, sum by (namespace, job, instance, drive, le) (rate(dht_storage_operation_duration_seconds_bucket{job="dht",op="fsync"}[5m]))) > 0.5

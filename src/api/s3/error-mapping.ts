@@ -23,7 +23,6 @@ const CLUSTER_CODES: Readonly<Partial<Record<ErrorCode, S3Code>>> = {
   DHT_ERR_OUTCOME_UNKNOWN: 'ServiceUnavailable',
   DHT_ERR_EARLIER_TRY_UNKNOWN: 'OperationAborted',
   DHT_ERR_DISK_FULL: 'InsufficientStorage',
-  DHT_ERR_INDEX_FULL: 'InsufficientStorage',
 };
 
 /**

@@ -1,5 +1,5 @@
 /** Webhooks, replication targets, KMS keys, declarations, and the export and import of the configuration. */
-import type { IndexCapacityJson, KmsKeyJson, WebhookJson } from '../../common/domain/http/api-types.ts';
+import type { KmsKeyJson, WebhookJson } from '../../common/domain/http/api-types.ts';
 import { formatTargetArn } from '../../common/domain/targets/notification-target.ts';
 import { webhookDefinitionSchema } from '../../common/domain/targets/webhook.ts';
 import * as operations from '../../common/operations/configuration.ts';
@@ -21,7 +21,6 @@ export interface ConfigurationServices {
   readonly kmsKeys: KmsKeys;
   readonly declarations: Pick<Declarations, 'getStatus' | 'plan'>;
   readonly configBackup: Pick<ConfigBackup, 'export' | 'import'>;
-  readonly getIndexCapacity: () => Promise<IndexCapacityJson>;
 }
 
 export function implementConfigurationOperations(services: ConfigurationServices): Implementation[] {
@@ -31,7 +30,6 @@ export function implementConfigurationOperations(services: ConfigurationServices
     ...implementTargets(services.replication),
     ...implementKmsKeys(services.kmsKeys),
     ...implementSseKey(services.kmsKeys),
-    implement(operations.GetIndexCapacity, () => services.getIndexCapacity()),
     implement(operations.GetDeclarationStatus, () => declarations.getStatus()),
     implement(operations.ValidateDeclaration, async ({ body }, { memory }) => {
       await memory.reserve(CONFIGURATION_BYTES);

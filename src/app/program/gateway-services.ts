@@ -1,7 +1,6 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
 import { skipWhileQuiet } from '../../common/pacing/quiet-poll.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
-import type { IndexCapacityJson } from '../../common/domain/http/api-types.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
 import type { NodeSettings } from '../../config/settings.ts';
@@ -108,7 +107,6 @@ export interface GatewayServices extends S3Service {
   /** The stored records. Change webhooks and targets through their services, which check more. */
   readonly collections: Collections;
   readonly configBackup: ConfigBackup;
-  readonly getIndexCapacity: () => Promise<IndexCapacityJson>;
   readonly declarations: Declarations;
   readonly dependencies: DependencyMonitor;
   readonly fsckResults: FsckResultStore;
@@ -156,7 +154,6 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     ...delivery,
     ...createConfigurationServices(context, { ...base, ...delivery }),
     ...createMonitoringServices(context, base),
-    getIndexCapacity: async () => (await context.node()?.getIndexCapacity()) ?? { index: null },
     region: settings.s3Region,
     findUser: async (name) => {
       // A disabled user can still be named in ACLs and policies.

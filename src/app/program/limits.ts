@@ -1,4 +1,4 @@
-/** Connection limits and inactivity timeouts for each listening port. */
+/** Connection limits and inactivity timeouts for each listening port, and the check of the memory limit. */
 import { DEFAULT_HTTP_CONNECTIONS, DEFAULT_HTTPS_CONNECTIONS, type NodeSettings } from '../../config/settings.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -8,6 +8,7 @@ import {
   getOpenFileLimit,
 } from '../../platform/runtime/network/connection-limits.ts';
 import type { ProgressOptions } from '../../platform/runtime/http/progress-watchdog.ts';
+import { planMemory, type MemoryDemand } from '../../platform/runtime/process/memory-limit.ts';
 
 /** Grace period for in-flight admin, console and probe requests at shutdown. */
 export const ADMIN_DRAIN_MS = 0;
@@ -72,4 +73,10 @@ export function getEffectiveConnectionLimits(settings: NodeSettings, log: Log): 
       allowed: effectiveLimits.gateway,
     });
   return effectiveLimits;
+}
+
+/** Only warns, because a lightly loaded server needs less, and must still start after an upgrade. */
+export function warnIfMemoryIsShort(demand: MemoryDemand, log: Log): void {
+  const { shortage } = planMemory(demand);
+  if (shortage !== null) log.warn('The memory limit is too small', { detail: shortage });
 }

@@ -8,7 +8,7 @@ import { PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
 import { fitBodyHandles, getOpenFileLimit } from '../../platform/runtime/network/connection-limits.ts';
-import { getIndexMemoryBudget } from '../../platform/runtime/process/memory-limit.ts';
+import { planMemory } from '../../platform/runtime/process/memory-limit.ts';
 
 /** Converts user-facing settings to the options of a DhtNode. */
 export function toNodeOptions(
@@ -74,7 +74,7 @@ export function toNodeOptions(
 function toStoreTuning(settings: NodeSettings, isConverting: boolean): typeof NODE_TUNING.store {
   return {
     ...NODE_TUNING.store,
-    indexBytesMax: getIndexMemoryBudget(settings.indexMemory),
+    indexBytesMax: planMemory(settings).cacheMib * 2 ** 20,
     space: {
       ...NODE_TUNING.store.space,
       reserveMib: settings.diskReserve,

@@ -57,7 +57,7 @@ import {
 } from './installation.ts';
 import { rejectDriveOfCluster, rejectUnmountedVolume } from './foreign-volume.ts';
 import { createInitialBuckets } from './initial-buckets.ts';
-import { getEffectiveConnectionLimits } from './limits.ts';
+import { getEffectiveConnectionLimits, warnIfMemoryIsShort } from './limits.ts';
 import { registerLoopDelayMetrics } from '../../platform/runtime/process/loop-delay-metrics.ts';
 import { warnIfMembersMissing } from '../../node/lifecycle/monitoring/missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
@@ -187,6 +187,7 @@ async function loadContext(
   const meter = new PromMeter(getBuildInfo());
   registerLoopDelayMetrics(meter);
   const connections = getEffectiveConnectionLimits(parsedSettings, log);
+  if (base.supervisor === null) warnIfMemoryIsShort(parsedSettings, log);
   const files = createSettingFiles(parsedSettings, clock);
   scope.run('permission-check', () => files.checkPermissions(log));
   const configured = await loadRootKey(parsedSettings, files);

@@ -38,7 +38,7 @@ import {
   LOOPBACK,
 } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import { getConfiguredConnectionLimits, HTTP_STALL_THRESHOLDS } from './limits.ts';
+import { getConfiguredConnectionLimits, HTTP_STALL_THRESHOLDS, warnIfMemoryIsShort } from './limits.ts';
 import { announceServer, logServerUrls } from './local-server.ts';
 import { bindConsolePort, withPortHint, type App } from './servers.ts';
 import { startWaitingGateway, type WaitingGateway } from './waiting-server.ts';
@@ -94,6 +94,7 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
   await rejectAmbiguousList(settings.dataDir, clock);
   const random = new NodeRandom();
   const { supervisor, routeGateway } = await createSupervisor(settings, { clock, random, log }, server);
+  warnIfMemoryIsShort({ indexMemory: settings.indexMemory, driveCount: supervisor.listStatuses().length }, log);
   const { httpListen } = getBindInterfaces(settings);
   const gateway = await withPortHint('--http-port', acceptConnections(httpListen, settings.httpPort, routeGateway));
   const requestIds = new RequestIds(random);

@@ -214,16 +214,6 @@ export const RewrapSseKey = defineOperation({
   errors: SSE_KEY_ERRORS,
 });
 
-/** On the gateway port, because that is the only address that `dht import` has. */
-export const GetIndexCapacity = defineOperation({
-  name: 'GetIndexCapacity',
-  route: 'GET /v1/index-capacity',
-  summary: 'Estimate how many objects the index memory of the cluster allows',
-  ...ADMIN_READ,
-  effects: [],
-  output: api.indexCapacitySchema,
-});
-
 export const GetDeclarationStatus = defineOperation({
   name: 'GetDeclarationStatus',
   route: 'GET /v1/declaration',

@@ -18,7 +18,6 @@ import { parseStoredSecret } from '../stored-secret.ts';
 import { CONFIRMATION_FILE, KEEP_DRIVE_ADVICE } from '../../common/domain/drives/drive-confirmation.ts';
 import { MANIFEST_FILE, type DriveContents } from '../../platform/runtime/disk/drive-files.ts';
 
-const MIN_INDEX_MIB = 16;
 const MAX_PORT = 65_535;
 const SINGLE_SERVER_REASON =
   `the directory holds the data of a single server, which this cluster may lack. ${KEEP_DRIVE_ADVICE}. ` +
@@ -349,13 +348,13 @@ export interface DriveAssignment {
   readonly port: number;
   readonly manifest: DriveManifest;
   readonly driveCount: number;
-  /** The index memory budget of the whole host. */
-  readonly indexBytes: number;
+  /** This drive's share of the index cache. */
+  readonly cacheMib: number;
 }
 
 /** Derives the settings of one drive's node from those of the host. */
 export function deriveNodeSettings(settings: NodeSettings, assignment: DriveAssignment): NodeSettings {
-  const { directory, port, manifest, driveCount, indexBytes } = assignment;
+  const { directory, port, manifest, driveCount, cacheMib } = assignment;
   const { initialPorts, nodes } = manifest;
   const advertised = getAdvertisedAddress(settings);
   const advertise = (nodePort: number) => ({ host: advertised.host, port: advertised.port + nodePort - settings.port });
@@ -372,7 +371,7 @@ export function deriveNodeSettings(settings: NodeSettings, assignment: DriveAssi
     machine: settings.machine || advertised.host.replaceAll(':', '-'),
     join: seeds.filter((a, i) => seeds.findIndex((b) => a.host === b.host && a.port === b.port) === i),
     bootstrapExpect: initialPorts.includes(port) ? initialCount : 0,
-    indexMemory: Math.max(MIN_INDEX_MIB, Math.floor(indexBytes / 2 ** 20 / driveCount)),
+    indexMemory: cacheMib,
     httpConnectionsMax: settings.httpConnectionsMax === null ? null : divide(settings.httpConnectionsMax),
     httpRequestsMax: isRequestLimitSet ? divide(settings.httpRequestsMax) : settings.httpRequestsMax,
     // The supervisor serves the probes and waits for the drain delay.

@@ -18,7 +18,7 @@ import type { ServerOptions } from '../../compat/minio/server/server-options.ts'
 import { selectVolume } from '../../compat/minio/server/server-plan.ts';
 import { decryptSecret, type StaticKey } from '../../iam/identity/secret-encryption.ts';
 import { identifyKey } from '../../model/encryption/external-key.ts';
-import { getIndexMemoryBudget } from '../../platform/runtime/process/memory-limit.ts';
+import { planMemory } from '../../platform/runtime/process/memory-limit.ts';
 import type { Connection } from '../../platform/runtime/process/supervised-process.ts';
 import type { GrantedSecret, EnrollmentGrant } from '../enrollment/enrollment-rules.ts';
 import type { EnrollingDrives, EnrollmentOptions } from '../enrollment/enrollment.ts';
@@ -587,8 +587,9 @@ export class Supervisor implements EnrollingDrives {
       const name = formatNodeDirectory({ host: this.#settings.host, port: decision.port });
       return await drive.renameNode(directoryId, decision.alias, name).catch((error: unknown) => block(String(error)));
     }
-    const indexBytes = getIndexMemoryBudget(this.#settings.indexMemory);
-    const assignment = { directory, port: decision.port, manifest, driveCount: this.#drives.length, indexBytes };
+    const driveCount = this.#drives.length;
+    const { cacheMib } = planMemory({ indexMemory: this.#settings.indexMemory, driveCount });
+    const assignment = { directory, port: decision.port, manifest, driveCount, cacheMib };
     // A node that found no secret file would listen on the network without authentication.
     const secret = this.#deps.enroll && { storedSecret: inspection.secret ?? this.#secret };
     drive.start({ ...deriveNodeSettings(this.#settings, assignment), ...secret, directoryCount }, directoryId, ports);

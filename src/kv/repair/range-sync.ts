@@ -6,7 +6,7 @@
  * promise, a write-back re-proposes the current value in a full round instead (register/copy-decision.ts).
  *
  * Up-to-date keys are only compared, so an interrupted sync resumes cheaply without a stored cursor. A key that cannot
- * be copied, or does not fit in the index, is skipped, and the sync is reported as partial. A full volume
+ * be copied is skipped, and the sync is reported as partial. A full volume
  * still takes the records that replace a larger body, because nothing else would free its space.
  *
  * A crash can lose recent promises. `store.recoveredPromiseCeiling` is an upper bound on the lost ballots, so it is
@@ -295,11 +295,10 @@ export class RangeSync {
     // The record kind is unknown until the record is fetched, so assume an object.
     const decision = this.#decideAction(entry, entry.accepted, 'object');
     if (decision.kind === 'already-higher' || decision.kind === 'skip') return 'done';
-    const shortage = this.#deps.store.checkCapacity(entry.key, 'replica')?.code;
-    const isDiskFull = shortage === 'DHT_ERR_DISK_FULL';
+    const isDiskFull = this.#deps.store.checkCapacity(entry.key, 'replica')?.code === 'DHT_ERR_DISK_FULL';
     if (isDiskFull && !this.#deps.rules.repairWhenFull) return 'failed';
     const needsSpace = isDiskFull && decision.kind !== 'promise' && this.#isUnstoredObject(entry);
-    if (shortage === 'DHT_ERR_INDEX_FULL' || needsSpace) return 'partial';
+    if (needsSpace) return 'partial';
     if (decision.kind !== 'promise') return 'needs-record';
     await this.#deps.store.promise(entry.key, '', decision.ballot, null);
     return 'done';
@@ -456,7 +455,7 @@ export class RangeSync {
     } catch (error) {
       // Nothing was changed, and these conditions may clear before the next attempt.
       const code = error instanceof DhtError ? error.code : null;
-      if (code === 'DHT_ERR_INDEX_FULL' || code === 'DHT_ERR_DISK_FULL') return 'partial';
+      if (code === 'DHT_ERR_DISK_FULL') return 'partial';
       if (code === 'DHT_ERR_OVERLOADED') return 'failed';
       throw error;
     }

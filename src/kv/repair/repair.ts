@@ -336,7 +336,7 @@ export class Repair {
     this.#corruptions.onAccepted(key);
   }
 
-  /** Retries the repairs that a full volume or index has delayed. */
+  /** Retries the repairs that a full volume has delayed. */
   onSpaceAvailable(): void {
     this.#keys.retryNow();
   }

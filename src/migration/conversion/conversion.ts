@@ -32,7 +32,6 @@ import { listNodes, prepareBinding, requireOwnNodes } from './own-cluster.ts';
 import { Demand } from './preflight/capacity-check.ts';
 import {
   checkDrives,
-  checkIndexMemory,
   checkSingleHost,
   checkSpace,
   checkSpacePlan,
@@ -77,7 +76,6 @@ export async function convertVolume(host: MinioHost, previous: ConversionState |
   if (previous === null) checkWholeVolume(volume, setup.options.volumes.length);
   await checkDrives(setup, previous === null);
   const survey = await surveyVolume(host, volume, previous);
-  checkIndexMemory(setup, survey.demand);
   if (previous === null) await requireSpace(host, survey);
   const lock = await lockDrives(host, previous);
   // If the lock's handle were garbage collected, an internal error would take the place of a refusal.
@@ -138,13 +136,10 @@ async function surveyVolume(host: MinioHost, volume: MinioVolume, previous: Conv
   for (const detail of volume.warnings) log.warn("MinIO's volume is incomplete", { detail });
   progress.begin('scanning');
   const scan = await host.scan(volume, previous, (entry) => {
-    const { key, versions } = entry;
+    const { versions } = entry;
     plan?.addKey(entry);
     const readable = versions.filter(({ problem }) => problem === null);
-    demand.addKey(
-      key,
-      readable.map(({ parts }) => parts.map(({ size }) => size)),
-    );
+    demand.addKey(readable.map(({ parts }) => parts.map(({ size }) => size)));
     total.versions += versions.length;
     for (const { size } of readable) total.bytes += size;
     progress.add(versions.length, 0);

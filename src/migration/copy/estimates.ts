@@ -1,9 +1,5 @@
 /** What a dry run predicts about the real one. */
-import type { IndexCapacityJson } from '../../common/domain/http/api-types.ts';
-import { GetIndexCapacity } from '../../common/operations/configuration.ts';
-import { encodeRequest } from '../../common/operations/operation.ts';
 import type { ImportReport } from './report.ts';
-import type { ImportRun } from './run.ts';
 
 /** What a dry run cannot measure: storing one change and reading it back, and the speed of doing so with data. */
 const ASSUMED_CHANGE_MS = 200;
@@ -27,14 +23,4 @@ export function estimateOutage({ totals, listingMs }: ImportReport, elapsedMs: n
     changeSeconds: toSeconds(changeMs),
     changes,
   };
-}
-
-/** Returns null if the destination cannot tell. That does not fail a dry run. */
-export async function readIndexCapacity({ target }: ImportRun): Promise<IndexCapacityJson['index']> {
-  try {
-    const { body } = await target.send('GET', { path: encodeRequest(GetIndexCapacity, {}).target.slice(1) });
-    return GetIndexCapacity.output.parse(JSON.parse(body.toString())).index;
-  } catch {
-    return null;
-  }
 }

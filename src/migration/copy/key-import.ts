@@ -217,8 +217,6 @@ class VersionImport {
     run.report.preview('copy', toSubject(listed));
     if (run.options.dryRun === true) {
       run.report.totals.bytes += object?.size ?? 0;
-      // The ETag of a multipart object ends with its number of parts.
-      run.report.indexEntries += 1 + Number(/-(\d{1,5})$/.exec(object?.etag ?? '')?.[1] ?? 0);
       return;
     }
     const headers: Fields = {

@@ -38,8 +38,6 @@ export class ImportReport {
   position = '';
   /** Counts policies, groups, users and service accounts. Undefined without --iam. */
   iam: { readonly created: number; readonly unchanged: number } | undefined;
-  /** In a dry run, the versions and parts that would be added. */
-  indexEntries = 0;
   /** The time spent waiting for the listings of the source and of dht. */
   listingMs = 0;
   readonly coverage = {

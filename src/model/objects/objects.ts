@@ -129,8 +129,8 @@ export interface ProtectionUpdate {
 /** During a longer upload the head is more likely to change, and one round trip matters less. */
 const MAX_BRIEF_UPLOAD_BYTES = 8 * 2 ** 20;
 
-/** Rejections by a full disk, index or outbox, from which writes that free space are exempt. */
-const CAPACITY_ERRORS = new Set<ErrorCode>(['DHT_ERR_DISK_FULL', 'DHT_ERR_INDEX_FULL', 'DHT_ERR_OVERLOADED']);
+/** Rejections by a full disk or outbox, from which writes that free space are exempt. */
+const CAPACITY_ERRORS = new Set<ErrorCode>(['DHT_ERR_DISK_FULL', 'DHT_ERR_OVERLOADED']);
 
 /**
  * Every method throws ModelError if the request is rejected, and DhtError if the cluster fails. `isOutcomeUnknown`

@@ -11,7 +11,7 @@
  * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { DriveServiceJson, IndexCapacityJson, UnusedSpaceJson } from '../../common/domain/http/api-types.ts';
+import type { DriveServiceJson, UnusedSpaceJson } from '../../common/domain/http/api-types.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { DependencyOutage } from '../../common/domain/status/dependency.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
@@ -478,10 +478,6 @@ export class DhtNode implements NodeService {
 
   previewChange(request: ChangeRequest): Promise<ChangePreview> {
     return this.#status.preview(request).then((preview) => this.#status.adaptPreview(preview));
-  }
-
-  getIndexCapacity(): Promise<IndexCapacityJson> {
-    return this.#status.getIndexCapacity();
   }
 
   readiness(): HealthView {

@@ -119,7 +119,7 @@ export const NODE_TUNING: NodeTuning = {
     bodyCacheBytes: 16 * 1024 * 1024,
     stagedBodiesMax: 100_000,
     // Suits a 1 GiB container. Production derives the value from the settings.
-    indexBytesMax: 512 * 1024 * 1024,
+    indexBytesMax: 256 * 1024 * 1024,
     maintenance: {
       checkpointBytes: 256 * 1024 * 1024,
       minLiveFraction: 0.5,

@@ -1,6 +1,6 @@
-/** Builds the storage status of a node, with a description and remedy for each disk or index memory problem. */
+/** Builds the storage status of a node, with a description and remedy for each disk problem. */
 import type { SpaceLevel } from '../../common/domain/drives/space-level.ts';
-import type { IndexMemory } from '../../storage/index/index-budget.ts';
+import type { IndexMemory } from '../../storage/local-store.ts';
 import { formatFreeSpace, type SpaceView } from '../../storage/volume/space-guard.ts';
 import type { StorageView } from './node-service.ts';
 
@@ -20,10 +20,6 @@ const SLOW_MESSAGE = 'Disk writes are taking more than a second, so reads prefer
 const STALLED_MESSAGE =
   'The volume is out of space even for the log. Only reads work. Expand the volume or delete unrelated files ' +
   'from it; the node then resumes automatically.';
-
-const INDEX_FULL_MESSAGE =
-  'The key index is nearly out of memory. Writes to new keys fail with 507 if too many of their replicas are ' +
-  'affected; reads, overwrites and deletes still work. Raise --index-memory, add a node, or delete objects.';
 
 /**
  * In the result, `level: 'ample'` means enough free space, and `ballastBytes` is the size of a reserve file that
@@ -54,7 +50,6 @@ export function buildStorageView(
         ? []
         : [`${LEVEL_MESSAGES[level]}: ${formatFreeSpace(space)}. ${REMEDIES[limitingResource]}`]),
     ...(lastRejection === null ? [] : [`A recent write ran out of space: ${lastRejection}.`]),
-    ...(index.isFull ? [INDEX_FULL_MESSAGE] : []),
     ...(isSlow ? [SLOW_MESSAGE] : []),
     // `unhealed` is the API's field name for the number of corrupt objects not yet repaired.
     ...(scrub.unhealed > 0

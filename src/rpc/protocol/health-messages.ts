@@ -28,6 +28,7 @@ const reportHead = field.struct({
   /** Total size of the object replicas on this node. */
   storedBytes: field.u64,
   space: field.oneOf(SPACE_LEVELS),
+  /** Set only by release 0.5.0, whose index is in memory. That member rejects new keys. */
   isIndexFull: field.bool,
   /** Corrupt records and bodies that are not repaired yet. */
   corruptCount: field.u32,
@@ -72,7 +73,7 @@ const bodyState = field.struct({
   rebuildSeconds: field.optional(field.estimate),
   /** Whether this node has restarted or dropped a repair during the current rebalance. */
   hasLostRepairs: field.bool,
-  /** The fraction of the index's memory budget that is in use. */
+  /** Sent as 0. Only release 0.5.0 reads it, to refuse a code that would fill an index in memory. */
   indexRatio: field.f64,
 });
 export type BodyState = field.ValueOf<typeof bodyState>;

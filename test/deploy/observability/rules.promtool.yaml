@@ -705,20 +705,6 @@ tests:
       - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x700' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDiskFillingUp",alertstate="firing"}) or vector(0)', eval_time: 10h, exp_samples: [{ labels: '{}', value: 0 }] }
-  - name: DhtIndexNearlyFull fires
-    interval: 1m
-    input_series:
-      - { series: 'dht_storage_index_bytes{namespace="s",job="dht",instance="a"}', values: '750x500' }
-      - { series: 'dht_storage_index_max_bytes{namespace="s",job="dht",instance="a"}', values: '1000x500' }
-    promql_expr_test:
-      - { expr: 'count(ALERTS{alertname="DhtIndexNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
-  - name: DhtIndexNearlyFull does not fire
-    interval: 1m
-    input_series:
-      - { series: 'dht_storage_index_bytes{namespace="s",job="dht",instance="a"}', values: '600x500' }
-      - { series: 'dht_storage_index_max_bytes{namespace="s",job="dht",instance="a"}', values: '1000x500' }
-    promql_expr_test:
-      - { expr: 'count(ALERTS{alertname="DhtIndexNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtStorageSlow fires
     interval: 1m
     input_series:

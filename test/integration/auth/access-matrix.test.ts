@@ -66,7 +66,7 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
       ...['GET', 'HEAD', 'PUT', 'DELETE'].map((method) => `${method} /v1/objects/*`),
       ...['GET', 'PUT', 'DELETE'].map((method) => `${method} /v1/buckets/*/quota`),
       'GET /v1/buckets/*/sandbox',
-      ...['objects', 'keys', 'webhooks', 'targets', 'kms/keys', 'declaration', 'trace', 'index-capacity'].map(
+      ...['objects', 'keys', 'webhooks', 'targets', 'kms/keys', 'declaration', 'trace'].map(
         (path) => `GET /v1/${path}`,
       ),
       'GET /v1/kms/sse-key',

@@ -298,25 +298,6 @@ describe('dht import', () => {
     expect(await runImport()).toMatchObject({ exitCode: 0, copied: 2 });
   });
 
-  test('a dry run says how many objects the index memory allows', async () => {
-    await write(source, 'PUT', '/a', 'a');
-    const index = { neededObjects: 1, capacity: { totalObjects: 1000, freeObjects: 900 } };
-    expect(await runImport(['--dry-run'])).toMatchObject({ exitCode: 0, index, warnings: [] });
-  });
-
-  test.each([
-    ['warns if the index is too small', 200, [expect.stringContaining('would fill the index of a:1')]],
-    ['succeeds if the destination cannot tell', 404, []],
-  ])('a dry run %s', async (_title, status, warnings) => {
-    await write(source, 'PUT', '/a', 'a');
-    const body = Buffer.from(JSON.stringify({ index: { totalObjects: 9, freeObjects: 0, limitedBy: 'a:1' } }));
-    const send: HttpClient['send'] = async (request) => ({
-      ...(await http.send(request)),
-      ...(request.url.endsWith('/v1/index-capacity') && { status, body }),
-    });
-    expect(await runImport(['--dry-run'], { send })).toMatchObject({ exitCode: 0, warnings });
-  });
-
   test('copies a history, although every first response to a write is lost', async () => {
     await write(source, 'PUT', '/a/../b', 'null');
     await write(source, 'PUT', '?versioning', VERSIONING);

@@ -5,7 +5,7 @@ import { MAX_IAM_EXPORT_BYTES } from '../../../common/domain/limits.ts';
 import { ImportIam } from '../../../common/operations/identities.ts';
 import { importBuckets } from '../../../migration/copy/bucket-import.ts';
 import { describeCredential, Endpoint } from '../../../migration/copy/endpoint.ts';
-import { estimateOutage, readIndexCapacity } from '../../../migration/copy/estimates.ts';
+import { estimateOutage } from '../../../migration/copy/estimates.ts';
 import { importIam, reportBucketDenials, type IamUpload } from '../../../migration/copy/iam-upload.ts';
 import type { ImportReport } from '../../../migration/copy/report.ts';
 import { createRun, type ImportOptions, type ImportRun } from '../../../migration/copy/run.ts';
@@ -84,7 +84,6 @@ async function runImport(context: CommandContext, flags: ImportFlags): Promise<v
     const startMs = run.clock.monotonicNow();
     await importBuckets(run);
     if (dryRun) printer.setOutage(estimateOutage(report, run.clock.monotonicNow() - startMs, flags.concurrency));
-    if (dryRun) printer.compareIndexCapacity(await readIndexCapacity(run));
     if (users !== null) await reportBucketDenials(users, { sourceRootUser, policies: run.denials }, report);
   });
 }

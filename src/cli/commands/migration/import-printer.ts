@@ -1,5 +1,4 @@
 /** Prints the progress and the result of `dht import`. */
-import type { IndexCapacityJson } from '../../../common/domain/http/api-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { formatDuration } from '../../../common/domain/formatting/duration-text.ts';
 import { ASSUMED_BYTES_PER_SECOND, type Outage } from '../../../migration/copy/estimates.ts';
@@ -24,7 +23,6 @@ export class ReportPrinter implements ReportListener {
   readonly #context: CommandContext;
   readonly #isDryRun: boolean;
   readonly #problems: ImportProblem[] = [];
-  #index: { readonly neededObjects: number; readonly capacity: IndexCapacityJson['index'] } | undefined;
   #outage: Outage | undefined;
 
   constructor(context: CommandContext, isDryRun: boolean) {
@@ -40,17 +38,6 @@ export class ReportPrinter implements ReportListener {
   onChange(verb: string, subject: Subject): void {
     if (this.#isDryRun && !this.#context.flags.json)
       printResult(this.#context, null, [`would ${verb}  ${formatSubject(subject)}`]);
-  }
-
-  /** Adds to the result whether the new index entries fit. @param capacity - Null if it is unknown. */
-  compareIndexCapacity(capacity: IndexCapacityJson['index']): void {
-    const { indexEntries, warnings } = this.report;
-    this.#index = { neededObjects: indexEntries, capacity };
-    if (capacity !== null && indexEntries > capacity.freeObjects)
-      warnings.push(
-        `the import would fill the index of ${capacity.limitedBy}, which then rejects new keys; raise the memory ` +
-          'limit or DHT_INDEX_MEMORY, or add hosts. See docs/operations/sizing.md#memory',
-      );
   }
 
   setOutage(outage: Outage): void {
@@ -69,26 +56,13 @@ export class ReportPrinter implements ReportListener {
     const { iam } = this.report;
     const warnings = [...this.report.warnings, ...describeCoverage(this.report.coverage)];
     const result = { dryRun: this.#isDryRun, ...this.report.totals, iam, problems: this.#problems, warnings };
-    printResult(this.#context, { ...result, index: this.#index, outage: this.#outage }, [
+    printResult(this.#context, { ...result, outage: this.#outage }, [
       this.#summarize(),
-      ...this.#describeIndex(),
       ...this.#describeOutage(),
       ...warnings.map((text) => `warning: ${text}`),
     ]);
     if (this.report.totals.failed > 0)
       throw new ReportedFailure(EXIT.ERROR, 'the import is incomplete; see "not imported" above');
-  }
-
-  #describeIndex(): readonly string[] {
-    if (this.#index === undefined) return [];
-    const { neededObjects, capacity } = this.#index;
-    const format = (count: number): string => count.toLocaleString('en-US');
-    const allowed =
-      capacity === null
-        ? 'the destination did not report how many it allows'
-        : `the destination allows about ${format(capacity.freeObjects)} more, ` +
-          `and ${format(capacity.totalObjects)} in all`;
-    return [`index memory: the import adds ${format(neededObjects)} objects, counting versions and parts; ${allowed}`];
   }
 
   #describeOutage(): readonly string[] {

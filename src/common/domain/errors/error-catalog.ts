@@ -238,14 +238,6 @@ export const ERRORS = {
     title: 'The disk is too full for this write',
     remedy: 'Add nodes or expand the volume. Deletes still work.',
   },
-  DHT_ERR_INDEX_FULL: {
-    status: 507,
-    retryable: true,
-    title: 'The key index has no memory left for new objects',
-    remedy:
-      'Add memory or nodes, or delete objects (their index entries are freed after a day). Reads, overwrites ' +
-      'and deletes still work.',
-  },
   // The remaining errors abort a node startup or a peer connection. They appear in logs, not in HTTP responses.
   DHT_ERR_SETTING_INVALID: {
     status: 500,

@@ -475,7 +475,7 @@ export const nodeSchema = address.extend({
     freeInodes: int,
     /** Space reserved so that deletes can be logged on a full volume. */
     ballastBytes: int,
-    /** Memory used by the key index, and its limit. */
+    /** Memory used by the index cache, and its limit. */
     indexBytes: int,
     indexBytesMax: int,
     level: z.enum(SPACE_LEVELS),
@@ -552,7 +552,7 @@ const memberStorageSchema = z.object({
   freeBytes: int,
   storedBytes: int.describe('Total size of the object replicas and shards on the member.'),
   level: z.enum(SPACE_LEVELS),
-  isIndexFull: boolean,
+  isIndexFull: boolean.describe('Can be true only for a member of release 0.5.0.'),
 });
 
 const memberDriveSchema = z.object({
@@ -796,14 +796,6 @@ export const capacitySchema = z.object({
     }),
   ),
 });
-
-export const indexCapacitySchema = z.object({
-  index: z
-    .object({ totalObjects: int, freeObjects: int, limitedBy: string.describe('The node whose index fills first.') })
-    .nullable()
-    .describe('Objects, noncurrent versions and parts, counted once, with keys of about 60 bytes. Null if unknown.'),
-});
-export type IndexCapacityJson = InferJson<typeof indexCapacitySchema>;
 
 export const explanationSchema = z.object({
   name: string,

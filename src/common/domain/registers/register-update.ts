@@ -91,7 +91,7 @@ export interface UpdateRequest extends WriteIdentity {
    * the update fails with DHT_ERR_DATA_LOST.
    */
   readonly replacesLost?: boolean;
-  /** The update is a step of freeing space or revoking access, so the disk and index limits do not apply. */
+  /** The update is a step of freeing space or revoking access, so the disk space limits do not apply. */
   readonly freesSpace?: boolean;
   readonly isClientWaiting?: IsClientWaiting;
 }

@@ -104,7 +104,7 @@ function toRestoredRecord(source: SystemRecord, recoveryEpoch: Epoch, isDeleted:
   return { ...source, accepted: deletion, record: { kind: 'tombstone', version: deletion, ops, historyWatermark } };
 }
 
-/** Bypasses the disk and index limits, because the cluster serves almost nothing without these records. */
+/** Bypasses the disk space limits, because the cluster serves almost nothing without these records. */
 async function storeRecord(store: RegisterStore, { key, name, accepted, record, body }: SystemRecord): Promise<void> {
   const hasBody = (): boolean => record.kind === 'tombstone' || isBodyStored(store, key, record.body);
   const writes: Promise<void>[] = [];

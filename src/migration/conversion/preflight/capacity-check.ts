@@ -10,16 +10,12 @@ import {
 } from '../../../common/domain/drives/space-level.ts';
 import type { DiskSpace } from '../../../common/ports/disk.ts';
 import { NODE_TUNING } from '../../../node/lifecycle/node-tuning.ts';
-import { INDEX_FULL_RATIO } from '../../../storage/index/index-budget.ts';
 import { getMaxBallastBytes } from '../../../storage/volume/space-guard.ts';
 
-/** In the log and the checkpoints. */
+/** In the log and the index files. */
 const RECORD_BYTES = 1_500;
 /** A file's header, and the unused part of its last block. */
 const FILE_OVERHEAD_BYTES = 4_096;
-const INDEX_ENTRY_BYTES = 80;
-const INDEX_NAME_FACTOR = 1.3;
-const MIB = 2 ** 20;
 
 /** What one replica of each object needs, or one shard if it is coded. */
 export class Demand {
@@ -27,27 +23,16 @@ export class Demand {
   readonly code: ErasureCode;
   diskBytes = 0;
   fileCount = 0;
-  indexBytes = 0;
-  #previousKey = '';
 
   constructor(code: ErasureCode) {
     this.code = code;
   }
 
-  /**
-   * The index shares the prefixes of adjacent keys, so add the keys of a bucket in order.
-   *
-   * @param versions - For each version, the sizes of its parts.
-   */
-  addKey(key: string, versions: readonly (readonly number[])[]): void {
-    let shared = 0;
-    while (shared < key.length && key[shared] === this.#previousKey[shared]) shared++;
-    this.#previousKey = key;
-    this.indexBytes += INDEX_NAME_FACTOR * Buffer.byteLength(key.slice(shared));
+  /** @param versions - For each version, the sizes of its parts. */
+  addKey(versions: readonly (readonly number[])[]): void {
     const { dataShards } = this.code;
     for (const parts of versions) {
       const records = parts.length > 1 ? 1 + parts.length : 1;
-      this.indexBytes += records * INDEX_ENTRY_BYTES;
       this.diskBytes += records * RECORD_BYTES;
       for (const size of parts) {
         const isFile = dataShards > 1 ? size >= MIN_CODED_BODY_BYTES : size > MAX_INLINE_BODY_BYTES;
@@ -113,14 +98,4 @@ export function findSpaceShortages(demand: Demand, drives: readonly DriveSpace[]
       ? `${names}: the copy needs ${inodes} inodes, but ${freeInodes} are free`
       : [];
   });
-}
-
-/** @param budgetBytes - The index memory of the whole host. Returns null if it suffices. */
-export function findIndexShortage(demand: Demand, budgetBytes: number): string | null {
-  const neededMib = Math.ceil((getCodeWidth(demand.code) * demand.indexBytes) / INDEX_FULL_RATIO / MIB);
-  if (neededMib * MIB <= budgetBytes) return null;
-  return (
-    `the index of the objects needs ${neededMib} MiB of memory, but may use ${Math.floor(budgetBytes / MIB)} MiB. ` +
-    `Raise the memory limit to at least ${2 * neededMib} MiB, or set --index-memory to at least ${neededMib}`
-  );
 }

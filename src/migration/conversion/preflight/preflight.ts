@@ -4,14 +4,13 @@ import { IMPORT_COMMAND } from '../../../compat/minio/server/server-error.ts';
 import { listFirstStartProblems } from '../../../host/drives/drive-plan.ts';
 import { findLink } from '../../../platform/runtime/conversion/conversion-files.ts';
 import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/disk/drive-files.ts';
-import { getIndexMemoryBudget } from '../../../platform/runtime/process/memory-limit.ts';
 import { NodeDisk } from '../../../platform/runtime/disk/node-disk.ts';
 import { IMPORT_INSTEAD } from '../../sources/minio-volume/drive-formats.ts';
 import type { MinioVolume } from '../../sources/minio-volume/minio-volume.ts';
 import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import type { ServerSetup } from '../private-cluster.ts';
 import { getDataDirectory } from '../state-files.ts';
-import { findIndexShortage, findSpaceShortages, type Demand, type DriveSpace } from './capacity-check.ts';
+import { findSpaceShortages, type Demand, type DriveSpace } from './capacity-check.ts';
 import type { SpacePlan } from './space-plan.ts';
 
 const UNCHANGED = "MinIO's files are unchanged";
@@ -113,12 +112,6 @@ export function checkSpacePlan(plan: SpacePlan): void {
         'Enlarge the volume, or delete objects in MinIO',
       UNCHANGED,
     );
-}
-
-/** @throws DhtError with the numbers, if the index would not fit. */
-export function checkIndexMemory({ settings }: ServerSetup, demand: Demand): void {
-  const shortage = findIndexShortage(demand, getIndexMemoryBudget(settings.indexMemory));
-  if (shortage !== null) rejectConversion(shortage, UNCHANGED);
 }
 
 function inspectDrives(volumes: readonly string[]): Promise<InspectedDrive[]> {

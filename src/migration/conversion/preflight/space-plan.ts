@@ -34,13 +34,10 @@ export class SpacePlan {
   }
 
   /** Returns the bytes of one replica, or one shard, of the key's readable versions. */
-  measure({ key, versions }: MinioKey): number {
+  measure({ versions }: MinioKey): number {
     const demand = new Demand(this.#code);
     const readable = versions.filter(({ problem }) => problem === null);
-    demand.addKey(
-      key,
-      readable.map(({ parts }) => parts.map(({ size }) => size)),
-    );
+    demand.addKey(readable.map(({ parts }) => parts.map(({ size }) => size)));
     return demand.diskBytes;
   }
 

@@ -143,12 +143,12 @@ const STORE_GAUGES: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_index_bytes',
-    help: 'Estimated memory used by the key index.',
+    help: 'Memory used by the index cache, including unflushed changes.',
     value: ({ space }) => space.indexBytes,
   },
   {
     name: 'dht_storage_index_max_bytes',
-    help: 'Memory limit of the key index. New keys are rejected above 80% for client writes, and at 100% for repair.',
+    help: 'Size limit of the index cache. A full cache is normal.',
     value: ({ space }) => space.indexBytesMax,
   },
   {

@@ -176,7 +176,7 @@ export class LocalReporter {
       isServing: this.#isServing,
       ...this.#describeSpace(),
       storedBytes: store.totals().bodyBytes,
-      isIndexFull: store.indexMemory().isFull,
+      isIndexFull: false,
       corruptCount,
       ...this.#describeRepair(),
       isCatchingUp: repair.antiEntropy.followsOutage || systemRecords.isRestorePending() || fsck === null,
@@ -316,7 +316,6 @@ export class LocalReporter {
   #describeBodies(view: ClusterView | null): BodyState {
     const { store, repair } = this.#components;
     const { fileBodies, pinnedBytes, missingShards } = store.totals();
-    const { usedBytes, budgetBytes } = store.indexMemory();
     const isCoded = view?.layout.code !== undefined;
     const seconds = repair.catchUp.progress()?.estimatedSeconds ?? null;
     return {
@@ -329,7 +328,7 @@ export class LocalReporter {
       rebuildShare: isCoded ? sumRebuildShare(view.layout, view.self, repair.catchUp.findGainedRanges(view.self)) : 0,
       rebuildSeconds: seconds === null ? null : Math.ceil(seconds),
       hasLostRepairs: this.#hasLostRepairs(),
-      indexRatio: usedBytes / budgetBytes,
+      indexRatio: 0,
     };
   }
 

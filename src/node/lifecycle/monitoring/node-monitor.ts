@@ -34,7 +34,7 @@ export class NodeMonitor {
   #lastRunAt: MonotonicMs;
   #intervalMs = TICK_INTERVAL_MS;
   #wasPartitioned = false;
-  #wasFull = { volume: false, index: false };
+  #wasFull = false;
 
   constructor(node: NodeContext, status: StatusReporter, counters: NodeCounters, layoutMetrics: JoinAndLayoutMetrics) {
     this.#node = node;
@@ -150,8 +150,8 @@ export class NodeMonitor {
   /** Repairs that failed for lack of space have backed off for up to ten minutes. */
   #retryRepairsIfSpaceFreed(): void {
     const { store, repair } = this.#components;
-    const isFull = { volume: !acceptsRepairs(store.spaceView().level), index: store.indexMemory().isFull };
-    if ((this.#wasFull.volume && !isFull.volume) || (this.#wasFull.index && !isFull.index)) repair.onSpaceAvailable();
+    const isFull = !acceptsRepairs(store.spaceView().level);
+    if (this.#wasFull && !isFull) repair.onSpaceAvailable();
     this.#wasFull = isFull;
   }
 

@@ -1,5 +1,4 @@
 import { hash } from 'node:crypto';
-import type { IndexCapacityJson } from '../../../common/domain/http/api-types.ts';
 import { getMinVersion } from '../../../common/domain/cluster/protocol-versions.ts';
 import { runInSlices } from '../../../common/pacing/time-slice.ts';
 import { NO_OVERLOAD, type ClusterView } from '../../../cluster/ring/cluster-view.ts';
@@ -21,7 +20,6 @@ import { planChange, previewChange, type ChangePreviewInput } from '../../status
 import { FENCED_REASON } from '../../status/health/cluster-conflict.ts';
 import { explain } from '../../status/objects/explain.ts';
 import { listFilesPage } from '../../status/objects/files-listing.ts';
-import { computeIndexCapacity } from '../../status/capacity/index-capacity.ts';
 import type {
   AddressView,
   CapacityView,
@@ -267,11 +265,6 @@ export class StatusReporter {
   async capacity(): Promise<CapacityView> {
     const view = this.requireClusterView();
     return buildCapacityView(view, await fetchCapacity(this.#components.caller, view));
-  }
-
-  async getIndexCapacity(): Promise<IndexCapacityJson> {
-    const view = this.requireClusterView();
-    return computeIndexCapacity(view.layout, await fetchCapacity(this.#components.caller, view));
   }
 
   async preview(request: ChangeRequest): Promise<ChangePreview> {

@@ -12,6 +12,9 @@ import type { CapacityView } from '../node-service.ts';
 /** The timeout is short because a user is waiting for the result. */
 const CAPACITY_TIMEOUT_MS = 2_000;
 
+/** Release 0.5.0 derives an object limit from this field, and would take a full cache for that limit. */
+const UNLIMITED_INDEX = { usedBytes: 0, budgetBytes: 2 ** 46 };
+
 /** Progress of data transfers to and from this node. */
 interface TransferProgress {
   readonly catchUp: {
@@ -27,7 +30,6 @@ export async function buildCapacityReply(
   history: CapacityHistory,
 ): Promise<CapacityReply> {
   const { totalBytes, freeBytes, reserveBytes } = store.spaceView();
-  const { usedBytes, budgetBytes } = store.indexMemory();
   const incoming = catchUp.progress();
   return {
     kind: 'capacity-reply',
@@ -38,7 +40,7 @@ export async function buildCapacityReply(
     bytesLeft: (incoming?.bytesLeft ?? 0) + (cleanup.progress()?.bytesLeft ?? 0),
     copyBytesPerSecond: Math.round(catchUp.throughput ?? 0),
     samples: await history.getSamples(),
-    index: { usedBytes, budgetBytes },
+    index: UNLIMITED_INDEX,
     reserveBytes,
   };
 }

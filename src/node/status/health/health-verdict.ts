@@ -462,7 +462,7 @@ function checkFullMembers(cluster: Cluster): HealthCause | null {
   const reports = [...cluster.reports.values()];
   const remedies = [
     ...(reports.some(({ space }) => isAtLeast(space, 'full')) ? ['Expand the volume'] : []),
-    ...(reports.some(({ isIndexFull }) => isIndexFull) ? [`Raise ${formatSetting(cluster, '--index-memory')}`] : []),
+    ...(reports.some(({ isIndexFull }) => isIndexFull) ? ['Finish the upgrade from 0.5.0'] : []),
   ];
   const { layout } = cluster;
   const isRecipient = (nodeId: NodeId): boolean =>

@@ -20,7 +20,6 @@ import type { Layout } from '../../../common/domain/cluster/layout.ts';
 import { computeByteLevel, isAtLeast } from '../../../common/domain/drives/space-level.ts';
 import type { Steps } from '../../../common/domain/steps.ts';
 import type { MemberReport } from '../../../rpc/protocol/message.ts';
-import { INDEX_FULL_RATIO } from '../../../storage/index/index-budget.ts';
 import type { VolumeUsage } from '../capacity/usable-capacity.ts';
 
 type Reports = ReadonlyMap<NodeId, MemberReport>;
@@ -77,25 +76,11 @@ export function* previewConversion(layout: Layout, code: ErasureCode, reports: R
     finalVolumes: projectVolumes(current, after, reports),
     refusal:
       fullNodes.length === 0
-        ? checkIndexMemory(layout, after.layout, reports)
+        ? null
         : `${fullNodes.join(', ')} would run out of space during the conversion. Expand the volumes or add nodes ` +
           `first.${fitsInTwoSteps ? ` ${detour}` : ''}`,
     risks: [...describeRisks(current, code), ...listShardDomainWarnings(after.layout)],
   };
-}
-
-/** Every replica has an index entry. Without memory for them, the rebalance could neither finish nor be canceled. */
-function checkIndexMemory(before: Layout, after: Layout, reports: Reports): string | null {
-  const [sharesBefore, sharesAfter] = [sumShares(before, 'old'), sumShares(after, 'old')];
-  const full = before.members.filter(({ nodeId }) => {
-    const growth = (sharesAfter.get(nodeId) ?? 0) / (sharesBefore.get(nodeId) ?? Infinity);
-    return growth * (reports.get(nodeId)?.bodies.indexRatio ?? 0) >= INDEX_FULL_RATIO;
-  });
-  if (after.replicas <= before.replicas || full.length === 0) return null;
-  return (
-    `${full.map(({ name }) => name).join(', ')} would run out of index memory with ${after.replicas} replicas. ` +
-    'Raise --index-memory or add nodes first.'
-  );
 }
 
 function measureContents(layout: Layout, reports: Reports): Contents {

@@ -1,7 +1,6 @@
 /** A conversion and a rebuild with 12+4. */
 import { expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
-import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';
 import { IS_LONG_RUN } from '../../../support/long-run.ts';
 import { HOST_FAULTS } from '../../harness/hosts/host-plan.ts';
@@ -49,21 +48,6 @@ test('12+4: a converted object is rebuilt on a replaced disk, and is then readab
     await waitForShards(5, 9);
   });
   expect(violations).toEqual([]);
-});
-
-test('the index memory allows fewer objects the more replicas each has', async () => {
-  const getTotal = async (code: string): Promise<number> => {
-    const scenario = new CodedScenario(code, { nodeCount: 4 });
-    let total = 0;
-    await scenario.runOnCluster(async (nodes) => {
-      const { service } = scenario.getInstance(at(nodes, 0));
-      const { index } = await (service as DhtNode).getIndexCapacity();
-      total = (index?.totalObjects ?? 0) / (service.view().storage.indexBytesMax / 2 ** 30);
-    });
-    return total;
-  };
-  expect((await getTotal('2+2')) / 1e6).toBeCloseTo(6.4, 1);
-  expect(await getTotal('2+1')).toBeGreaterThan(6.4e6);
 });
 
 if (IS_LONG_RUN)

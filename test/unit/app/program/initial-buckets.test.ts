@@ -42,7 +42,6 @@ function start(failure: ErrorCode | null) {
 
 test.each<[ErrorCode, number]>([
   ['DHT_ERR_DISK_FULL', 0],
-  ['DHT_ERR_INDEX_FULL', 0],
   ['DHT_ERR_OVERLOADED', 10],
 ])('a node is ready despite %s after %i s, and later creates only the buckets that failed', async (code, seconds) => {
   const { state, advance } = start(code);

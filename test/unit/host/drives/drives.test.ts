@@ -71,7 +71,7 @@ function plan(drives: readonly Inspection[], overrides: Partial<NodeSettings> = 
 }
 
 const derive = (settings: NodeSettings, port: number, manifest = MANIFEST): NodeSettings =>
-  deriveNodeSettings(settings, { directory: '/b', port, manifest, driveCount: 4, indexBytes: 2 ** 30 });
+  deriveNodeSettings(settings, { directory: '/b', port, manifest, driveCount: 4, cacheMib: 256 });
 const blocked = (text: string): unknown => expect.stringContaining(text);
 
 describe('planDrives', () => {

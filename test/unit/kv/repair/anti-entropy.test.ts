@@ -173,27 +173,6 @@ describe('anti-entropy after an outage', () => {
     fixture.antiEntropy.stop();
   });
 
-  test('still updates existing keys when the index has no space for new keys', async () => {
-    const fixture = createFixture();
-    const [{ store: sourceStore }, laggingNode] = [fixture.cluster.node(0), fixture.cluster.node(2)];
-    await put(fixture.cluster, 'old');
-    fixture.cluster.injectFault = (_from, to) => (to === laggingNode.id ? 'lose-request' : undefined);
-    for (let n = 0; n < 30; n++) await put(fixture.cluster, `new ${n}`);
-    await put(fixture.cluster, 'old');
-    laggingNode.store.isIndexFull = true;
-    fixture.antiEntropy.startAfterOutage();
-    await flushMicrotasks();
-    const fullRing = { from: 0 as Position, to: 0 as Position };
-    const [localEntry] = (await laggingNode.store.scan(fullRing, null, 100)).entries;
-    expect((await laggingNode.store.scan(fullRing, null, 100)).entries).toHaveLength(1);
-    expect(localEntry?.accepted).toEqual(peek(sourceStore).getSummary(localEntry?.key ?? ('' as never))?.accepted);
-    expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
-    laggingNode.store.isIndexFull = false;
-    await runToCompletion(fixture);
-    expect(await laggingNode.store.digests([], null)).toEqual(await sourceStore.digests([], null));
-    fixture.antiEntropy.stop();
-  });
-
   test('does not complete while peers are unreachable', async () => {
     const fixture = createFixture();
     fixture.isPartitioned = true;

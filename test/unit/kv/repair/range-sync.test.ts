@@ -129,19 +129,6 @@ test('copies a promise if no source has a record', async () => {
   expect(peek(cluster.node(3).store).getSummary(KEY)).toMatchObject({ promised: ballot(6), accepted: ZERO_BALLOT });
 });
 
-test('updates existing keys and reports a partial sync if the index is full', async () => {
-  const existingKey = 'ff'.repeat(20) as ObjectKey;
-  const { cluster, outcome } = await syncNewReplica(async ({ nodes: [a, b, , d] }) => {
-    for (const node of [a, b])
-      for (const key of [KEY, existingKey]) await node?.store.accept(key, 'n', ballot(5), createTombstone(ballot(5)));
-    await d?.store.accept(existingKey, 'n', ballot(3), createTombstone(ballot(3)));
-    if (d !== undefined) d.store.isIndexFull = true;
-  });
-  expect(outcome).toBe('partial');
-  expect(peek(cluster.node(3).store).getSummary(KEY)).toBe(null);
-  expect(peek(cluster.node(3).store).getSummary(existingKey)?.accepted).toEqual(ballot(5));
-});
-
 test('batches small records and reads them concurrently on the source', async () => {
   const keys = Array.from({ length: 100 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
   let activeReads = 0;

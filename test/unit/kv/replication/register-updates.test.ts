@@ -283,22 +283,22 @@ test.each([
 });
 
 describe.each([
-  ['indexes', () => getReplicas().forEach((node) => (node.store.isIndexFull = true)), 'DHT_ERR_INDEX_FULL'],
-  ['disks', reportFullDisks, 'DHT_ERR_DISK_FULL'],
-])('with full %s', (_, fill, code) => {
+  ['disks that are not reported yet', () => getReplicas().forEach((node) => (node.store.isOutOfSpace = true))],
+  ['disks', reportFullDisks],
+])('with full %s', (_, fill) => {
   test.each([false, true])('an update is written only if it frees space (%p)', async (freesSpace) => {
     fill();
     const body = requireBody(await settle(registers.stage(ROW, SMALL)));
-    const expected = freesSpace ? { kind: 'written' } : { kind: 'not-applied', code };
+    const expected = freesSpace ? { kind: 'written' } : { kind: 'not-applied', code: 'DHT_ERR_DISK_FULL' };
     expect(await update(write(), { freesSpace })).toMatchObject(expected);
     expect(await update(write({ body: 'staged' }), { name: ROW, body, freesSpace })).toMatchObject(expected);
   });
 });
 
-test('a full index accepts a link only if it frees space', async () => {
+test('a full replica accepts a link only if it frees space', async () => {
   await store(LARGE);
-  for (const node of getReplicas()) node.store.isIndexFull = true;
-  expect(await settle(registers.copyBody(await buildCopy()))).toMatchObject({ code: 'DHT_ERR_INDEX_FULL' });
+  for (const node of getReplicas()) node.store.isOutOfSpace = true;
+  expect(await settle(registers.copyBody(await buildCopy()))).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
   expect(await settle(registers.copyBody(await buildCopy({ freesSpace: true })))).toMatchObject({ kind: 'staged' });
 });
 

@@ -465,14 +465,13 @@ test('200 downloads of deleted bodies finish, and their files close once idle', 
 });
 
 describe('writes that free space', () => {
-  test.each(['DHT_ERR_DISK_FULL', 'DHT_ERR_INDEX_FULL'])('are accepted where others get %s', async (code) => {
+  test('are accepted on a full volume', async () => {
     const disk = createTestDisk('1');
     await createStore(disk);
-    const isDiskFull = code === 'DHT_ERR_DISK_FULL';
     disk.write(disk.open('/data/other', 'create'), 0, Buffer.alloc(2 ** 20));
-    if (isDiskFull) disk.setUsedFraction(0.98);
+    disk.setUsedFraction(0.98);
     disk.kill();
-    const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, indexBytesMax: isDiskFull ? Infinity : 1 });
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     const bytes = Buffer.from('inline');
     const writes: readonly ((origin?: WriteOrigin) => Promise<unknown>)[] = [
       (origin) => store.stage(buildKeyAt(2), bodyId(2), bytes, origin),
@@ -480,7 +479,7 @@ describe('writes that free space', () => {
       (origin) => store.linkBody(ROW, HEAD, SOURCE, LINK, origin),
     ];
     for (const write of writes) {
-      await expect(write()).rejects.toMatchObject({ code });
+      await expect(write()).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
       await write('frees-space');
     }
     expect(store.checkCapacity(ROW, 'frees-space')).toBe(null);

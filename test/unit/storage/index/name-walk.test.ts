@@ -7,7 +7,7 @@ import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import { runToEnd } from '../../../../src/common/domain/steps.ts';
 import { BUCKET_COUNT } from '../../../../src/storage/index/bucket-table.ts';
 import { computeRegisterDigest } from '../../../../src/storage/index/hash-tree.ts';
-import { estimateIndexBytes, INDEX_FULL_RATIO } from '../../../../src/storage/index/index-budget.ts';
+import { estimateIndexBytes } from '../../../../src/storage/index/index-budget.ts';
 import { StoreState } from '../../../../src/storage/store-state.ts';
 import { ballot, bodyId, buildLiveRecord, storeOptions, tombstone } from '../store-fixture.ts';
 
@@ -94,7 +94,7 @@ test('trailers do not fill an index that has room without them', () => {
   const old = createDeleted(NAMES, 0);
   const fullBytes = 1.15 * estimateIndexBytes(old);
   expect(estimateIndexBytes(restart(old))).toBeGreaterThan(fullBytes);
-  expect(estimateIndexBytes(restart(old, fullBytes / INDEX_FULL_RATIO))).toBeLessThan(fullBytes);
+  expect(estimateIndexBytes(restart(old, fullBytes / 0.8))).toBeLessThan(fullBytes);
 });
 
 test('trailers make room for new keys', () => {
@@ -105,7 +105,7 @@ test('trailers make room for new keys', () => {
   };
   const old = addKeys(createDeleted(deleted, 0));
   const fullBytes = 1.01 * estimateIndexBytes(old);
-  const state = addKeys(createDeleted(deleted, fullBytes / INDEX_FULL_RATIO));
+  const state = addKeys(createDeleted(deleted, fullBytes / 0.8));
   expect(estimateIndexBytes(state)).toBeLessThan(fullBytes);
   expect(walk(state).seen).toEqual(walk(old).seen);
 });

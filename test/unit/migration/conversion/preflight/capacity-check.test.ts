@@ -1,6 +1,5 @@
 import {
   Demand,
-  findIndexShortage,
   findSpaceShortages,
   type DriveSpace,
 } from '../../../../../src/migration/conversion/preflight/capacity-check.ts';
@@ -9,7 +8,7 @@ const GIB = 2 ** 30;
 
 function createDemand(dataShards: number, parityShards: number, count: number, size: number): Demand {
   const demand = new Demand({ dataShards, parityShards });
-  for (let i = 0; i < count; i++) demand.addKey(`photos/${i}`, [[size]]);
+  for (let i = 0; i < count; i++) demand.addKey([[size]]);
   return demand;
 }
 
@@ -48,9 +47,4 @@ test('a large object needs an inode', () => {
   expect(findSpaceShortages(createDemand(1, 0, 1000, 2 ** 20), createDrives([1], 90, 10_500))).toEqual([
     '/d0: the copy needs 11000 inodes, but 10500 are free',
   ]);
-});
-
-test('every shard counts toward the index', () => {
-  expect(findIndexShortage(createDemand(1, 0, 50_000, 1), 16 * 2 ** 20)).toBeNull();
-  expect(findIndexShortage(createDemand(2, 2, 50_000, 1), 16 * 2 ** 20)).toMatch(/needs 20 MiB .* may use 16 MiB/);
 });

@@ -21,11 +21,11 @@ const COPIES = buildInitialLayout(
 const CODED = createInitialLayout({ ...COPIES, code: { dataShards: 4, parityShards: 2 } });
 
 /** Previews a conversion of six volumes of 100 GiB that hold these GiB of large and of small objects. */
-function preview(layout: Layout, code: string, large: number, small = 0, indexRatio = 0): ConversionPreview {
+function preview(layout: Layout, code: string, large: number, small = 0): ConversionPreview {
   const dataShards = layout.code?.dataShards ?? 1;
   const reports = [...sumShares(layout, 'old')].map(([nodeId, share]) => {
     const storedBytes = Math.round(share * GIB * (large / dataShards + small));
-    const bodies = { byCode: [{ dataShards, count: 1, bytes: share * large * GIB }], indexRatio };
+    const bodies = { byCode: [{ dataShards, count: 1, bytes: share * large * GIB }] };
     const report = { totalBytes: 100 * GIB, freeBytes: 100 * GIB - storedBytes, storedBytes, bodies };
     return [nodeId, report as unknown as MemberReport] as const;
   });
@@ -52,12 +52,6 @@ test('refuses a conversion that does not fit, and suggests 2+1 only if that rout
   expect(preview(COPIES, '2+1', 95).refusal).toBeNull();
   expect(preview(CODED, 'none', 95).refusal).toMatch(/run out of space.*2\+1 first/);
   expect(preview(CODED, 'none', 300).refusal).toMatch(/run out of space(?!.*2\+1)/);
-});
-
-test('refuses a wider code whose additional replicas would fill the index', () => {
-  expect(preview(COPIES, '4+2', 1, 1, 0.5).refusal).toMatch(/index memory.*--index-memory/);
-  expect(preview(COPIES, '4+2', 1, 1, 0.3).refusal).toBeNull();
-  expect(preview(CODED, '2+1', 1, 1, 0.9).refusal).toBeNull();
 });
 
 test('shards may grow only up to the level at which the recoder pauses', () => {

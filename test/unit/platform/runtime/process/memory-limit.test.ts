@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { getIndexMemoryBudget, getMemoryLimit } from '../../../../../src/platform/runtime/process/memory-limit.ts';
+import { getMemoryLimit, planMemory } from '../../../../../src/platform/runtime/process/memory-limit.ts';
 
 const GIB = 2 ** 30;
 
@@ -11,8 +11,22 @@ describe('memory limit', () => {
     expect(getMemoryLimit(0, 16 * GIB)).toBe(16 * GIB);
   });
 
-  test('sets the index memory budget to half of the limit, unless a budget is configured', () => {
-    expect(getIndexMemoryBudget(null, GIB)).toBe(GIB / 2);
-    expect(getIndexMemoryBudget(700, GIB)).toBe(700 * 2 ** 20);
+  test.each([
+    [{ indexMemory: null }, 1, 256],
+    [{ indexMemory: 700 }, 1, 700],
+    [{ indexMemory: null, driveCount: 4 }, 1, 16],
+    [{ indexMemory: null, driveCount: 16 }, 64, 1298],
+    [{ indexMemory: 400, driveCount: 4 }, 2, 100],
+    [{ indexMemory: 16, driveCount: 4 }, 2, 16],
+  ])('%j in %d GiB gives each node a cache of %d MiB', (demand, limitGib, cacheMib) => {
+    expect(planMemory(demand, limitGib * GIB)).toEqual({ cacheMib, shortage: null });
+  });
+
+  test.each([
+    [{ indexMemory: null }, 0.25, /^256 MiB .* 1 drive needs 272 MiB.* limit$/],
+    [{ indexMemory: null, driveCount: 16 }, 2, /^2048 MiB .* 16 drives need 3488 MiB.* 3232 MiB .* 256 MiB .* limit$/],
+    [{ indexMemory: 900 }, 1, /needs 1156 MiB.*lower --index-memory$/],
+  ])('%j does not fit in %d GiB', (demand, limitGib, message) => {
+    expect(planMemory(demand, limitGib * GIB).shortage).toMatch(message);
   });
 });
