@@ -102,6 +102,8 @@ export interface LocalStoreDeps {
   readonly onCorruption: (detail: string, key: ObjectKey | null, cause?: 'body') => void;
   /** Called once all of those have been reported. */
   readonly onInventoryComplete?: () => void;
+  /** `open` begins to build the index of existing data, which can take minutes. Not called for a new directory. */
+  readonly onIndexBuild?: () => void;
   /** A read has found damage in a body that counted as intact until now. */
   readonly onBodyDamaged?: (bodyId: BodyId) => void;
 }

@@ -68,7 +68,7 @@ export function createHealthChecks({
         return reason === null ? service.readiness() : { isOk: false, reason };
       }, false),
     ],
-    // Passes while waiting for other nodes, because a restart would not help.
+    // Passes while waiting for other nodes or an index build, because a restart would not help.
     [operations.CheckStartup, createNodeCheck((service) => service.startup(), true)],
     // Concurrent requests share one result, because this check examines every token range.
     [

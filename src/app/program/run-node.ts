@@ -77,10 +77,16 @@ export async function runProcess(
     log.error('Node failed to start', {
       code: String(error.code),
       detail: error.message,
-      // The message for an invalid setting already includes the fix.
-      ...(error instanceof DhtError &&
-        error.code !== 'DHT_ERR_SETTING_INVALID' && { advice: ERRORS[error.code].remedy }),
+      ...(error instanceof DhtError && getStartupAdvice(error)),
     });
     exitProcess(error.code === 'DHT_ERR_SETTING_INVALID' ? EXIT.USAGE : EXIT.ERROR);
   }
+}
+
+function getStartupAdvice({ code }: DhtError): LogFields {
+  // The message already includes the fix.
+  if (code === 'DHT_ERR_SETTING_INVALID') return {};
+  // The usual remedies, deleting objects and adding nodes, need a running node.
+  if (code === 'DHT_ERR_DISK_FULL') return { advice: 'Expand the volume, or delete unrelated files from it.' };
+  return { advice: ERRORS[code].remedy };
 }

@@ -41,6 +41,7 @@ import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
 import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { LOCK_WAIT_REASON } from '../../common/domain/drives/lock-files.ts';
+import { INDEX_BUILD_REASON } from '../../node/lifecycle/node-storage.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { listPlausibleTimes, replaceWallTime } from '../../common/ports/cluster-time.ts';
@@ -409,7 +410,8 @@ function createMinioRoutes(context: AppContext, access: Authenticator, metrics: 
     }),
     serveAdmin: createMinioAdminApi(context, access, metrics),
     isLiveAtOnce: context.options.isLiveAtOnce,
-    isWaiting: () => state.blockedReason !== null || state.waitReason === LOCK_WAIT_REASON,
+    isWaiting: () =>
+      state.blockedReason !== null || state.waitReason === LOCK_WAIT_REASON || state.waitReason === INDEX_BUILD_REASON,
     isReady: () =>
       state.isProvisioned &&
       (state.drainReason ?? state.maintenanceReason) === null &&

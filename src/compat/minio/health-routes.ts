@@ -25,7 +25,7 @@ export interface HealthRoutesDeps {
   readonly clock: Clock;
   /** Whether the liveness check passes before the node is first ready. */
   readonly isLiveAtOnce?: boolean | undefined;
-  /** Whether the node is waiting for its disk or directory lock. It is then live, as a restart would not help. */
+  /** Whether the node waits for its disk, lock or index build. It is then live, as a restart would not help. */
   readonly isWaiting?: () => boolean;
   /** Whether the node serves clients, is not draining, and has created its initial users and buckets. */
   readonly isReady: () => boolean;

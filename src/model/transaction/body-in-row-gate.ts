@@ -7,7 +7,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { VersionGate } from '../../common/ports/version-gate.ts';
 
-/** Enabling the format rules out a rollback, which a few duplicates do not justify. */
+/** Enabling the format locks out nodes of release 0.5.0, which a few duplicates do not justify. */
 const MIN_DUPLICATE_BYTES = 1024 * 1024;
 /** An attempt asks every member, and can delay its caller by seconds. */
 const RETRY_MS = 60_000;

@@ -165,7 +165,8 @@ export class DhtNode implements NodeService {
    * to serve; see `readiness`.
    *
    * @param onBlocked - Called with the reason when startup is blocked, and with null when it resumes.
-   * @param onStartupWait - Likewise, while the node waits for the directory lock or merges snapshots.
+   * @param onStartupWait - Likewise, while the node waits for the directory lock, builds its index or merges
+   *   snapshots.
    * @throws DhtError if the data directory is corrupt, in a newer format or owned by another node, if the port
    * is in use, or if the disk fails.
    */

@@ -4,7 +4,7 @@ import type { NodeTermination } from './node-options.ts';
 /** Callbacks from the node's components to `DhtNode`. */
 export interface NodeEvents extends MembershipDriverEvents {
   onStartupBlocked: (detail: string | null) => void;
-  /** What the startup is waiting for, which is the directory lock or a restore, and then null. */
+  /** What the startup is waiting for: the directory lock, an index build or a restore. Otherwise null. */
   onStartupWait: (detail: string | null) => void;
   /** Whether the cluster stays available without this node. False during startup. */
   isDispensable: () => boolean;

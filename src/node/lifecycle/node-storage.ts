@@ -24,6 +24,8 @@ export interface NodeStorageDeps {
   readonly onBodyDamaged: (bodyId: BodyId) => void;
 }
 
+export const INDEX_BUILD_REASON = 'building the index on disk, which happens once; the log shows the progress';
+
 export interface NodeStorage {
   readonly store: LocalStore;
   readonly diskMonitor: DiskMonitor;
@@ -40,6 +42,12 @@ export async function openStorage(
   const directory = getNodeDirectory(options.dataDirectory, address);
   const operations = new StoreOperationMetrics(deps.meter, deps.clock);
   const { diskMonitor, onFailure } = startDiskMonitor(deps, options, directory, operations, events);
+  // This reason stays until the node has started, so that no probe fails between the build and the start.
+  let finalReason: string | null = null;
+  const onIndexBuild = (): void => {
+    finalReason = INDEX_BUILD_REASON;
+    events.onStartupWait(finalReason);
+  };
   let isWaiting = false;
   const onWait = (): void => {
     if (isWaiting) return;
@@ -56,12 +64,12 @@ export async function openStorage(
   const guard = new DirectoryGuard({ ...deps, ...callbacks, disk: diskMonitor.disk, random }, directory);
   const { disk } = guard;
   const context = { deps, options, address, directory, disk, meters, counters, onFailure, onWait, ...listeners };
-  store = await openNodeStore(context).catch(async (error: unknown) => {
+  store = await openNodeStore({ ...context, onIndexBuild }).catch(async (error: unknown) => {
     await diskMonitor.stop();
     throw error;
   });
   diskMonitor.enableProbe(directory);
-  events.onStartupWait(null);
+  events.onStartupWait(finalReason);
   return { store, diskMonitor, guard, operations };
 }
 

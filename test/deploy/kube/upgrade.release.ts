@@ -1,5 +1,5 @@
 /**
- * Upgrades from the chart and image of release 0.5.0, and rolls back. Needs kubectl on the PATH and the full git
+ * Upgrades from the chart and image of release 0.5.0. Needs kubectl on the PATH and the full git
  * history. The tests share one installation, in order.
  */
 import * as s3 from '@aws-sdk/client-s3';
@@ -7,7 +7,6 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import { KubernetesCluster } from '../../e2e/chaos/kubernetes-cluster.ts';
 import { OLD_COMMIT } from '../../e2e/upgrade/old-build.ts';
@@ -120,8 +119,6 @@ async function installOldRelease(image: string): Promise<void> {
   const values = [
     '--set=minReadySeconds=2,shutdown.drainDelaySeconds=3',
     '--set=probes.startup.periodSeconds=1,probes.readiness.periodSeconds=1',
-    // Keeps a rollback possible; see docs/operations/upgrade.md#rollback.
-    `--set-string=extraEnv[0].name=DHT_PROTOCOL_MAX,extraEnv[0].value=${PROTOCOL_VERSIONS.min}`,
   ];
   await helm('install', RELEASE, `${directory}/charts/dht`, ...buildImageArguments(image), ...values);
   await rm(directory, { recursive: true });
@@ -173,11 +170,6 @@ describe('from release 0.5.0', () => {
       await replaceAllVolumes({ cluster, hosts, timeoutMs: TIMEOUT_MS, log: () => {} }, new SimRandom('hosts'));
       await cluster.waitUntilHealthy(TIMEOUT_MS);
     });
-    await expectDataAndKey();
-  });
-
-  test('helm rollback restores the old release', async () => {
-    await runUnderLoad(() => replacePods(() => helm('rollback', RELEASE)));
     await expectDataAndKey();
   });
 });

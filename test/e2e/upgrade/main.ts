@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { globSync, statSync } from 'node:fs';
+import { globSync, readFileSync, statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
@@ -77,11 +77,22 @@ async function startOldCluster(): Promise<void> {
   await cluster.waitUntilStable();
 }
 
-async function restart(node: RealNode, build: 'old' | 'new', load: Load): Promise<void> {
+async function upgrade(node: RealNode, load: Load): Promise<void> {
   await stop([node], 'SIGTERM');
-  start(node, build);
+  start(node, 'new');
   await cluster.waitUntilReady(node, TIMEOUT_MS);
   await load.waitForProgress();
+}
+
+/** If 0.5.0 took a converted directory for a corrupt one, it would rejoin empty. */
+async function checkRollbackIsRefused(node: RealNode, load: Load): Promise<void> {
+  const { nodeId } = await node.view();
+  await stop([node], 'SIGTERM');
+  start(node, 'old');
+  const isRefused = (): boolean => readFileSync(node.logFile, 'utf8').includes('DHT_ERR_DATA_DIR_NEWER');
+  await waitUntil(() => Promise.resolve(isRefused()), TIMEOUT_MS, 'release 0.5.0 refuses the directory');
+  await upgrade(node, load);
+  assert.equal((await node.view()).nodeId, nodeId);
 }
 
 /** Each release must understand what the other one writes. */
@@ -183,12 +194,12 @@ try {
   const expected = await step('read the data', () => describeDataset(seed));
   const load = new Load(members);
   try {
-    await step('upgrade one node', () => restart(last, 'new', load));
+    await step('upgrade one node', () => upgrade(last, load));
     await step(`compare ${expected.size} responses of the new node`, () => compareDataset(last, expected));
     await step('write through both releases', () => checkMixedWrites(last, seed));
-    await step('roll that node back', () => restart(last, 'old', load));
-    await step(`compare ${expected.size} responses after the rollback`, () => compareDataset(last, expected));
-    for (const node of members.toReversed()) await step(`upgrade ${node.name}`, () => restart(node, 'new', load));
+    await step('refuse to roll that node back', () => checkRollbackIsRefused(last, load));
+    await step(`compare ${expected.size} responses after the attempt`, () => compareDataset(last, expected));
+    for (const node of members.toReversed()) await step(`upgrade ${node.name}`, () => upgrade(node, load));
   } finally {
     await load.stop();
   }

@@ -72,7 +72,7 @@ export class UngatedLayout {
 
 function describeOutdated(names: readonly string[]): string {
   return (
-    `some members still use peer protocol version ${UNGATED_VERSION} (${names.join(', ')}). Return this node to ` +
-    'release 0.5.0, and run 0.5.0 without DHT_PROTOCOL_MAX on every member first. See docs/operations/upgrade.md'
+    `some members still use peer protocol version ${UNGATED_VERSION} (${names.join(', ')}). Restart them on ` +
+    'release 0.5.0 without DHT_PROTOCOL_MAX. See docs/operations/upgrade.md'
   );
 }

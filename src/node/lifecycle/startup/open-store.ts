@@ -4,6 +4,7 @@
  * corrupt-log-startup.ts.
  */
 import { getBallotWallMs } from '../../../common/domain/registers/ballot.ts';
+import { KEEP_DRIVE_ADVICE } from '../../../common/domain/drives/drive-confirmation.ts';
 import { getErrnoCode } from '../../../common/domain/errors/caught-errors.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../../common/domain/ids.ts';
@@ -46,6 +47,7 @@ export interface OpenStoreContext {
   readonly onBodyDamaged: (bodyId: BodyId) => void;
   /** Called whenever another process is found to hold the directory lock. */
   readonly onWait: () => void;
+  readonly onIndexBuild: () => void;
 }
 
 /** @throws DhtError if the data directory is unusable. */
@@ -57,7 +59,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
     counters,
   } = context;
   const outcome = await openWhenUnlocked(context).catch((error: unknown) => {
-    throw toStartupError(directory, error);
+    throw adviseToKeepIfFull(toStartupError(directory, error));
   });
   if (outcome.kind !== 'corrupt') {
     const store = requireOpened(outcome, directory);
@@ -171,6 +173,7 @@ function open({
   onCorrupt,
   onBodyDamaged,
   onInventoryComplete,
+  onIndexBuild,
 }: OpenStoreContext): Promise<OpenOutcome> {
   return LocalStore.open(
     {
@@ -181,6 +184,7 @@ function open({
       onFailure,
       onBodyDamaged,
       onInventoryComplete,
+      onIndexBuild,
       onCorruption: (detail, key, cause) => {
         if (key !== null) onCorrupt(key, cause);
         counters.corruptions.add(1, { stage: 'read' });
@@ -208,6 +212,12 @@ function toStartupError(directory: string, error: unknown): unknown {
   if (error instanceof DhtError || getErrnoCode(error) === undefined) return error;
   const code = isOutOfSpace(error) ? 'DHT_ERR_DISK_FULL' : 'DHT_ERR_DISK_FAILED';
   return new DhtError(code, `data directory ${directory} is not usable: ${formatDiskError(error)}`, { cause: error });
+}
+
+/** A full drive is intact. Without this advice, the status of any release would suggest replacing it. */
+function adviseToKeepIfFull(error: unknown): unknown {
+  if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_DISK_FULL') return error;
+  return new DhtError(error.code, `${error.message.replace(/\.$/, '')}. ${KEEP_DRIVE_ADVICE}`, { cause: error });
 }
 
 function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
