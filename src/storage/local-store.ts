@@ -1,5 +1,5 @@
 /**
- * A node's storage engine: a write-ahead log, an in-memory index, and one file per large object body. Each key has a
+ * A node's storage engine: a write-ahead log, an index on disk, and one file per large object body. Each key has a
  * Paxos register (promised ballot and accepted record). A change is appended to the open log batch and applied to the
  * in-memory state in one synchronous step, and resolves when that batch is durable. A read costs at most one positioned
  * disk read.
@@ -38,7 +38,6 @@ import {
 import { SYSTEM_POSITION } from '../common/domain/registers/partition.ts';
 import type { Rules } from '../common/domain/rules.ts';
 import { type RecordBody, type ObjectRecord } from '../common/domain/registers/stored-object.ts';
-import { runInSlices } from '../common/pacing/time-slice.ts';
 import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
@@ -52,9 +51,12 @@ import { LogCache } from './log/log-cache.ts';
 import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './log/bulk-reader.ts';
 import { findInlineBodies, LocalBodies } from './bodies/local-bodies.ts';
 import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from './volume/identity-file.ts';
-import { estimateIndexBytes } from './index/index-budget.ts';
-import { NameFinder } from './index/name-finder.ts';
 import { WriteAheadLog } from './log/write-ahead-log.ts';
+import { getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
+import { ALL_POSITIONS } from './index/key-index.ts';
+import type { RecordLocation } from './index/range-walk.ts';
+import { closeRecovered } from './store-recovery.ts';
+import type { TableSet } from './tables/table-set.ts';
 import { listRecordKeys, type LogRecord } from './log/log-record.ts';
 import { LogMaintenance, type LogMaintenanceTuning, type MaintenanceStats } from './log/log-maintenance.ts';
 import type {
@@ -84,7 +86,7 @@ import { SpaceGuard, type SpaceTuning, type SpaceView } from './volume/space-gua
 import { setRecordAside } from './salvage/salvage-writer.ts';
 import type { ScrubThrottle, VerifyResult } from './scrub.ts';
 import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './volume/store-directory.ts';
-import { StoreState, type PinRules, type RecordLocation } from './store-state.ts';
+import { StoreState, type PinRules } from './store-state.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
 import { isUnreadable, readOrReport, readWithRetry } from './unreadable.ts';
 
@@ -108,7 +110,7 @@ export interface LocalStoreDeps {
   readonly onBodyDamaged?: (bodyId: BodyId) => void;
 }
 
-export interface LocalStoreOptions {
+export interface LocalStoreOptions extends IndexTuning {
   /** Absolute path of the node's exclusive data directory. */
   readonly directory: string;
   /** The node name, `host:port`. */
@@ -121,8 +123,6 @@ export interface LocalStoreOptions {
   readonly bodyCacheBytes: number;
   /** Limit on staged (stored but not yet accepted) bodies, at about 200 bytes of memory each, and on pins. */
   readonly stagedBodiesMax: number;
-  /** Memory for the index's cache and memtables. */
-  readonly indexBytesMax: number;
   /** Chunk size and retention times for object bodies. */
   readonly bodies: BodyLimits;
   readonly maintenance: LogMaintenanceTuning;
@@ -162,6 +162,7 @@ export interface PinnedRecord {
 
 /** How long a change waits for a commit that is expected but late. */
 export const MAX_COMMIT_DELAY_MS = 50;
+const DISCARD_RETRY_MS = 10_000;
 
 /** Stands in for an unknown key in a `discard-body` record. */
 const NO_KEY = '0'.repeat(40) as ObjectKey;
@@ -190,7 +191,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #recordCache: LogCache;
   readonly #bodies: LocalBodies;
   readonly #spaceGuard: SpaceGuard;
-  readonly #nameFinder: NameFinder;
   readonly #promiseCeiling: PromiseCeiling;
   /** The pins that have deferred a discard (C3). After a restart, the body sweeper deletes their shards instead. */
   readonly #discardedPins = new WeakSet<ShardPin>();
@@ -198,6 +198,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   #identityUpdate = Promise.resolve();
   #formatUpdate: { readonly format: DirectoryFormat; readonly done: Promise<void> } | null = null;
   #isHasLogRequested = false;
+  #isDroppingDiscarded = false;
+  #discardTimer: Timer | null = null;
+  #isClosing = false;
   /** Commits the open batch if no change does so first. */
   #commitTimer: Timer | null = null;
   /** The last layout whose members were passed to the identity file. */
@@ -213,23 +216,22 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   /** Opens and recovers the store. An unusable directory is reported in the outcome; only disk errors reject. */
   static async open(deps: LocalStoreDeps, options: LocalStoreOptions): Promise<OpenOutcome> {
-    const states: StoreState[] = [];
-    const newState = (): StoreState => {
-      const state = new StoreState(options);
-      states.push(state);
+    const states: StoreState['node'][] = [];
+    const newState = (tables: TableSet): StoreState => {
+      const state = new StoreState(options, tables);
+      states.push(state.node);
       return state;
     };
     const outcome = await openStoreDirectory({ ...deps, newState }, options);
     if (outcome.kind === 'corrupt') {
       // In a copy of a cluster, earlier addresses lead to the original.
-      const [latest] = states.flatMap(({ node }) => node.layout ?? []).sort((a, b) => b.epoch - a.epoch);
+      const [latest] = states.flatMap((node) => node.layout ?? []).sort((a, b) => b.epoch - a.epoch);
       const addresses = outcome.members ?? listAddresses(latest) ?? outcome.rejoinSeeds;
       return { ...outcome, addresses };
     }
     if (outcome.kind !== 'opened') return outcome;
     const { recovered, lock } = outcome.opened;
     try {
-      await runInSlices(deps.clock, recovered.state.loadTrailers());
       const listing = await listAtStartup(deps.disk, options.directory);
       const corruptInline = await findInlineBodies(recovered.state, recovered.corruptBodies);
       const space = await SpaceGuard.open(
@@ -238,7 +240,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       );
       return { kind: 'opened', store: new LocalStore(deps, options, outcome.opened, listing, corruptInline, space) };
     } catch (error) {
-      await recovered.segments.close();
+      await closeRecovered(recovered);
       await lock.release();
       throw error;
     }
@@ -265,7 +267,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#ownership = new OwnershipMonitor(deps, options.directory, identity);
     const verifyOwnership = (): Promise<void> => this.#ownership.verifyOwnership();
     this.#spaceGuard = space;
-    this.#nameFinder = new NameFinder(state.names, deps.clock);
     this.#recordCache = new LogCache(options.recordCacheBytes);
     this.recoveredPosition = end.position;
     this.recoveredBatchMs = state.node.lastBatchMs;
@@ -306,14 +307,20 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         operatorLog: deps.log,
         log: this.#log,
         state,
-        verifyOwnership,
         syncUnlinks: () => this.#bodies.syncUnlinks(),
         waitUnlessStalled: (work) => space.waitUnlessStalled(work),
         space,
         onCorruption: deps.onCorruption,
       },
-      { ...options.maintenance, directory: logDirectory, nodeId: identity.nodeId, keyBits: identity.keyBits, salt },
-      recovered,
+      {
+        ...options.maintenance,
+        directory: logDirectory,
+        nodeId: identity.nodeId,
+        keyBits: identity.keyBits,
+        salt,
+        memtableBytesMax: getMemtableLimit(options),
+      },
+      recovered.checkpoint,
     );
     this.#bodies = new LocalBodies(
       {
@@ -344,12 +351,41 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         keepsDisplaced: options.rules?.keepDisplaced ?? true,
       },
     );
+    this.#startIndex();
     this.whenInventoryEnds = this.#bodies.start(listing, corruptInline);
     space.setReclaimer(this.#maintenance);
     const { lostBodies } = recovered;
     if (lostBodies > 0) this.#deps.onCorruption(`missing bodies in the log: ${lostBodies}`, null);
-    // The newest checkpoint is corrupt, so write another to restore a fallback for recovery.
-    if (recovered.isNewestCheckpointCorrupt) this.#maintenance.requestCheckpoint();
+    this.#dropDiscarded();
+  }
+
+  #startIndex(): void {
+    const { index } = this.#state;
+    index.logBaseEntry = (key, value) => void this.#log.append({ kind: 'base-entry', key, value }, null, 'none');
+    index.tables.start({
+      verifyOwnership: () => this.#ownership.verifyOwnership(),
+      getFreeBytes: () => this.#spaceGuard.freeBytes,
+      onFailure: this.#deps.onFailure,
+      onDamage: (detail) => this.#deps.onCorruption(detail, null),
+    });
+  }
+
+  /** Removes the rows of discarded registers in the background, unless that is in progress. */
+  #dropDiscarded(): void {
+    const { clock, log } = this.#deps;
+    if (this.#isDroppingDiscarded || this.#isClosing || this.#state.index.discards.spans.length === 0) return;
+    this.#isDroppingDiscarded = true;
+    const repeat = (): void => {
+      this.#isDroppingDiscarded = false;
+      this.#dropDiscarded();
+    };
+    const commit = (record: LogRecord): Promise<void> =>
+      this.hold(listRecordKeys(record), () => this.#commitChange(record, null, 'none'));
+    this.#state.dropDiscarded(commit).then(repeat, (error: unknown) => {
+      if (this.#isClosing || this.#log.failure !== null) return;
+      log.warn('Failed to remove discarded registers from the index; retrying', { detail: String(error) });
+      this.#discardTimer = clock.after(DISCARD_RETRY_MS, repeat);
+    });
   }
 
   /** The member addresses to contact if this node has discarded its data and taken a new ID. Otherwise empty. */
@@ -423,12 +459,15 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   async close(): Promise<void> {
+    this.#isClosing = true;
+    this.#discardTimer?.cancel();
     // Must come first: background body work may be waiting on a change that is blocked on disk space.
     await this.abortSpaceWaits();
     await this.#bodies.close();
     await this.#maintenance.close();
     if (this.#log.failure === null) this.#appendPromiseCeiling(this.#promiseCeiling.close());
     await this.#log.close();
+    await this.#state.index.tables.close();
     await this.#logEndFile.close();
     // Without it, the loss of the log's end would only look like a crash, so a failure is tolerable.
     const logEnd = this.#log.durablePosition;
@@ -502,13 +541,14 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /** Returns the next key after `after` (the first key if null), or null if there is none. */
-  findNextKey(after: ObjectKey | null): Promise<ObjectKey | null> {
+  async findNextKey(after: ObjectKey | null): Promise<ObjectKey | null> {
     let next: ObjectKey | null = null;
-    this.#state.index.scan({ first: 0, last: 2 ** 48 - 1 }, after, (key) => {
+    const visit = ({ key }: { readonly key: ObjectKey }): 'stop' => {
       next = key;
       return 'stop';
-    });
-    return Promise.resolve(next);
+    };
+    await this.#state.index.walk(ALL_POSITIONS, after, visit, { onGap: () => undefined });
+    return next;
   }
 
   /** Verifies the register's record and body on disk, bypassing the caches. Reports any corruption. */
@@ -560,13 +600,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /** Returns the object name of an accepted register, even if its record is unreadable. */
-  async findName(key: ObjectKey): Promise<string | null> {
-    if (!this.#isHeld(key)) return this.hold(key, () => this.findName(key));
-    const summary = this.getSummary(key);
-    if (summary === null || summary.kind === 'none') return null;
-    const loaded = await this.load(key, summary).catch(() => null);
-    if (loaded !== null) return loaded.name;
-    return this.#nameFinder.find(key);
+  findName(key: ObjectKey): Promise<string | null> {
+    return this.hold(key, () => this.#state.index.findName(key));
   }
 
   describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
@@ -628,7 +663,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   mayLackBodies(areSlotsChecked = false): boolean {
     if (areSlotsChecked) return this.#bodies.hasDamage();
     // Whether a shard counts as stored depends on the layout, so no counter covers it.
-    return this.#bodies.hasDamage() || this.#state.index.fileBodies.some(({ count }, k) => count > 0 && k > 1);
+    return this.#bodies.hasDamage() || this.#state.index.totals.fileBodies.some(({ count }, k) => count > 0 && k > 1);
   }
 
   /** Spares a healthy node the scan of an object's versions. */
@@ -636,7 +671,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (this.#options.rules?.keepLinked === false) return false;
     const memberCount = this.layout()?.members.length ?? Infinity;
     return (
-      this.#bodies.hasDamage() || this.#state.index.fileBodies.some(({ count }, k) => count > 0 && k > memberCount)
+      this.#bodies.hasDamage() ||
+      this.#state.index.totals.fileBodies.some(({ count }, k) => count > 0 && k > memberCount)
     );
   }
 
@@ -693,7 +729,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
-    return Promise.resolve(this.#state.scan(range, after, limit));
+    return this.#state.scan(range, after, limit);
   }
 
   get revision(): number {
@@ -701,19 +737,19 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   walkNames(...args: Parameters<RegisterStore['walkNames']>): ReturnType<RegisterStore['walkNames']> {
-    return Promise.resolve(this.#state.walkNames(...args));
+    return this.#state.walkNames(...args);
   }
 
   scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
-    return Promise.resolve(this.#state.scanNames(...args));
+    return this.#state.scanNames(...args);
   }
 
   scanWork(afterName: string | null, limit: number): Promise<NamedPage> {
-    return Promise.resolve(this.#state.scanWork(afterName, limit));
+    return this.#state.scanWork(afterName, limit);
   }
 
   subscribeToWork(listener: () => void): () => void {
-    return this.#state.work.subscribe(listener);
+    return this.#state.subscribeToWork(listener);
   }
 
   getRangeWatermark(range: TokenRange): Ballot {
@@ -721,11 +757,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array> {
-    return Promise.resolve(this.#state.digests(ranges, page));
+    return this.#state.digests(ranges, page);
   }
 
   countObjects(ranges: readonly TokenRange[]): Promise<number> {
-    return Promise.resolve(this.#state.countObjects(ranges));
+    return this.#state.countObjects(ranges);
   }
 
   checkCapacity(_key: ObjectKey, source: WriteOrigin): DhtError | null {
@@ -733,7 +769,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   indexMemory(): IndexMemory {
-    return { usedBytes: estimateIndexBytes(this.#state), budgetBytes: this.#options.indexBytesMax };
+    return { usedBytes: this.#state.index.tables.memoryBytes, budgetBytes: this.#options.indexBytesMax };
   }
 
   /** @see SpaceGuard.releaseBallast */
@@ -754,7 +790,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     after: ObjectKey | null,
     maxScanned: number,
   ): ReturnType<RegisterStore['scanTombstones']> {
-    return Promise.resolve(this.#state.scanTombstones(range, after, maxScanned));
+    return this.#state.scanTombstones(range, after, maxScanned);
   }
 
   /** Returns the disk usage of the store, excluding bodies that are still being received. */
@@ -1157,7 +1193,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const commitPromise = joinsNextCommit ? this.#joinNextCommit() : this.#log.commit();
     this.#bodies.updateInlineMarks(record);
     this.#bodies.unlinkUnreferenced(this.#options.unlinkBeforeSync ? Promise.resolve() : commitPromise);
-    return this.#options.resolveBeforeSync ? Promise.resolve() : commitPromise;
+    if (record.kind === 'adopt-layout') this.#dropDiscarded();
+    if (this.#options.resolveBeforeSync) return Promise.resolve();
+    const backpressure = listRecordKeys(record).length > 0 ? this.#maintenance.checkpointer.getBackpressure() : null;
+    return backpressure === null ? commitPromise : commitPromise.then(() => backpressure);
   }
 
   /** Resolves when the open batch, which must not be empty, is durable. Starts its commit only after a delay. */
@@ -1189,7 +1228,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       this.#log.failure ?? (isLimited ? this.#admitRecord(record.key, body?.length ?? 0, origin) : null);
     if (rejection !== null) throw rejection;
     checkBounds(record);
-    for (const key of listRecordKeys(record)) this.#state.index.assertHeld(key);
+    this.#state.prepare(record);
     const location = this.#log.append(record, body, affectedKeys);
     this.#state.apply(record, location, body?.length ?? 0, this.#deps.clock.monotonicNow());
     if (record.kind === 'accept') this.#recordCache.put(location.recordAt, this.#log.viewLastRecord(location));

@@ -27,7 +27,8 @@ import type { BodyIdentity, DamagedChunk, NamedPage, RegisterSummary } from './r
 import { findIdentityCorrection, findLogCorrections, toReadOnlyDisk, type Corrections } from './salvage/corrections.ts';
 import { replayLossily, type SalvagedLog } from './salvage/lossy-replay.ts';
 import { reconstructIdentity } from './salvage/lost-identity.ts';
-import { recoverStore, type StoreRecoveryOutcome } from './store-recovery.ts';
+import type { TableSet } from './tables/table-set.ts';
+import { closeRecovered, recoverStore, type StoreRecoveryOutcome } from './store-recovery.ts';
 import { StoreState } from './store-state.ts';
 import { SystemCopyFile } from './system-copy-file.ts';
 import { catchDamaged, catchUnreadable, readWithRetry } from './unreadable.ts';
@@ -73,6 +74,8 @@ export function toMemoryCopy(label: string, bytes: Buffer): BodyCopy {
 
 /** At least a node's own limit, so that replay drops no staged body that the node kept. */
 const MAX_STAGED_BODIES = 100_000;
+/** Per directory. Scans in order need little cache, and an export opens every drive of a cluster. */
+const INDEX_BYTES = 32 * 1024 * 1024;
 const IDENTITY_LOST =
   'the identity file is unreadable. If there are several log directories, move all but the current one elsewhere';
 
@@ -115,8 +118,16 @@ export class ReadOnlyStore {
     const { keyBits, logName, logSalt } = identity;
     const minEnd = await readMinLogEnd(deps.disk, directory, identity);
     const stateOptions = { keyBits, stagedBodiesMax: MAX_STAGED_BODIES, bodies: BODY_LIMITS };
-    const recoveryDeps = { ...deps, newState: () => new StoreState(stateOptions) };
-    const log = { directory: `${directory}/${logName}`, keyBits, salt: Buffer.from(logSalt, 'hex'), minEnd };
+    const recoveryDeps = { ...deps, newState: (tables: TableSet) => new StoreState(stateOptions, tables) };
+    const log = {
+      directory: `${directory}/${logName}`,
+      keyBits,
+      salt: Buffer.from(logSalt, 'hex'),
+      minEnd,
+      hasIndexTables: identity.hasIndexTables === true,
+      indexBytesMax: INDEX_BYTES,
+      isReadOnly: true,
+    };
     // Null if a segment cannot be opened.
     const recover = (): Promise<StoreRecoveryOutcome | null> => readWithRetry(() => recoverStore(recoveryDeps, log));
     let recovered = scope === 'startup' ? await recover() : null;
@@ -169,7 +180,7 @@ export class ReadOnlyStore {
   }
 
   scanNames(...request: Parameters<StoreState['scanNames']>): Promise<NamedPage> {
-    return Promise.resolve(this.state.scanNames(...request));
+    return this.state.scanNames(...request);
   }
 
   /** Whether a gap in the log may have held a later change of the key. */
@@ -243,7 +254,7 @@ export class ReadOnlyStore {
   }
 
   close(): Promise<void> {
-    return this.#segments.close();
+    return closeRecovered({ state: this.state, segments: this.#segments });
   }
 
   /** Returns no bytes if the segment is missing or the sector is unreadable. */

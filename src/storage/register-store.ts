@@ -289,7 +289,7 @@ export interface RegisterStore {
    * location, returns the register's current record, which may be another version.
    */
   loadListed(entry: NamedEntry): Promise<LoadedRecord | null>;
-  /** Returns the name of an accepted register, even if its record is corrupt, which takes a scan of all names. */
+  /** Returns the name of an accepted register, even if its record is corrupt. */
   findName(key: ObjectKey): Promise<string | null>;
   /** Describes a stored body without its record. Returns null if the body is not stored or is corrupt. */
   describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null>;

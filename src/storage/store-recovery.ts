@@ -1,47 +1,49 @@
 /**
- * Rebuilds the store's state at startup from the newest valid checkpoint and the log after it.
+ * Recovers the store's state at startup from its checkpoint and the log after it.
  *
- *   newest checkpoint valid             load it and replay the log
- *   only the older checkpoint valid     load that one and replay more of the log
- *   no valid checkpoint, log complete   replay the entire log
- *   no valid checkpoint, log trimmed    fail as corrupt, rather than start with missing data
- *   checkpoint in a newer format        fail, even if an older checkpoint exists
+ *   the tables have a valid checkpoint   load it and replay the log, without reading any table
+ *   checkpoint files of release 0.5.0    build the tables from the newest valid one and the log after it
+ *   neither, log complete                build the tables from the entire log
+ *   neither, log trimmed                 fail as corrupt, rather than start with missing data
+ *   a newer format                       fail
  *
- * Every log record that the index references must exist. An object body may be corrupt, or missing because its segment
- * was removed after a later checkpoint. It is later repaired from another replica. Recovery does not modify the disk.
+ * Every segment that the index references must exist. Recovery writes nothing except new, uncommitted tables.
  *
  * Source: protocol#checkpoints.
  */
 import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
+import type { BodyId } from '../common/domain/ids.ts';
 import type { Clock } from '../common/ports/clock.ts';
-import type { Disk } from '../common/ports/disk.ts';
-import type { Log } from '../common/ports/log.ts';
-import { BUCKET_COUNT } from './index/bucket-table.ts';
 import { formatCheckpointName, isUnfinishedCheckpoint, parseCheckpointName } from './checkpoint/checkpoint-format.ts';
-import { readCheckpoint, type LoadedCheckpoint } from './checkpoint/checkpoint-reader.ts';
+import { loadCheckpoint, loadLegacyCheckpoint, type LoadedCheckpoint } from './checkpoint/checkpoint-reader.ts';
 import type { Checkpoint } from './checkpoint/checkpoint-writer.ts';
+import { IndexBuilder, type IndexBuilderDeps } from './index-builder.ts';
+import { buildTableOptions, getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
+import { ALL_POSITIONS } from './index/key-index.ts';
 import type { LogEnd } from './log/write-ahead-log.ts';
-import { formatSegmentName } from './log/log-format.ts';
-import { recoverLog, type BatchBytes, type LogCorruption } from './log/log-recovery.ts';
+import { BODY_IN_FILE, parseSegmentName } from './log/log-format.ts';
+import { recoverLog, type ApplyRecord, type BatchBytes, type LogCorruption } from './log/log-recovery.ts';
 import type { LogSegments } from './log/log-segments.ts';
-import { SegmentUsage } from './log/segment-usage.ts';
+import { measureSegmentUsage } from './log/segment-usage.ts';
 import { isSpoolName } from './log/spool.ts';
 import type { StoreState } from './store-state.ts';
+import { TableSet } from './tables/table-set.ts';
 
-export interface StoreRecoveryDeps {
-  readonly disk: Disk;
-  readonly log: Log;
-  readonly clock: Clock;
-  readonly newState: () => StoreState;
+export interface StoreRecoveryDeps extends IndexBuilderDeps {
+  readonly newState: (tables: TableSet) => StoreState;
 }
 
-export interface StoreRecoveryOptions {
+export interface StoreRecoveryOptions extends IndexTuning {
   /** The log directory. */
   readonly directory: string;
   readonly keyBits: number;
   readonly salt: Buffer;
   /** The log is known to have been durable up to this position. */
   readonly minEnd: number;
+  /** See `Identity.hasIndexTables`. */
+  readonly hasIndexTables: boolean;
+  /** Keeps the tables in memory if they must be built. */
+  readonly isReadOnly?: boolean;
 }
 
 export interface RecoveredStore {
@@ -49,12 +51,10 @@ export interface RecoveredStore {
   readonly state: StoreState;
   readonly segments: LogSegments;
   readonly end: LogEnd;
-  /** Live bytes per segment. */
-  readonly usage: SegmentUsage;
   /** The checkpoint that was loaded, if any. */
   readonly checkpoint: Checkpoint | null;
-  /** Whether a newer checkpoint exists but is corrupt. */
-  readonly isNewestCheckpointCorrupt: boolean;
+  /** Set if the tables are new. */
+  readonly builder: IndexBuilder | null;
   /** Number of inline bodies that accepted records reference but that are missing. */
   readonly lostBodies: number;
   /** Log positions of the corrupt inline bodies that the replay has found. Accepted records keep theirs. */
@@ -67,150 +67,185 @@ export interface RecoveredStore {
   readonly leftovers: readonly string[];
 }
 
-export type StoreRecoveryOutcome =
-  RecoveredStore | { readonly kind: 'unsupported-version'; readonly version: number } | LogCorruption;
+interface UnsupportedVersion {
+  readonly kind: 'unsupported-version';
+  readonly version: number;
+}
+
+export type StoreRecoveryOutcome = RecoveredStore | UnsupportedVersion | LogCorruption;
+
+/** The state from which a replay starts. */
+export interface ReplayBase {
+  readonly kind: 'loaded';
+  readonly state: StoreState;
+  /** Null to replay from the start of the log. */
+  readonly start: LoadedCheckpoint | null;
+  readonly builder: IndexBuilder | null;
+  /** Why a newer checkpoint could not be used. */
+  readonly corruption: LogCorruption | null;
+  /** Whether release 0.5.0 may have deleted segments after a newer checkpoint. It kept two, so a single one counts. */
+  readonly mayHaveLostBodies: boolean;
+}
 
 /** Delay before retrying a failed read. */
 const READ_RETRY_MS = 1000;
+/** The rest of the cache's memory holds the entries of the checkpoint file. */
+const CONVERSION_CACHE_FRACTION = 1 / 4;
 
-/** Recovers the store. Unreadable sectors are treated as corruption; other disk errors propagate. */
+/**
+ * Recovers the store. Unreadable sectors are treated as corruption; other disk errors propagate.
+ *
+ * @throws DHT_ERR_DISK_FULL if the tables must be built and do not fit.
+ */
 export async function recoverStore(
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
 ): Promise<StoreRecoveryOutcome> {
-  const { disk, log, clock } = deps;
-  const { directory } = options;
-  const names = await disk.list(directory);
-  const positions = names
-    .map(parseCheckpointName)
-    .filter((position) => position !== null)
-    .sort((a, b) => b - a);
-  const temporaryFiles = names
-    .filter((name) => isUnfinishedCheckpoint(name) || isSpoolName(name))
-    .map((name) => `${directory}/${name}`);
-  let corruption: LogCorruption | null = null;
-  const createPlan = (state: StoreState, start: LoadedCheckpoint | null): ReplayPlan => ({
-    state,
-    start,
-    temporaryFiles,
-    isNewestCheckpointCorrupt: corruption !== null,
-    mayHaveLostBodies: corruption !== null || positions.length === 1,
+  const base = await loadReplayBase(deps, options);
+  if (base.kind !== 'loaded') return base;
+  const { state, start, builder, corruption } = base;
+  const outcome = await replayLog(deps, options, base).catch(async (error: unknown) => {
+    await (builder?.fail(error) ?? state.index.tables.close());
+    throw error;
   });
-  for (const position of positions) {
-    const file = `${directory}/${formatCheckpointName(position)}`;
-    const state = deps.newState();
-    const readResult = await readCheckpoint(
-      { disk, delay: createRetryDelay(clock) },
-      file,
-      options,
-      state,
-      clock.monotonicNow(),
-    );
-    if (readResult.kind === 'unsupported-version') return readResult;
-    if (readResult.kind === 'valid') {
-      deductRemovedSegments(state, readResult, new Set(names));
-      return replayLog(deps, options, createPlan(state, readResult));
-    }
-    corruption ??= { ...readResult, file };
-    log.error('Unreadable checkpoint; falling back to an older one and a longer log replay', {
-      file,
-      offset: readResult.offset,
-      detail: readResult.detail,
-    });
-  }
-  const outcome = await replayLog(deps, options, createPlan(deps.newState(), null));
-  if (outcome.kind !== 'corrupt' || corruption === null) return outcome;
+  if (outcome.kind !== 'recovered') await (builder?.abort() ?? state.index.tables.close());
+  if (outcome.kind !== 'corrupt' || corruption === null || start !== null) return outcome;
   return {
     ...corruption,
     detail: `${corruption.detail}; full log replay also failed: ${outcome.file}: ${outcome.detail}`,
   };
 }
 
-/** A checkpoint's compaction debt predates the removal of the segments that it made obsolete. */
-function deductRemovedSegments(state: StoreState, checkpoint: LoadedCheckpoint, fileNames: ReadonlySet<string>): void {
-  for (const { number, position, end } of checkpoint.segments)
-    if (!fileNames.has(formatSegmentName(number))) state.debt.onSegmentRemoved(end - position);
+export async function closeRecovered({ segments, state }: Pick<RecoveredStore, 'segments' | 'state'>): Promise<void> {
+  await state.index.tables.close();
+  await segments.close();
 }
 
-interface ReplayPlan {
-  readonly state: StoreState;
-  /** Null to replay from the start of the log. */
-  readonly start: LoadedCheckpoint | null;
-  readonly temporaryFiles: readonly string[];
-  readonly isNewestCheckpointCorrupt: boolean;
-  /**
-   * Whether segments may have been deleted after a newer checkpoint that is now corrupt or missing. The store normally
-   * keeps two checkpoints, so a single checkpoint suggests that a newer one was lost.
-   */
-  readonly mayHaveLostBodies: boolean;
+/** Loads the newest valid checkpoint, if there is one. */
+export async function loadReplayBase(
+  deps: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+): Promise<ReplayBase | UnsupportedVersion> {
+  const { disk, log, clock } = deps;
+  let corruption = options.hasIndexTables ? await openTables(deps, options) : null;
+  if (corruption !== null && corruption.kind !== 'corrupt') return corruption;
+  const positions = (await disk.list(options.directory)).flatMap((name) => parseCheckpointName(name) ?? []);
+  for (const position of positions.sort((a, b) => b - a)) {
+    const file = `${options.directory}/${formatCheckpointName(position)}`;
+    const { state, builder } = createTables(deps, options, true, CONVERSION_CACHE_FRACTION);
+    const target = { state, now: clock.monotonicNow(), pace: (fraction: number) => builder.pace(fraction) };
+    const start = await loadLegacyCheckpoint(
+      { disk, retryDelay: createRetryDelay(clock) },
+      file,
+      options,
+      target,
+    ).catch((error: unknown) => builder.fail(error));
+    if (start.kind === 'unsupported-version') return start;
+    const mayHaveLostBodies = corruption !== null || positions.length === 1;
+    if (start.kind === 'valid') return { kind: 'loaded', state, start, builder, corruption, mayHaveLostBodies };
+    await builder.abort();
+    corruption ??= { ...start, file };
+    const { offset, detail } = start;
+    log.error('Unreadable checkpoint; falling back to an older one and a longer log replay', { file, offset, detail });
+  }
+  // Tables that are ignored now must never be used later, because the log will lack the base entries for them.
+  const tables = createTables(deps, options, !options.hasIndexTables || corruption !== null);
+  return { kind: 'loaded', ...tables, start: null, corruption, mayHaveLostBodies: false };
+}
+
+/** Returns null if there are none. */
+async function openTables(
+  deps: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+): Promise<ReplayBase | UnsupportedVersion | LogCorruption | null> {
+  const tableOptions = buildTableOptions(options.directory, options.salt, options);
+  const opened = await TableSet.open(deps, tableOptions);
+  if (opened.kind !== 'opened') return opened.kind === 'missing' ? null : opened;
+  const state = deps.newState(opened.tables);
+  const start = await loadCheckpoint(opened.state, options, {
+    state,
+    now: deps.clock.monotonicNow(),
+    pace: () => null,
+  });
+  if (start.kind === 'valid')
+    return { kind: 'loaded', state, start, builder: null, corruption: null, mayHaveLostBodies: false };
+  await opened.tables.close();
+  return start.kind === 'corrupt' ? { ...start, file: tableOptions.directory } : start;
+}
+
+function createTables(
+  deps: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+  needsCommit: boolean,
+  cacheFraction = 1,
+): { readonly state: StoreState; readonly builder: IndexBuilder } {
+  const { directory, salt, isReadOnly = false } = options;
+  const tableOptions = buildTableOptions(directory, salt, options);
+  const cacheBytes = Math.floor(tableOptions.cacheBytes * cacheFraction);
+  const state = deps.newState(TableSet.create(deps, { ...tableOptions, cacheBytes }));
+  const memtableBytesMax = isReadOnly ? Infinity : getMemtableLimit(options);
+  return { state, builder: new IndexBuilder(deps, { directory, memtableBytesMax, needsCommit }, state) };
 }
 
 async function replayLog(
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
-  plan: ReplayPlan,
+  base: ReplayBase,
 ): Promise<StoreRecoveryOutcome> {
   const { disk, clock } = deps;
-  const { state, start, temporaryFiles, isNewestCheckpointCorrupt, mayHaveLostBodies } = plan;
-  const recovered = await recoverLog(
-    { disk, retryDelay: createRetryDelay(clock) },
-    options,
-    start,
-    (record, logPosition, bodyBytes) => {
-      state.apply(record, logPosition, bodyBytes, clock.monotonicNow());
-    },
-  );
+  const { directory, minEnd } = options;
+  const { state, start, builder } = base;
+  const names = await disk.list(directory);
+  const apply: ApplyRecord =
+    builder === null
+      ? (record, at, bodyBytes) => state.replay(record, at, bodyBytes, clock.monotonicNow())
+      : (record, at, bodyBytes) => builder.apply(record, at, bodyBytes);
+  const recovered = await recoverLog({ disk, retryDelay: createRetryDelay(clock) }, options, start, apply);
   if (recovered.kind !== 'recovered') return recovered;
-  const { end, truncateTo, lastBatch, corruptBodies } = recovered;
-  state.finishLoading();
-  const { segments } = recovered;
-  if (end.position < options.minEnd && segments.last() !== null) {
+  const { segments, end, truncateTo, lastBatch, corruptBodies } = recovered;
+  const fail = async (offset: number, detail: string): Promise<LogCorruption> => {
     await segments.close();
-    const detail = `the log ends at position ${end.position}, but had reached ${options.minEnd}`;
-    return { kind: 'corrupt', file: options.directory, offset: end.position, detail };
-  }
-  let usage = computeSegmentUsage(state, segments);
-  let lostBodies = 0;
-  if (corruptBodies.size > 0 || (mayHaveLostBodies && usage.danglingPosition !== null)) {
-    lostBodies = state.markBodiesLost(
-      (logPosition, isStaged) =>
-        (isStaged && corruptBodies.has(logPosition)) || (mayHaveLostBodies && segments.find(logPosition) === null),
-    );
-    usage = computeSegmentUsage(state, segments);
-  }
-  if (usage.danglingPosition !== null) {
-    await segments.close();
-    const detail = `the segment containing referenced log position ${usage.danglingPosition} is missing`;
-    return { kind: 'corrupt', file: options.directory, offset: usage.danglingPosition, detail };
-  }
-  if (start?.hasDebtCounters === false)
-    state.debt.estimate(segments.bytes(end.position) - usage.total, state.index.registers);
-  const checkpoint = start === null ? null : { position: start.position, bytes: start.bytes };
-  const leftovers = [...recovered.orphanedFiles, ...temporaryFiles];
-  return {
-    kind: 'recovered',
-    state,
-    segments,
-    end,
-    usage,
-    checkpoint,
-    isNewestCheckpointCorrupt,
-    lostBodies,
-    corruptBodies,
-    truncateTo,
-    lastBatch,
-    leftovers,
+    return { kind: 'corrupt', file: directory, offset, detail };
   };
+  if (end.position < minEnd && segments.last() !== null)
+    return fail(end.position, `the log ends at position ${end.position}, but had reached ${minEnd}`);
+  state.markStagedBodiesLost((at) => corruptBodies.has(at));
+  const { lostBodies, danglingAt } = await checkMissingSegments(base, segments, new Set(names.map(parseSegmentName)));
+  if (danglingAt !== null)
+    return fail(danglingAt, `the segment containing referenced log position ${danglingAt} is missing`);
+  const { logBytes, registers } = state.index.totals;
+  if (start?.hasDebtCounters === false) state.debt.estimate(segments.bytes(end.position) - logBytes, registers);
+  const temporary = names.filter((name) => isUnfinishedCheckpoint(name) || isSpoolName(name));
+  const leftovers = [...recovered.orphanedFiles, ...temporary.map((name) => `${directory}/${name}`)];
+  const tail = { end, corruptBodies, truncateTo, lastBatch };
+  return { kind: 'recovered', state, segments, checkpoint: start, builder, lostBodies, leftovers, ...tail };
 }
 
-function computeSegmentUsage(state: StoreState, segments: LogSegments): SegmentUsage {
-  const usage = new SegmentUsage(segments);
-  const { index } = state;
-  for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1))
-    usage.addEntries(index.readBucket(bucket));
-  for (const { at: logPosition, size } of state.snapshotStaged().locations) usage.addBody(logPosition, size);
-  for (const pin of state.listPins()) usage.addPin(pin);
-  return usage;
+/** Passes over the index only if the checkpoint lists a segment that is gone. Those of release 0.5.0 normally do. */
+async function checkMissingSegments(
+  { state, start, mayHaveLostBodies }: ReplayBase,
+  segments: LogSegments,
+  present: ReadonlySet<number | null>,
+): Promise<{ readonly lostBodies: number; readonly danglingAt: number | null }> {
+  const missing = start?.segments.filter(({ number }) => !present.has(number)) ?? [];
+  if (missing.length === 0) return { lostBodies: 0, danglingAt: null };
+  for (const { position, end } of missing) state.debt.onSegmentRemoved(end - position);
+  const lostBodies = mayHaveLostBodies ? await markBodiesLost(state, (at) => segments.find(at) === null) : 0;
+  return { lostBodies, danglingAt: (await measureSegmentUsage(state, segments, 0)).danglingPosition };
+}
+
+/** Returns how many of the inline bodies were committed. */
+async function markBodiesLost(state: StoreState, isLost: (at: number) => boolean): Promise<number> {
+  state.markStagedBodiesLost(isLost);
+  const lost: { readonly key: ObjectKey; readonly bodyId: BodyId; readonly at: number }[] = [];
+  await state.index.walk(ALL_POSITIONS, null, (entry) => {
+    const at = entry.bodyAt;
+    if (at > BODY_IN_FILE && isLost(at) && entry.bodyId !== null)
+      lost.push({ key: entry.key, bodyId: entry.bodyId, at });
+    return 'continue';
+  });
+  for (const { key, bodyId, at } of lost) await state.index.hold(key, () => state.markBodyLost(key, bodyId, at));
+  return lost.length;
 }
 
 function createRetryDelay(clock: Clock): () => Promise<void> {

@@ -1,9 +1,10 @@
 /**
- * The store's in-memory state, derived from log records: one Paxos register per key, object names, watermarks, staged
+ * The store's state, derived from log records: one Paxos register per key, object names, watermarks, staged
  * (uncommitted) bodies and node state. A watermark is the minimum Paxos promise of every key in a hash bucket. Fields
  * named `at`, `recordAt` and `bodyAt` are log offsets; a `bodyAt` of 0 means that the body is not stored.
  *
- * Live changes and replay both go through `apply`, so a restart reproduces the same state. All methods are synchronous.
+ * Live changes and replay both go through `apply`, so a restart reproduces the same state. A synchronous method that
+ * reads an index entry requires its key to be held.
  *
  * Source: protocol#registers, L10, R6, R7, R14.
  */
@@ -20,74 +21,52 @@ import { SYSTEM_PREFIX } from '../common/domain/registers/partition.ts';
 import { mayBeUndone } from '../common/domain/cluster/restore.ts';
 import { getKeyPosition, type ObjectKey, type TokenRange } from '../common/domain/cluster/ring-position.ts';
 import { ALL_RULES, type Rules } from '../common/domain/rules.ts';
-import type { Steps } from '../common/domain/steps.ts';
 import type { RecordBody } from '../common/domain/registers/stored-object.ts';
 import {
-  BUCKET_COUNT,
-  positionToBucket,
   keyToBucket,
   findOverlappingBuckets,
   toSpans,
   findContainedBuckets,
+  type InclusiveSpan,
 } from './index/bucket-table.ts';
 import { WatermarkMap } from './index/watermark-map.ts';
-import { addDigest, computeRegisterDigest, DIGEST_WORDS, BUCKETS_PER_PAGE, PAGE_COUNT } from './index/hash-tree.ts';
-import { visitIntervals } from './index/hash-intervals.ts';
-import { createBodyFilter, readEntryIds, visitLogPositions, type IndexEntry } from './index/entry-format.ts';
-import { KeyIndex, type RemovalCause, type ReplacedEntry } from './index/key-index.ts';
-import { computeObjectKey, objectKey } from '../common/domain/cluster/hasher.ts';
+import type { IndexEntry } from './index/entry-format.ts';
+import { KeyIndex } from './index/key-index.ts';
 import type { AppendResult } from './log/write-ahead-log.ts';
 import { CompactionDebt } from './log/compaction-debt.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
-import type { LogRecord } from './log/log-record.ts';
-import { NameIndex, type NamedKey } from './index/name-index.ts';
-import { getTrailerPolicy, type TrailerPolicy } from './index/index-budget.ts';
-import { isDeleted, loadTrailers, toNamedEntry, walkNames } from './index/name-walk.ts';
-import { WorkIndex } from './index/work-index.ts';
+import { listRecordKeys, type LogRecord } from './log/log-record.ts';
+import { scanNames, scanWork, walkNames } from './index/name-walk.ts';
+import { computeDigests, countObjects, scan, scanTombstones, toRegisterSummary } from './index/range-walk.ts';
 import { NodeState } from './node-state.ts';
 import type {
-  NamedEntry,
   NamedPage,
+  NameInterval,
   NameWalk,
   NameWalkResult,
   RegisterSummary,
-  KeyBallot,
   RegisterStore,
-  ScanEntry,
   ShardPin,
   StoreTotals,
-  TombstoneEntry,
   UnreferencedBody,
 } from './register-store.ts';
+import type { TableSet } from './tables/table-set.ts';
 import { StagedBodies, type BodyLocation, type PinnedShard } from './bodies/staged-bodies.ts';
 
 export type PinRules = Pick<Rules, 'retainShard' | 'retainRecord' | 'noExpiry' | 'abortUnproposed' | 'keepPrevious'>;
 type PinRecord = Extract<LogRecord, { kind: 'pin' }>;
 type AcceptRecord = Extract<LogRecord, { kind: 'accept' | 'lost-record' }>;
+type FileEntry = IndexEntry & { readonly bodyId: BodyId };
 
 export interface StoreStateOptions {
   readonly keyBits: number;
   readonly stagedBodiesMax: number;
   readonly bodies: BodyLimits;
   readonly rules?: PinRules;
-  /** The memory budget of the index. Unlimited by default. */
-  readonly indexBytesMax?: number;
 }
 
-/** The concrete type of `RegisterSummary.recordLocation`. */
-export interface RecordLocation {
-  readonly position: number;
-  readonly bytes: number;
-}
-
-/**
- * Removing a key leaves a stale entry in the name index, which an incremental sweep deletes later. Sweeping this many
- * names per removal keeps about 90% of the entries valid.
- */
-const SWEEP_NAMES_PER_REMOVAL = 10;
-/** Maximum names swept per record, so that removing millions of registers does not block the event loop. */
-const SWEEP_BATCH_SIZE = 2_000;
-
+/** Keys per `drop-discarded` record. */
+const DISCARD_BATCH_SIZE = 500;
 const NO_BODIES: readonly BodyId[] = [];
 const FILE_WITHOUT_RECORD = { at: BODY_IN_FILE, recordAt: 0, recordBytes: 0 };
 
@@ -96,8 +75,7 @@ export class StoreState {
   readonly watermarks = new WatermarkMap();
   readonly node = new NodeState();
   readonly debt = new CompactionDebt();
-  readonly names: NameIndex;
-  readonly work: WorkIndex;
+  readonly #workListeners = new Set<() => void>();
   readonly #stagedBodies: StagedBodies;
   /** Body files that are no longer referenced. */
   #unreferencedBodyFiles = new Set<BodyId>();
@@ -107,7 +85,6 @@ export class StoreState {
    */
   readonly #forgottenBodyFiles = new Set<number>();
   readonly #keyBits: number;
-  readonly #getTrailerPolicy: () => TrailerPolicy;
   readonly #rules: PinRules;
   readonly pinsMax: number;
   /** See `LocalReplica.getRevision`. System records do not count, because every scan writes some. */
@@ -116,23 +93,12 @@ export class StoreState {
   onPin: (() => void) | null = null;
   /** Called after a body has got a file or a record, or has moved from the index to the staged bodies. */
   onBodyReference: ((key: ObjectKey, bodyId: BodyId) => void) | null = null;
-  /** The names and index blocks left to sweep. The sweep stops when either count reaches zero. */
-  #unsweptNames = 0;
-  #unsweptBlocks = 0;
 
-  constructor(options: StoreStateOptions) {
+  constructor(options: StoreStateOptions, tables: TableSet) {
     this.#keyBits = options.keyBits;
-    this.#getTrailerPolicy = () => getTrailerPolicy(this, options.indexBytesMax ?? Infinity);
-    this.index = new KeyIndex(options.keyBits, getMinCodedBytes(options.bodies));
+    this.index = new KeyIndex(tables, options.keyBits, getMinCodedBytes(options.bodies));
     this.#rules = options.rules ?? ALL_RULES;
     this.pinsMax = options.stagedBodiesMax;
-    const hashName = (name: string): ObjectKey => computeObjectKey(name, options.keyBits);
-    this.names = new NameIndex({
-      hashName,
-      isLive: (key) => this.index.isAccepted(key),
-      fillTrailer: (trailer) => void this.index.fillTrailer(trailer, 0),
-    });
-    this.work = new WorkIndex({ hashName, isLive: (key) => this.index.hasWork(key) });
     this.#stagedBodies = new StagedBodies({
       countMax: options.stagedBodiesMax,
       limits: options.bodies,
@@ -146,24 +112,21 @@ export class StoreState {
     });
   }
 
-  /** Must be called once, after the checkpoint is loaded and the log is replayed. */
-  finishLoading(): void {
-    this.names.finishLoading();
-    this.work.names.finishLoading();
+  /** Must be called just before the record is appended to the log, because it may append base entries. */
+  prepare(record: LogRecord): void {
+    for (const key of listRecordKeys(record)) this.index.prepareChange(key);
   }
 
-  /** Speeds up the first listings. Call it after `finishLoading`. */
-  loadTrailers(): Steps<void> {
-    return loadTrailers(this.names, this.index, this.#getTrailerPolicy);
+  /** Like `apply`, without holds or reads. Every record since the checkpoint must pass through it, in order. */
+  replay(record: LogRecord, at: AppendResult, bodyBytes: number, now: MonotonicMs): void {
+    if (record.kind === 'base-entry') this.index.restoreBaseEntry(record.key, record.value);
+    else this.index.runOnMemtables(() => this.apply(record, at, bodyBytes, now));
   }
 
   /** Applies a record. `at` is its location in the log and `bodyBytes` the size of its inline body. */
   apply(record: LogRecord, at: AppendResult, bodyBytes: number, now: MonotonicMs): void {
-    this.index.peek(() => this.#applyRecord(record, at, bodyBytes, now));
-    if (this.#unsweptNames === 0) return;
-    const names = Math.min(this.#unsweptNames, SWEEP_BATCH_SIZE);
-    this.#unsweptBlocks -= this.names.sweep(names);
-    this.#unsweptNames = this.#unsweptBlocks > 0 ? this.#unsweptNames - names : 0;
+    if (this.index.discards.spans.length > 0) for (const key of listRecordKeys(record)) this.#dropIfDiscarded(key, now);
+    this.#applyRecord(record, at, bodyBytes, now);
   }
 
   #applyRecord(record: LogRecord, at: AppendResult, bodyBytes: number, now: MonotonicMs): void {
@@ -195,17 +158,20 @@ export class StoreState {
           this.watermarks.raise(buckets, record.watermark);
         return;
       case 'drop-registers':
-        for (const key of record.keys) this.#removeRegister(key, 'drop');
+        for (const key of record.keys) this.#removeRegister(key);
+        return;
+      case 'drop-discarded':
+      case 'base-entry':
         return;
       case 'purge':
         for (const { key, ballot } of record.entries) {
-          this.#removeRegister(key, 'purge');
+          this.#removeRegister(key);
           const bucket = keyToBucket(key);
           this.watermarks.raise({ first: bucket, last: bucket }, ballot);
         }
         return;
       case 'adopt-layout':
-        this.#discard(record.discards, now);
+        this.#discard(record.discards);
         this.node.adoptLayout(record.layout);
         return;
       case 'layout-paxos-state':
@@ -342,13 +308,13 @@ export class StoreState {
   locateBody(key: ObjectKey, bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
     const staged = this.#stagedBodies.get(bodyId, now);
     if (staged !== null) return staged;
-    const entry = this.index.find(key);
+    const entry = this.index.findStored(key);
     return entry !== null && entry.bodyId === bodyId && entry.bodyAt !== 0 ? toBodyLocation(entry) : null;
   }
 
   /** Returns whether a restart could count a file of this body as stored, even if the body is not stored now. */
   mayLogNameBodyFile(key: ObjectKey, bodyId: BodyId): boolean {
-    const isNamed = this.#stagedBodies.peek(bodyId) !== null || !this.isReplaced(key, bodyId);
+    const isNamed = this.#stagedBodies.peek(bodyId) !== null || this.index.findStored(key)?.bodyId === bodyId;
     return isNamed || this.#forgottenBodyFiles.has(hashBodyId(bodyId));
   }
 
@@ -379,15 +345,16 @@ export class StoreState {
 
   /** Returns the total size of the accepted and staged bodies that have a file, counting every hard link. */
   sumFileBytes(): number {
-    let bytes = this.index.fileBytes;
+    let bytes = this.index.totals.fileBytes;
     for (const [, { at, size }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) bytes += size;
     return bytes;
   }
 
   getTotals(): Omit<StoreTotals, 'logBytes'> {
-    const { registers, objects, tombstones, registersWithWork, bodyBytes, fileBodies, missingShards } = this.index;
+    const { registers, objects, tombstones, registersWithWork, bodyBytes, fileBodies, missingShards } =
+      this.index.totals;
     const pins = this.#stagedBodies.getPinTotals();
-    const { emptyRegisters } = this.index;
+    const { emptyRegisters } = this.index.totals;
     return {
       registers,
       emptyRegisters,
@@ -404,7 +371,7 @@ export class StoreState {
   /** Returns whether the staged bodies or the key's accepted record reference the body at this log position. */
   isBodyAt(key: ObjectKey | null, bodyId: BodyId, at: number): boolean {
     if (this.#stagedBodies.peek(bodyId)?.at === at) return true;
-    const entry = key === null ? null : this.index.find(key);
+    const entry = key === null ? null : this.index.findStored(key);
     return entry !== null && entry.bodyId === bodyId && entry.bodyAt === at;
   }
 
@@ -412,26 +379,15 @@ export class StoreState {
   markBodyLost(key: ObjectKey | null, bodyId: BodyId, at: number): void {
     if (at === BODY_IN_FILE) this.#forgottenBodyFiles.add(hashBodyId(bodyId));
     if (this.#stagedBodies.peek(bodyId)?.at === at) this.#stagedBodies.delete(bodyId);
-    const entry = key === null ? null : this.index.find(key);
-    if (key !== null && entry?.bodyId === bodyId && entry.bodyAt === at) this.index.setBodyPosition(key, 0);
+    if (key === null || !this.isBodyAt(key, bodyId, at)) return;
+    this.index.prepareChange(key);
+    this.index.setBodyPosition(key, 0);
   }
 
-  /** Marks the inline bodies whose offsets satisfy `isLost` as not stored. Returns how many of them were committed. */
-  markBodiesLost(isLost: (at: number, isStaged: boolean) => boolean): number {
-    const lost: { readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly at: number }[] = [];
-    for (const [bodyId, { at }] of this.#stagedBodies.entries()) {
-      if (at > BODY_IN_FILE && isLost(at, true)) lost.push({ key: null, bodyId, at });
-    }
-    const stagedCount = lost.length;
-    for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
-      const entries = this.index.readBucket(bucket);
-      visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, entryAt) => {
-        if (bodyAt > BODY_IN_FILE && isLost(bodyAt, false))
-          lost.push({ ...readEntryIds(bucket, entries, entryAt), at: bodyAt });
-      });
-    }
-    for (const { key, bodyId, at } of lost) this.index.peek(() => this.markBodyLost(key, bodyId, at));
-    return lost.length - stagedCount;
+  /** Marks the staged and pinned inline bodies whose log positions satisfy `isLost` as not stored. */
+  markStagedBodiesLost(isLost: (at: number) => boolean): void {
+    for (const [bodyId, { at }] of this.#stagedBodies.entries())
+      if (at > BODY_IN_FILE && isLost(at)) this.#stagedBodies.delete(bodyId);
   }
 
   /** Returns whether the register no longer references the body. */
@@ -456,41 +412,6 @@ export class StoreState {
     for (const [bodyId, { at }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) yield bodyId;
   }
 
-  /** Visits each body that has its own file, with the referencing key, or with null if it is staged or pinned. */
-  visitBodyFiles(visit: (bodyId: BodyId, key: ObjectKey | null) => void): void {
-    for (const bodyId of this.listStagedFiles()) visit(bodyId, null);
-    for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
-      const entries = this.index.readBucket(bucket);
-      visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, at) => {
-        if (bodyAt !== BODY_IN_FILE) return;
-        const { key, bodyId } = readEntryIds(bucket, entries, at);
-        visit(bodyId, key);
-      });
-    }
-  }
-
-  /**
-   * Returns the non-empty bodies of accepted records that have no file, and one of these IDs or log positions. `at` is
-   * 0 if the body is not stored. Scans the index.
-   */
-  findBodiesWithoutFile(
-    bodyIds: ReadonlySet<BodyId>,
-    positions: ReadonlySet<number> = new Set(),
-  ): readonly { readonly key: ObjectKey; readonly bodyId: BodyId; readonly at: number }[] {
-    const bodies: { readonly key: ObjectKey; readonly bodyId: BodyId; readonly at: number }[] = [];
-    if (bodyIds.size === 0 && positions.size === 0) return bodies;
-    const mayMatch = createBodyFilter(bodyIds);
-    for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
-      const entries = this.index.readBucket(bucket);
-      visitLogPositions(entries, (_recordAt, _recordBytes, at, bodyBytes, entryAt) => {
-        if (at === BODY_IN_FILE || bodyBytes === 0 || !(positions.has(at) || mayMatch(entries, entryAt))) return;
-        const ids = readEntryIds(bucket, entries, entryAt);
-        if (positions.has(at) || bodyIds.has(ids.bodyId)) bodies.push({ ...ids, at });
-      });
-    }
-    return bodies;
-  }
-
   getSummary(key: ObjectKey): RegisterSummary | null {
     const entry = this.index.find(key);
     return entry === null ? null : toRegisterSummary(entry);
@@ -507,65 +428,33 @@ export class StoreState {
       .reduce(maxBallot);
   }
 
-  scan(range: TokenRange, after: ObjectKey | null, limit: number): Awaited<ReturnType<RegisterStore['scan']>> {
-    const entries: ScanEntry[] = [];
-    const result = this.visitRange(range, after, (key, entry) => {
-      if (entries.length === limit) return 'stop';
-      entries.push({ key, ...toRegisterSummary(entry) });
-      return 'continue';
-    });
-    return { entries, isLast: result === 'end' };
-  }
-
-  scanNames(
-    prefix: string,
-    from: { readonly name: string; readonly isInclusive: boolean } | null,
-    limit: number,
-  ): NamedPage {
-    return this.#collectPage(limit, (visit) => this.names.scan(prefix, from, visit));
-  }
-
-  walkNames(walk: NameWalk): NameWalkResult {
-    return this.index.peek(() => walkNames(this.names, this.index, walk));
-  }
-
-  scanWork(afterName: string | null, limit: number): NamedPage {
-    return this.#collectPage(limit, (visit) => this.work.scan(afterName, visit));
-  }
-
-  #collectPage(limit: number, scan: (visit: (entry: NamedKey) => 'continue' | 'stop') => 'end' | 'stopped'): NamedPage {
-    const entries: NamedEntry[] = [];
-    const result = scan(({ name, key }) => {
-      const entry = toNamedEntry(
-        name,
-        key,
-        this.index.peek(() => this.index.find(key)),
-      );
-      if (entry === null) return 'continue';
-      if (entries.length === limit) return 'stop';
-      entries.push(entry);
-      return 'continue';
-    });
-    return { entries, isLast: result === 'end' };
+  scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
+    return scan(this.index, this.toSpans([range]), after, limit);
   }
 
   scanTombstones(
     range: TokenRange,
     after: ObjectKey | null,
     maxScanned: number,
-  ): Awaited<ReturnType<RegisterStore['scanTombstones']>> {
-    const entries: TombstoneEntry[] = [];
-    const promises: KeyBallot[] = [];
-    let remaining = maxScanned;
-    let last: ObjectKey | null = null;
-    const result = this.visitRange(range, after, (key, { kind, promised, accepted, version }) => {
-      if (remaining-- === 0) return 'stop';
-      last = key;
-      if (kind === 'tombstone') entries.push({ key, accepted, version });
-      if (kind === 'none') promises.push({ key, ballot: promised });
-      return 'continue';
-    });
-    return { entries, promises, next: result === 'end' ? null : last };
+  ): ReturnType<RegisterStore['scanTombstones']> {
+    return scanTombstones(this.index, this.toSpans([range]), after, maxScanned);
+  }
+
+  scanNames(prefix: string, from: NameInterval['from'], limit: number): Promise<NamedPage> {
+    return scanNames(this.index, prefix, from, limit);
+  }
+
+  walkNames(walk: NameWalk): Promise<NameWalkResult> {
+    return walkNames(this.index, walk);
+  }
+
+  scanWork(afterName: string | null, limit: number): Promise<NamedPage> {
+    return scanWork(this.index, afterName, limit);
+  }
+
+  subscribeToWork(listener: () => void): () => void {
+    this.#workListeners.add(listener);
+    return () => void this.#workListeners.delete(listener);
   }
 
   isAcceptedAt(key: ObjectKey, ballot: Ballot): boolean {
@@ -581,79 +470,16 @@ export class StoreState {
     return entry.kind === 'tombstone' && equalBallots(entry.accepted, ballot);
   }
 
-  /** Visits the keys of the token range after the cursor, clockwise, until `visit` returns 'stop'. */
-  visitRange(
-    range: TokenRange,
-    after: ObjectKey | null,
-    visit: (key: ObjectKey, entry: IndexEntry) => 'continue' | 'stop',
-  ): 'end' | 'stopped' {
-    let spans = toSpans(range, this.#keyBits);
-    if (after !== null) {
-      const position = parseInt(after.slice(0, 12), 16);
-      const spanIndex = spans.findIndex(({ first, last }) => position >= first && position <= last);
-      spans = spans.slice(Math.max(0, spanIndex));
-    }
-    for (const [index, span] of spans.entries()) {
-      if (this.index.scan(span, index === 0 ? after : null, visit) === 'stopped') return 'stopped';
-    }
-    return 'end';
+  digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array> {
+    return computeDigests(this.index, this.toSpans(ranges), page);
   }
 
-  /**
-   * Returns the Merkle tree digests of disjoint token ranges. If `page` is null, there is one digest per page (256
-   * buckets). Otherwise, there is one per bucket of that page.
-   */
-  digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
-    const { tree } = this.index;
-    const digests = new Uint32Array((page === null ? PAGE_COUNT : BUCKETS_PER_PAGE) * DIGEST_WORDS);
-    const toChildIndex = (bucket: number): number => (page === null ? bucket >>> 8 : bucket & 255);
-    visitIntervals(
-      ranges.flatMap((range) => toSpans(range, this.#keyBits)),
-      page,
-      {
-        visitPage:
-          page === null
-            ? (index) => {
-                tree.addPage(index, digests, index);
-              }
-            : null,
-        visitBucket: (index) => {
-          tree.addBucket(index, digests, toChildIndex(index));
-        },
-        visitPartialBucket: (span) => {
-          this.index.scan(span, null, (key, { kind, accepted }) => {
-            if (kind !== 'none')
-              addDigest(computeRegisterDigest(key, accepted), 0, digests, toChildIndex(positionToBucket(span.first)));
-            return 'continue';
-          });
-        },
-      },
-    );
-    return digests;
+  countObjects(ranges: readonly TokenRange[]): Promise<number> {
+    return countObjects(this.index, this.toSpans(ranges));
   }
 
-  countObjects(ranges: readonly TokenRange[]): number {
-    const { tree } = this.index;
-    let objects = 0;
-    visitIntervals(
-      ranges.flatMap((range) => toSpans(range, this.#keyBits)),
-      null,
-      {
-        visitPage: (index) => {
-          objects += tree.countPageObjects(index);
-        },
-        visitBucket: (index) => {
-          objects += tree.countBucketObjects(index);
-        },
-        visitPartialBucket: (span, sign) => {
-          this.index.scan(span, null, (_key, { kind, isHidden }) => {
-            if (kind === 'object' && !isHidden) objects += sign;
-            return 'continue';
-          });
-        },
-      },
-    );
-    return objects;
+  toSpans(ranges: readonly TokenRange[]): readonly InclusiveSpan[] {
+    return ranges.flatMap((range) => toSpans(range, this.#keyBits));
   }
 
   #accept(record: AcceptRecord, at: AppendResult, now: MonotonicMs): void {
@@ -685,28 +511,18 @@ export class StoreState {
       hasWork,
       isHidden: value.kind === 'object' && value.isHidden === true,
     };
-    const replaced = this.index.setAccepted(key, entry);
+    this.index.setAccepted(key, record.name, entry);
     this.debt.onEntryReplaced(previous, entry);
     if (!record.name.startsWith(SYSTEM_PREFIX)) this.revision++;
-    this.#indexName(record, isDeleted(entry), replaced.wasAccepted && !isDeleted(previous));
-    if (hasWork && !replaced.hadWork) this.work.add(record.name, key, objectKey(record.name, this.#keyBits));
-    if (!hasWork && replaced.hadWork) this.work.onWorkCleared();
+    if (hasWork && previous?.hasWork !== true) for (const listener of this.#workListeners) listener();
     if (recordPin !== null) this.#pin(recordPin, now);
     // An intact inline body replaces the file of its partial copy.
-    else if (replaced.fileBodyId !== null && (replaced.fileBodyId !== body?.bodyId || bodyAt > BODY_IN_FILE))
-      this.#retireFile(record, replaced.fileBodyId, replaced.shardFile, now);
+    else if (hasFile(previous) && (previous.bodyId !== body?.bodyId || bodyAt > BODY_IN_FILE))
+      this.#retireFile(record, previous, now);
     // The loss of a pinned copy is not logged either. After a replay, its release would delete the repaired file.
     if (body !== null && (bodyAt !== 0 || isPinnedCopy(this.getPin(body.bodyId))))
       this.#stagedBodies.delete(body.bodyId);
     if (body !== null) this.onBodyReference?.(key, body.bodyId);
-  }
-
-  /** Unless the key was visible, its name is new or may have a trailer, which must not outlive its record. */
-  #indexName({ name, key }: AcceptRecord, isNowDeleted: boolean, wasVisible: boolean): void {
-    const policy = this.#getTrailerPolicy();
-    if (policy === 'evict') this.names.evictTrailers();
-    if (isNowDeleted && policy === 'add') this.names.addDeleted(name, key);
-    else if (isNowDeleted || !wasVisible) this.names.add(name, key, objectKey(name, this.#keyBits));
   }
 
   /** Returns the pin for the record that this one replaces, if a snapshot restore may return to it (C9). */
@@ -729,14 +545,11 @@ export class StoreState {
   }
 
   /** The new record may never be chosen. A full copy can be fetched again in that case, but a shard cannot (C3). */
-  #retireFile(
-    { key, name, ballot }: AcceptRecord,
-    bodyId: BodyId,
-    shardFile: ReplacedEntry['shardFile'],
-    now: MonotonicMs,
-  ): void {
-    if (shardFile === undefined || !this.#rules.retainShard) this.#unreferencedBodyFiles.add(bodyId);
-    else this.#pin({ key, name, bodyId, ...shardFile, ...FILE_WITHOUT_RECORD, wasAccepted: true, ballot }, now);
+  #retireFile({ key, name, ballot }: AcceptRecord, previous: FileEntry, now: MonotonicMs): void {
+    const { bodyId } = previous;
+    const { size, shard } = toBodyLocation(previous);
+    if (shard === undefined || !this.#rules.retainShard) this.#unreferencedBodyFiles.add(bodyId);
+    else this.#pin({ key, name, bodyId, size, shard, ...FILE_WITHOUT_RECORD, wasAccepted: true, ballot }, now);
   }
 
   #moveBody({ key, bodyId, from }: LogRecord & { kind: 'move-body' }, to: number): void {
@@ -746,55 +559,66 @@ export class StoreState {
       this.index.setBodyPosition(key, to);
   }
 
-  #removeRegister(key: ObjectKey, cause: RemovalCause): void {
-    this.#scheduleSweep(1);
-    const { fileBodyId } = this.#removeEntry(key, cause);
-    if (fileBodyId !== null) this.#unreferencedBodyFiles.add(fileBodyId);
+  #removeRegister(key: ObjectKey): void {
+    const entry = this.#removeEntry(key);
+    if (hasFile(entry)) this.#unreferencedBodyFiles.add(entry.bodyId);
   }
 
-  #removeEntry(key: ObjectKey, cause: RemovalCause): ReplacedEntry {
+  #removeEntry(key: ObjectKey): IndexEntry | null {
     // A restore would resurrect them, because the record that has replaced them is gone.
     this.#stagedBodies.dropPinnedRecords(key);
-    const entry = this.index.find(key);
+    const entry = this.index.findStored(key);
     this.debt.onEntryRemoved(entry);
     if (entry?.kind === 'object') this.revision++;
-    const removed = this.index.remove(key, cause);
-    if (removed.hadWork) this.work.onWorkCleared();
-    return removed;
+    this.index.remove(key);
+    return entry;
   }
 
-  #scheduleSweep(registers: number): void {
-    this.#unsweptNames += SWEEP_NAMES_PER_REMOVAL * registers;
-    this.#unsweptBlocks = this.names.blocks;
+  /** Hides the registers in the ranges. A bucket's watermark is cleared only if the ranges cover the entire bucket. */
+  #discard(ranges: readonly TokenRange[]): void {
+    if (this.index.totals.registers > 0) this.index.discards.add(this.toSpans(ranges));
+    for (const buckets of findContainedBuckets(ranges, this.#keyBits)) this.watermarks.clear(buckets);
   }
 
   /**
-   * Drops the registers in the ranges. Their bodies are kept as staged, to be reused if the range returns to this node.
-   * A bucket's watermark is cleared only if the ranges cover the entire bucket. Pins stay, for the sweeper.
-   * Shards are retained, because they may be among the last k (C8).
+   * Keeps the body as staged, to be reused when the range is streamed back. Pins stay, for the sweeper. A shard is
+   * retained, because it may be among the last k (C8).
    */
-  #discard(ranges: readonly TokenRange[], now: MonotonicMs): void {
-    const discarded: ObjectKey[] = [];
-    for (const range of ranges) {
-      this.visitRange(range, null, (key, entry) => {
-        discarded.push(key);
-        if (entry.bodyId === null || entry.bodyAt === 0) return 'continue';
-        this.#stagedBodies.add(key, entry.bodyId, toBodyLocation(entry), now, this.#rules.keepPrevious);
-        this.onBodyReference?.(key, entry.bodyId);
-        return 'continue';
-      });
+  #dropIfDiscarded(key: ObjectKey, now: MonotonicMs): void {
+    const entry = this.index.findStored(key);
+    if (entry === null || this.index.find(key) !== null) return;
+    if (entry.bodyId !== null && entry.bodyAt !== 0) {
+      this.#stagedBodies.add(key, entry.bodyId, toBodyLocation(entry), now, this.#rules.keepPrevious);
+      this.onBodyReference?.(key, entry.bodyId);
     }
-    for (const key of discarded) this.#removeEntry(key, 'drop');
-    this.#scheduleSweep(discarded.length);
-    for (const buckets of findContainedBuckets(ranges, this.#keyBits)) this.watermarks.clear(buckets);
+    this.#removeEntry(key);
+  }
+
+  /**
+   * Removes the rows of the registers that are discarded by now.
+   *
+   * @param commit - Must hold the record's keys and apply it.
+   * @throws DhtError if the index cannot be read. The remaining rows stay hidden.
+   */
+  async dropDiscarded(commit: (record: LogRecord) => Promise<void>): Promise<void> {
+    const { index } = this;
+    for (const span of index.discards.spans) {
+      let after: ObjectKey | null = null;
+      do {
+        const keys: ObjectKey[] = [];
+        const result = await index.walk(span, after, (entry) =>
+          entry.generation < span.generation && keys.push(entry.key) === DISCARD_BATCH_SIZE ? 'stop' : 'continue',
+        );
+        if (keys.length > 0) await commit({ kind: 'drop-discarded', keys });
+        after = result === 'end' ? null : (keys.at(-1) ?? null);
+      } while (after !== null);
+      index.discards.finish(span);
+    }
   }
 }
 
-function toRegisterSummary(entry: IndexEntry): RegisterSummary {
-  const { promised, accepted, version, kind, bodyId, size, hasWork, isHidden, recordAt, recordBytes } = entry;
-  const location: RecordLocation = { position: recordAt, bytes: recordBytes };
-  const dataShards = entry.shard?.dataShards ?? 1;
-  return { promised, accepted, version, kind, bodyId, size, dataShards, hasWork, isHidden, recordLocation: location };
+function hasFile(entry: IndexEntry | null): entry is FileEntry {
+  return entry?.bodyAt === BODY_IN_FILE && entry.bodyId !== null;
 }
 
 function isPinnedCopy(pin: ShardPin | null): boolean {

@@ -19,7 +19,9 @@ import { HybridClock } from '../../src/kv/register/hybrid-clock.ts';
 import { Lister } from '../../src/kv/replication/list-run.ts';
 import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
 import { NOTHING_ACCEPTED } from '../../src/storage/index/entry-format.ts';
-import { StoreState } from '../../src/storage/store-state.ts';
+import { createTestClock } from '../unit/storage/test-disk.ts';
+import { createMemoryState } from './memory-state.ts';
+import type { StoreState } from '../../src/storage/store-state.ts';
 import type { ListSourceOptions } from '../../src/kv/replication/list-collector.ts';
 import { ListSource } from '../../src/kv/replication/list-source.ts';
 import type { OperationContext } from '../../src/kv/replication/operation-context.ts';
@@ -50,14 +52,12 @@ export class NameTable {
   readonly state: StoreState;
 
   constructor(keyBits: number) {
-    this.state = new StoreState({ keyBits, stagedBodiesMax: 1, bodies: BODY_LIMITS });
-    this.state.finishLoading();
+    this.state = createMemoryState(createTestClock(), { keyBits, stagedBodiesMax: 1, bodies: BODY_LIMITS });
   }
 
   set({ name, key, ...entry }: NamedEntry): void {
-    this.state.index.setAccepted(key, { ...NOTHING_ACCEPTED, ...entry });
-    if (entry.kind === 'tombstone' || entry.isHidden) this.state.names.addDeleted(name, key);
-    else this.state.names.add(name, key);
+    const { index } = this.state;
+    index.runOnMemtables(() => index.setAccepted(key, name, { ...NOTHING_ACCEPTED, ...entry }));
   }
 
   flushed(): Promise<void> {
@@ -106,7 +106,7 @@ export class ListingCluster {
             clock: this.clock,
             store: {
               loadListed: () => Promise.resolve(null),
-              walkNames: (walk) => Promise.resolve(names.state.walkNames(walk)),
+              walkNames: (walk) => names.state.walkNames(walk),
               waitForFlush: () => names.flushed(),
             },
             views,

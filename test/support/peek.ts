@@ -2,6 +2,12 @@
 import type { ObjectKey, TokenRange } from '../../src/common/domain/cluster/ring-position.ts';
 import type { NamedEntry, RegisterStore, ScanEntry } from '../../src/storage/register-store.ts';
 import type { StoreState } from '../../src/storage/store-state.ts';
+import { assertDefined } from '../../src/common/domain/errors/assert.ts';
+import type { Disk } from '../../src/common/ports/disk.ts';
+import { toNamedEntry } from '../../src/storage/index/name-walk.ts';
+import { toRegisterSummary } from '../../src/storage/index/range-walk.ts';
+import { EntryView } from '../../src/storage/index/row-format.ts';
+import type { BlockingRead, Row } from '../../src/storage/tables/table-set.ts';
 
 type KeyReader = Pick<RegisterStore, 'getSummary' | 'hasBody' | 'hasPartialBody'>;
 
@@ -15,6 +21,12 @@ export interface StoreView extends KeyReader {
 }
 
 const WHOLE_RING = { from: 0, to: 0 } as TokenRange;
+const disks = new WeakMap<object, { readonly peek: BlockingRead }>();
+
+/** Lets `peek` read the store's index files, if the disk is simulated. */
+export function registerDisk(store: object, disk: Disk): void {
+  if ('peek' in disk) disks.set(store, disk as Disk & { readonly peek: BlockingRead });
+}
 
 export function peek(store: KeyReader): StoreView;
 export function peek(store: KeyReader | null | undefined): StoreView | undefined;
@@ -23,11 +35,12 @@ export function peek(store: KeyReader | null | undefined): StoreView | undefined
   // A fake store is its own view.
   if ('listRegisters' in store) return store as StoreView;
   const { state } = store as KeyReader & { readonly state: StoreState };
+  const read: BlockingRead = (...args) => assertDefined(disks.get(store), "the store's disk").peek(...args);
   return {
-    getSummary: (key: ObjectKey) => state.index.peek(() => store.getSummary(key)),
-    hasBody: (key, bodyId) => state.index.peek(() => store.hasBody(key, bodyId)),
-    hasPartialBody: (key, bodyId) => state.index.peek(() => store.hasPartialBody(key, bodyId)),
-    listRegisters: (range = WHOLE_RING) => state.scan(range, null, Infinity).entries,
+    getSummary: (key: ObjectKey) => state.index.peek(read, () => store.getSummary(key)),
+    hasBody: (key, bodyId) => state.index.peek(read, () => store.hasBody(key, bodyId)),
+    hasPartialBody: (key, bodyId) => state.index.peek(read, () => store.hasPartialBody(key, bodyId)),
+    listRegisters: (range = WHOLE_RING) => listRegisters(state, read, range),
     describeAccepted: () =>
       JSON.stringify(
         peek(store)
@@ -36,6 +49,31 @@ export function peek(store: KeyReader | null | undefined): StoreView | undefined
             kind === 'none' ? [] : [key, accepted.epoch, accepted.hlc, accepted.nodeId],
           ),
       ),
-    listNames: (prefix = '') => state.scanNames(prefix, null, Infinity).entries,
+    listNames: (prefix = '') => listNames(state, read, prefix),
   };
+}
+
+function listRegisters(state: StoreState, read: BlockingRead, range: TokenRange): ScanEntry[] {
+  const { tables, nodeIds, discards } = state.index;
+  const view = new EntryView(nodeIds, 'keys');
+  const entries: ScanEntry[] = [];
+  for (const { first, last } of state.toSpans([range])) {
+    const visit = (row: Row): boolean => {
+      if (view.moveTo(row).position > last) return false;
+      if (!discards.hides(view)) entries.push({ key: view.key, ...toRegisterSummary(view.decode()) });
+      return true;
+    };
+    tables.tables[0]?.peekRange(Buffer.from(first.toString(16).padStart(12, '0'), 'hex'), null, visit, read);
+  }
+  return entries;
+}
+
+function listNames(state: StoreState, read: BlockingRead, prefix: string): NamedEntry[] {
+  const { tables, nodeIds, discards } = state.index;
+  const view = new EntryView(nodeIds, 'names');
+  const entries: NamedEntry[] = [];
+  const start = Buffer.from(prefix);
+  const visit = (row: Row): boolean => discards.hides(view.moveTo(row)) || entries.push(toNamedEntry(view)) > 0;
+  tables.tables[1]?.peekRange(start, Buffer.concat([start, Buffer.of(0xff)]), visit, read);
+  return entries;
 }

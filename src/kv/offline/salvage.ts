@@ -221,7 +221,7 @@ class NodeSalvage {
     let from = { name: '', isInclusive: true };
     for (let pages = 0; ; pages++) {
       if (pages % PAGES_PER_PROGRESS_LINE === 0)
-        this.#deps.log.info('Verifying the records', { done: pages * PAGE_SIZE, total: state.index.registers });
+        this.#deps.log.info('Verifying the records', { done: pages * PAGE_SIZE, total: state.index.totals.registers });
       const { entries, isLast } = await this.#store.scanNames('', from, PAGE_SIZE);
       const keys = entries.map(({ key }) => key);
       await state.index.hold(keys, async () => {

@@ -259,7 +259,7 @@ export class BodyInventory {
   async #drawSample(): Promise<readonly BodyReference[] | null> {
     const { state, random } = this.#deps;
     const sample: BodyReference[] = [];
-    if (state.index.fileBytes === 0) return sample;
+    if (state.index.totals.fileBytes === 0) return sample;
     let entries = 0;
     let count = 0;
     const visit = (entry: EntryView): void => {
@@ -329,7 +329,7 @@ export class BodyInventory {
 
   async #compareBatch(from: string, to: string): Promise<void> {
     const { state } = this.#deps;
-    const { fileBytes, missingBodies } = state.index;
+    const { fileBytes, missingBodies } = state.index.totals;
     this.#range = { from, to };
     for (const bodyId of state.listStagedFiles()) this.#visit(null, bodyId, true);
     if (!this.#listed.isEmpty || this.#leftovers.size > 0 || fileBytes > 0 || missingBodies > 0)

@@ -186,7 +186,7 @@ export class LocalBodies {
 
   /** Returns whether any body is known to be corrupt or missing. */
   hasDamage(): boolean {
-    return this.#marks.size > 0 || this.#deps.state.index.missingBodies > 0;
+    return this.#marks.size > 0 || this.#deps.state.index.totals.missingBodies > 0;
   }
 
   /** Counts the shards of accepted records that are known to be corrupt. A deleted shard loses its mark. */

@@ -1,31 +1,24 @@
 /**
- * Checkpoint file format (version 3). A checkpoint is a snapshot of the store's state at a batch boundary of the log.
- * Field sizes are in bytes.
+ * Checkpoint format (version 4). A checkpoint is the store's state at a batch boundary of the log, apart from the rows
+ * of the index. It is stored together with their tables. Field sizes are in bytes.
  *
  *   file        = header (64) block*                    the last block has type `end`
  *   header      = magic 8 | crc 4 | version 4 | key bits 4 | log position 8 | sequence 8 | nodeId 16 | debt
  *   debt        = (garbage bytes + 1) 6 | allowance bytes 6     see compaction-debt.ts; zeros if unknown
  *   block       = crc 4 | type 1 | payload length 4 | payload
  *
- *   records     = (type 1 | length 4 | log record)*     node state and the pins of shards, as log records
+ *   records     = (type 1 | length 4 | log record)*     node state and pins, as log records
  *   watermarks  = (first bucket 2 | ballot)*            highest purged tombstone ballot per bucket range
- *   node-ids    = (nodeId 16)*                          referenced by index from `entries`, which follow
- *   entries     = (bucket 2 | length 4 | length of full entries 4 | compact entry 64 * | full entry 96 *)*
- *   name-blocks = (length 4 | block)*                   sorted, as in the name index (name-block.ts)
- *   work-names  = (length 4 | block)*                   likewise, the names of the registers with work
+ *   node-ids    = (nodeId 16)*                          referenced by number from index entries
+ *   index       = measured position 8 | totals | discards | hash tree
  *   staged      = (bodyId 16 | position 8 | size 8)*    uploaded but uncommitted bodies, oldest first
  *   segments    = (number 4 | position 8 | end 8)*      log segments that start before the checkpoint
- *   end         = preceding block count 4 | key count 8 | records     the other pins
+ *   end         = preceding block count 4 | key count 8
  *
- * A bucket is a hash bucket of the key index; see entry-format.ts for its entries. A large bucket is split into
- * consecutive items. Older versions are still readable. Version 2 has no `work-names`, record flags or split buckets.
- * Instead of `entries` and `name-blocks`, version 1 has:
+ * Versions 1 to 3 are files in the log directory, named `<log position, 16 digits>.ckpt`. They have the whole index
+ * instead of the `index` block (legacy-index.ts), and their `end` block continues with records.
  *
- *   buckets     = (bucket 2 | length 4 | full entry 96 *)*
- *   names       = (length 2 | name | key 20)*
- *
- * The file is `<log position, 16 digits>.ckpt` in the log directory, with a `.tmp` suffix until it is complete and
- * durable. CRCs are CRC32, salted as in the log. Integers are big-endian.
+ * CRCs are CRC32, salted as in the log. Integers are big-endian.
  *
  * Source: protocol#checkpoints.
  */
@@ -34,13 +27,11 @@ import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import type { DebtSnapshot } from '../log/compaction-debt.ts';
 
-export const CHECKPOINT_FORMAT_VERSION = 3;
+export const CHECKPOINT_FORMAT_VERSION = 4;
 export const CHECKPOINT_HEADER_BYTES = 64;
 export const BLOCK_HEADER_BYTES = 9;
 /** Larger blocks are rejected as invalid before allocating memory. Must fit the largest layout. */
 export const MAX_CHECKPOINT_BLOCK_BYTES = 256 * 1024 * 1024;
-/** Target payload size, small enough to encode without blocking the event loop. */
-export const CHECKPOINT_BLOCK_BYTES = 256 * 1024;
 
 const MAGIC = Buffer.from('dhtckpt\n', 'latin1');
 const CRC_DATA_OFFSET = 12;
@@ -58,7 +49,8 @@ export type BlockKind =
   | 'end'
   | 'entries'
   | 'name-blocks'
-  | 'work-names';
+  | 'work-names'
+  | 'index';
 
 const BLOCK_TYPES: Readonly<Record<BlockKind, number>> = {
   records: 1,
@@ -72,6 +64,7 @@ const BLOCK_TYPES: Readonly<Record<BlockKind, number>> = {
   entries: 9,
   'name-blocks': 10,
   'work-names': 11,
+  index: 12,
 };
 
 const BLOCK_KINDS = new Map(Object.entries(BLOCK_TYPES).map(([kind, typeCode]) => [typeCode, kind as BlockKind]));

@@ -1,13 +1,11 @@
 /**
- * Binary format of key index entries, in memory and in checkpoints. Fields are big-endian, with sizes in bytes:
+ * Binary format of index entries. Fields are big-endian, with sizes in bytes:
  *
- *   compact (64)  key 18 | ballot 13 | record position 6 | record length 2 | body distance 4 | body ID 16 | size 4 |
- *                 kind 1
- *   full (96)     key 18 | promised 13 | accepted 13 | version 13 | record position 6 | record length 4 |
- *                 body position 6 | body ID 16 | size 6 | kind 1
+ *   compact (46)  ballot 13 | record position 6 | record length 2 | body distance 4 | body ID 16 | size 4 | kind 1
+ *   full (78)     promised 13 | accepted 13 | version 13 | record position 6 | record length 4 | body position 6 |
+ *                 body ID 16 | size 6 | kind 1
  *
- * The key is the 20-byte hash of the object name, without the first 2 bytes, which select its hash bucket. A Paxos
- * ballot is epoch 4 | hybrid logical clock (HLC) timestamp 7 | interned node number 2. Log position 0 means "none".
+ * A Paxos ballot is epoch 4 | hybrid logical clock timestamp 7 | interned node number 2. Log position 0 means "none".
  * The upper half of the kind byte holds flags. A coded body is never in the log, so the last three bytes of its body
  * distance or position are k, the shard number, and 0 or BODY_IN_FILE.
  *
@@ -17,7 +15,6 @@ import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import type { NodeIdTable } from './node-id-table.ts';
@@ -59,15 +56,6 @@ export const NOTHING_ACCEPTED: AcceptedEntry = {
   isHidden: false,
 };
 
-/**
- * The entries of one hash bucket. Compact entries come first, and full entries start at offset `fullAt`. Each group is
- * sorted by key.
- */
-export interface BucketEntries {
-  readonly bytes: Buffer;
-  readonly fullAt: number;
-}
-
 /** Size and field offsets of an entry format. */
 export interface EntryFormat {
   readonly bytes: number;
@@ -78,27 +66,25 @@ export interface EntryFormat {
   readonly kind: number;
 }
 
-/** Key length without the bucket prefix. */
-export const KEY_SUFFIX_BYTES = 18;
 const BODY_ID_BYTES = 16;
 /** The four bytes of a body ID at this offset are random, and all hard links of a body share them. */
 const BODY_TAG_OFFSET = 4;
 
-export const COMPACT_FORMAT: EntryFormat = { bytes: 64, accepted: 18, recordAt: 31, shard: 40, bodyId: 43, kind: 63 };
-const COMPACT_RECORD_LENGTH_OFFSET = 37;
+export const COMPACT_FORMAT: EntryFormat = { bytes: 46, accepted: 0, recordAt: 13, shard: 22, bodyId: 25, kind: 45 };
+const COMPACT_RECORD_LENGTH_OFFSET = 19;
 /**
  * Offset of the body distance: the record's log position minus the body's log position. The special body positions 0
  * and BODY_IN_FILE are stored unchanged.
  */
-const COMPACT_BODY_DISTANCE_OFFSET = 39;
-const COMPACT_SIZE_OFFSET = 59;
+const COMPACT_BODY_DISTANCE_OFFSET = 21;
+const COMPACT_SIZE_OFFSET = 41;
 
-export const FULL_FORMAT: EntryFormat = { bytes: 96, accepted: 31, recordAt: 57, shard: 70, bodyId: 73, kind: 95 };
-const FULL_PROMISED_OFFSET = 18;
-const FULL_VERSION_OFFSET = 44;
-const FULL_RECORD_LENGTH_OFFSET = 63;
-const FULL_BODY_POSITION_OFFSET = 67;
-const FULL_SIZE_OFFSET = 89;
+export const FULL_FORMAT: EntryFormat = { bytes: 78, accepted: 13, recordAt: 39, shard: 52, bodyId: 55, kind: 77 };
+const FULL_PROMISED_OFFSET = 0;
+const FULL_VERSION_OFFSET = 26;
+const FULL_RECORD_LENGTH_OFFSET = 45;
+const FULL_BODY_POSITION_OFFSET = 49;
+const FULL_SIZE_OFFSET = 71;
 
 const KINDS: readonly RegisterKind[] = ['none', 'object', 'tombstone'];
 /** Flag in the kind byte: the record references a body, possibly an empty one. */
@@ -119,7 +105,6 @@ export function selectEntryFormat(entry: IndexEntry): EntryFormat {
   return isCompact ? COMPACT_FORMAT : FULL_FORMAT;
 }
 
-/** Encodes every field except the key. */
 export function writeEntry(
   format: EntryFormat,
   bytes: Buffer,
@@ -163,7 +148,7 @@ export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, no
     recordAt: readU48(bytes, offset + format.recordAt),
     recordBytes: readRecordBytes(format, bytes, offset),
     bodyAt: readEntryBodyPosition(format, bytes, offset),
-    bodyId: (flags & HAS_BODY_ID) === 0 ? null : readEntryBodyId(format, bytes, offset),
+    bodyId: readEntryBodyId(format, bytes, offset),
     size: readEntrySize(format, bytes, offset),
     shard: readEntryShard(format, bytes, offset),
     hasWork: (flags & HAS_WORK) !== 0,
@@ -175,19 +160,12 @@ export function readEntryKind(format: EntryFormat, bytes: Buffer, offset: number
   return assertDefined(KINDS[(bytes[offset + format.kind] ?? 0) & 0x0f], 'index entry kind');
 }
 
-export function hasEntryWork(format: EntryFormat, bytes: Buffer, offset: number): boolean {
-  return ((bytes[offset + format.kind] ?? 0) & HAS_WORK) !== 0;
-}
-
 export function isEntryHidden(format: EntryFormat, bytes: Buffer, offset: number): boolean {
   return ((bytes[offset + format.kind] ?? 0) & IS_HIDDEN) !== 0;
 }
 
-export function readEntryVersionHlc(format: EntryFormat, bytes: Buffer, offset: number): number {
-  return readBallotHlc(bytes, offset + (format === COMPACT_FORMAT ? format.accepted : FULL_VERSION_OFFSET));
-}
-
-export function readEntryBodyId(format: EntryFormat, bytes: Buffer, offset: number): BodyId {
+export function readEntryBodyId(format: EntryFormat, bytes: Buffer, offset: number): BodyId | null {
+  if (((bytes[offset + format.kind] ?? 0) & HAS_BODY_ID) === 0) return null;
   return bytes.toString('hex', offset + format.bodyId, offset + format.bodyId + BODY_ID_BYTES) as BodyId;
 }
 
@@ -195,7 +173,7 @@ function isEntryCoded(format: EntryFormat, bytes: Buffer, offset: number): boole
   return ((bytes[offset + format.kind] ?? 0) & IS_CODED) !== 0;
 }
 
-export function readEntryShard(format: EntryFormat, bytes: Buffer, offset: number): ShardId | undefined {
+function readEntryShard(format: EntryFormat, bytes: Buffer, offset: number): ShardId | undefined {
   if (!isEntryCoded(format, bytes, offset)) return undefined;
   return { dataShards: bytes.readUInt8(offset + format.shard), index: bytes.readUInt8(offset + format.shard + 1) };
 }
@@ -213,58 +191,10 @@ export function readEntrySize(format: EntryFormat, bytes: Buffer, offset: number
     : readU48(bytes, offset + FULL_SIZE_OFFSET);
 }
 
-function readRecordBytes(format: EntryFormat, bytes: Buffer, offset: number): number {
+export function readRecordBytes(format: EntryFormat, bytes: Buffer, offset: number): number {
   return format === COMPACT_FORMAT
     ? getU16(bytes, offset + COMPACT_RECORD_LENGTH_OFFSET)
     : getU32(bytes, offset + FULL_RECORD_LENGTH_OFFSET);
-}
-
-/**
- * Visits the log positions of each accepted record and its body. `bodyAt` is 0 if no body is stored locally, and
- * `entryAt` is the entry's offset in `bytes`.
- */
-export function visitLogPositions(
-  { bytes, fullAt }: BucketEntries,
-  visit: (recordAt: number, recordBytes: number, bodyAt: number, bodyBytes: number, entryAt: number) => void,
-): void {
-  for (let offset = 0; offset < bytes.length;) {
-    const format = offset < fullAt ? COMPACT_FORMAT : FULL_FORMAT;
-    const recordAt = readU48(bytes, offset + format.recordAt);
-    if (recordAt !== 0)
-      visit(
-        recordAt,
-        readRecordBytes(format, bytes, offset),
-        readEntryBodyPosition(format, bytes, offset),
-        readEntrySize(format, bytes, offset),
-        offset,
-      );
-    offset += format.bytes;
-  }
-}
-
-/** Decodes the key and body ID of the entry at `offset`. */
-export function readEntryIds(
-  bucket: number,
-  { bytes, fullAt }: BucketEntries,
-  offset: number,
-): { readonly key: ObjectKey; readonly bodyId: BodyId } {
-  return {
-    key: readEntryKey(bucket, bytes, offset),
-    bodyId: readEntryBodyId(offset < fullAt ? COMPACT_FORMAT : FULL_FORMAT, bytes, offset),
-  };
-}
-
-/**
- * Returns a test that passes every entry whose body has the link prefix of one of these bodies, and almost no other.
- * It compares numbers, so a scan of the index need not decode each entry's body ID into a string.
- */
-export function createBodyFilter(bodyIds: Iterable<BodyId>): (entries: BucketEntries, offset: number) => boolean {
-  const tags = new Set<number>();
-  for (const id of bodyIds) tags.add(parseInt(id.slice(2 * BODY_TAG_OFFSET, 2 * BODY_TAG_OFFSET + 8), 16) | 0);
-  return ({ bytes, fullAt }, offset) => {
-    const format = offset < fullAt ? COMPACT_FORMAT : FULL_FORMAT;
-    return tags.has(getU32(bytes, offset + format.bodyId + BODY_TAG_OFFSET) | 0);
-  };
 }
 
 /** Returns a 32-bit number that all hard links of a body share, and almost no other body. */
@@ -272,11 +202,11 @@ export function getBodyTag(bodyId: BodyId): number {
   return parseInt(bodyId.slice(2 * BODY_TAG_OFFSET, 2 * BODY_TAG_OFFSET + 8), 16) | 0;
 }
 
-export function readEntryKey(bucket: number, bytes: Buffer, offset: number): ObjectKey {
-  return (bucket.toString(16).padStart(4, '0') + bytes.toString('hex', offset, offset + KEY_SUFFIX_BYTES)) as ObjectKey;
+export function readEntryBodyTag(format: EntryFormat, bytes: Buffer, offset: number): number {
+  return getU32(bytes, offset + format.bodyId + BODY_TAG_OFFSET) | 0;
 }
 
-function readU48(bytes: Buffer, offset: number): number {
+export function readU48(bytes: Buffer, offset: number): number {
   return getU16(bytes, offset) * 2 ** 32 + getU32(bytes, offset + 2);
 }
 

@@ -5,7 +5,7 @@
  *
  * A digest is the XOR of H(key, accepted Paxos ballot) over its keys; keys with no accepted value are excluded. XOR is
  * commutative and self-inverse, so an update costs two hashes and the digest of a range is the XOR of its parts. The
- * tree is rebuilt with the index at startup, so it cannot be stale. Each tree node also counts its visible objects,
+ * tree stays in memory, and is stored with each checkpoint. Each tree node also counts its visible objects,
  * which gives the object count of any range.
  *
  * H is a pair of 32-bit MurmurHash3 hashes. It need not be cryptographic: keys are already hashes, and only cluster
@@ -22,6 +22,8 @@ import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { getU16, getU32 } from '../../common/encoding/bytes.ts';
+import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { BUCKET_COUNT } from './bucket-table.ts';
 
 export const BUCKETS_PER_PAGE = 256;
@@ -55,6 +57,29 @@ export class HashTree {
     return this.#pages[bucket >>> 8]?.[(bucket & 255) * TREE_NODE_WORDS + DIGEST_WORDS] ?? 0;
   }
 
+  isBucketEmpty(bucket: number): boolean {
+    const page = this.#pages[bucket >>> 8];
+    const at = (bucket & 255) * TREE_NODE_WORDS;
+    return page === undefined || (page[at] === 0 && page[at + 1] === 0 && page[at + DIGEST_WORDS] === 0);
+  }
+
+  /** Writes the number, digest and object count of each bucket that is not empty. */
+  write(writer: BinaryWriter): void {
+    this.#pages.forEach((words, page) => {
+      for (let i = 0; i < BUCKETS_PER_PAGE; i++) {
+        const bucket = page * BUCKETS_PER_PAGE + i;
+        if (this.isBucketEmpty(bucket)) continue;
+        writer.u16(bucket);
+        for (let word = 0; word < TREE_NODE_WORDS; word++) writer.u32(words?.[i * TREE_NODE_WORDS + word] ?? 0);
+      }
+    });
+  }
+
+  /** Reads to the end. The tree must be empty. */
+  load(reader: BinaryReader): void {
+    while (reader.remaining > 0) this.toggle(reader.u16(), Uint32Array.of(reader.u32(), reader.u32()), reader.u32());
+  }
+
   /** XORs the page's digest into digest number `index` of `target`. */
   addPage(page: number, target: Uint32Array, index: number): void {
     addDigest(this.#pageDigests, page * TREE_NODE_WORDS, target, index);
@@ -86,26 +111,14 @@ export function nodeIdToWords(nodeId: NodeId): Uint32Array {
 
 /** Scratch hash input: bucket, key suffix and ballot. */
 const HASH_INPUT = new Uint32Array(13);
-/**
- * Computes H(key, accepted ballot) into `target`. The key is `bucket` plus the 18 bytes at `offset`. `hlcHigh` and
- * `hlcLow` are the two halves of the ballot's hybrid logical clock timestamp.
- */
-export function computeEntryDigest(
-  target: Uint32Array,
-  bucket: number,
-  bytes: Buffer,
-  offset: number,
-  epoch: number,
-  hlcHigh: number,
-  hlcLow: number,
-  node: Uint32Array,
-): void {
-  HASH_INPUT[0] = bucket;
-  for (let i = 0; i < 4; i++) HASH_INPUT[1 + i] = getU32(bytes, offset + 4 * i);
-  HASH_INPUT[5] = getU16(bytes, offset + 16);
+/** Computes H(key, accepted ballot) into `target`. `node` is the ballot's node ID. */
+export function computeEntryDigest(target: Uint32Array, key: Buffer, { epoch, hlc }: Ballot, node: Uint32Array): void {
+  HASH_INPUT[0] = getU16(key, 0);
+  for (let i = 0; i < 4; i++) HASH_INPUT[1 + i] = getU32(key, 2 + 4 * i);
+  HASH_INPUT[5] = getU16(key, 18);
   HASH_INPUT[6] = epoch;
-  HASH_INPUT[7] = hlcHigh;
-  HASH_INPUT[8] = hlcLow;
+  HASH_INPUT[7] = Math.floor(hlc / 2 ** 32);
+  HASH_INPUT[8] = hlc >>> 0;
   for (let i = 0; i < 4; i++) HASH_INPUT[9 + i] = node[i] ?? 0;
   let a = 0x9747b28c;
   let b = 0x2f0b4c47;
@@ -121,19 +134,10 @@ export function computeEntryDigest(
 const KEY_SCRATCH = Buffer.alloc(20);
 
 /** Computes H(key, ballot) from decoded values. Used for buckets that a token range only partly covers. */
-export function computeRegisterDigest(key: ObjectKey, { epoch, hlc, nodeId }: Ballot): Uint32Array {
+export function computeRegisterDigest(key: ObjectKey, ballot: Ballot): Uint32Array {
   const digest = new Uint32Array(DIGEST_WORDS);
   KEY_SCRATCH.write(key, 'hex');
-  computeEntryDigest(
-    digest,
-    KEY_SCRATCH.readUInt16BE(0),
-    KEY_SCRATCH,
-    2,
-    epoch,
-    Math.floor(hlc / 2 ** 32),
-    hlc >>> 0,
-    nodeIdToWords(nodeId),
-  );
+  computeEntryDigest(digest, KEY_SCRATCH, ballot, nodeIdToWords(ballot.nodeId));
   return digest;
 }
 

@@ -1,106 +1,68 @@
-/**
- * Walks the registers in name order, with a bounded amount of work per call. Tombstones and hidden records are passed
- * by reading their trailers (name-trailer.ts), without decoding their names or visiting the key index.
- */
-import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import type { Steps } from '../../common/domain/steps.ts';
-import { getU16, getU32 } from '../../common/encoding/bytes.ts';
-import type { NamedEntry, NameInterval, NameWalk, NameWalkResult } from '../register-store.ts';
-import type { IndexEntry } from './entry-format.ts';
-import type { TrailerPolicy } from './index-budget.ts';
+/** Reads the registers in name order. See the methods of the same names in `RegisterStore`. */
+import type { NamedEntry, NamedPage, NameInterval, NameWalk, NameWalkResult } from '../register-store.ts';
 import type { KeyIndex } from './key-index.ts';
-import type { NameReader } from './name-block.ts';
-import type { NamedKey, NameIndex } from './name-index.ts';
-import { createTrailer, DIGEST_OFFSET, isDeletedState, TRAILER_STATE } from './name-trailer.ts';
+import { WORK_PREFIX, type EntryView } from './row-format.ts';
 
-/** The work of reading a trailer and of filling one, relative to decoding a name and its entry. */
-const SKIP_COST = 1 / 16;
-const FILL_COST = 1 / 2;
-const DECODE_MICROSECONDS = 3;
-const EVICTION_MICROSECONDS = 300;
-const LOAD_STEP_COST = 1000;
-/** Missing trailers are not worth hashing every name if they are fewer than this share of the registers. */
-const NEGLIGIBLE_SHARE = 0.001;
+/** The work of passing a deleted record, relative to decoding a name and its entry. */
+const SKIP_COST = 1 / 8;
 
-/** See `RegisterStore.walkNames`. */
-export function walkNames(names: NameIndex, index: KeyIndex, walk: NameWalk): NameWalkResult {
+export async function walkNames(index: KeyIndex, walk: NameWalk): Promise<NameWalkResult> {
   const { includesHidden, budget, onSkip, visit } = walk;
-  let cost = 0;
-  const trySkip = (reader: NameReader, bytes: Buffer, at: number): boolean => {
-    let state = index.readTrailerState(bytes, at);
-    cost += state === TRAILER_STATE.unknown ? FILL_COST : SKIP_COST;
-    if (state === TRAILER_STATE.unknown) state = index.fillTrailer(bytes, at);
-    if (state === TRAILER_STATE.absent) {
-      reader.markStale();
-      return true;
-    }
-    const isInvisible = includesHidden ? state === TRAILER_STATE.tombstone : isDeletedState(state);
-    if (!isInvisible || onSkip === null) return false;
-    const position = getU16(bytes, at) * 2 ** 32 + getU32(bytes, at + 2);
-    onSkip(position, getU32(bytes, at + DIGEST_OFFSET) | 0, getU32(bytes, at + DIGEST_OFFSET + 4) | 0);
-    return true;
-  };
-  const decodeAndVisit = (reader: NameReader): boolean => {
-    cost += 1;
-    const { name, key } = names.decode(reader);
-    const entry = toNamedEntry(name, key, index.find(key));
-    if (entry === null) reader.markStale();
-    else if (!reader.hasTrailer && isDeleted(entry) && trySkip(reader, createTrailer(key), 0)) return true;
-    return entry === null || visit(entry) === 'continue';
-  };
-  const stoppedAt = names.walk(walk, (reader) => {
-    const isSkipped = reader.hasTrailer && trySkip(reader, reader.block, reader.trailerOffset);
-    return (isSkipped || decodeAndVisit(reader)) && cost < budget;
+  const { start, end } = toByteBounds(walk);
+  const result: { stoppedAt: string | null; cost: number } = { stoppedAt: null, cost: 0 };
+  await index.walkByName(start, end, (entry) => {
+    const isSkipped = onSkip !== null && (entry.kind === 'tombstone' || (!includesHidden && entry.isHidden));
+    result.cost += isSkipped ? SKIP_COST : 1;
+    if (isSkipped) onSkip(entry.position, entry.getDigestWord(0), entry.getDigestWord(1));
+    if ((isSkipped || visit(toNamedEntry(entry)) === 'continue') && result.cost < budget) return 'continue';
+    result.stoppedAt = entry.name;
+    return 'stop';
   });
-  return { stoppedAt, cost };
+  return result;
 }
 
-/**
- * Fills the trailers after recovery, so that the first listing need not. While the policy allows, it then adds the
- * missing ones: those of names that were deleted by 0.5.0, or while memory was short.
- */
-export function* loadTrailers(names: NameIndex, index: KeyIndex, getPolicy: () => TrailerPolicy): Steps<void> {
-  while (getPolicy() === 'evict' && names.evictTrailers()) yield EVICTION_MICROSECONDS;
-  let missingCount = index.deletedRegisters;
-  yield* walkInSteps(names, ({ hasTrailer, block, trailerOffset }) => {
-    if (hasTrailer && isDeletedState(index.fillTrailer(block, trailerOffset))) missingCount--;
-    return hasTrailer ? FILL_COST : SKIP_COST;
+export function scanNames(
+  index: KeyIndex,
+  prefix: string,
+  from: NameInterval['from'],
+  limit: number,
+): Promise<NamedPage> {
+  const { start, end } = toByteBounds({ prefix, from, until: null });
+  return readPage(index, start, end, limit);
+}
+
+export function scanWork(index: KeyIndex, afterName: string | null, limit: number): Promise<NamedPage> {
+  if (index.totals.registersWithWork === 0) return Promise.resolve({ entries: [], isLast: true });
+  const start = Buffer.concat([Buffer.of(WORK_PREFIX), Buffer.from(afterName === null ? '' : `${afterName}\0`)]);
+  return readPage(index, start, null, limit);
+}
+
+async function readPage(index: KeyIndex, start: Buffer, end: Buffer | null, limit: number): Promise<NamedPage> {
+  const entries: NamedEntry[] = [];
+  const result = await index.walkByName(start, end, (entry) => {
+    if (entries.length === limit) return 'stop';
+    entries.push(toNamedEntry(entry));
+    return 'continue';
   });
-  const found: NamedKey[] = [];
-  const search = walkInSteps(names, (reader) => {
-    if (reader.hasTrailer) return SKIP_COST;
-    const named = names.decode(reader);
-    if (isDeleted(index.peek(() => index.find(named.key)))) found.push(named);
-    return 1;
-  });
-  while (missingCount > NEGLIGIBLE_SHARE * index.registers && getPolicy() === 'add') {
-    const step = search.next();
-    if (step.done === true) return;
-    missingCount -= found.length;
-    for (const { name, key } of found.splice(0)) if (getPolicy() === 'add') names.addDeleted(name, key);
-    yield step.value;
-  }
+  return { entries, isLast: result === 'end' };
 }
 
-/** Visits every name. `visit` returns its cost. The index may change between steps. */
-function* walkInSteps(names: NameIndex, visit: (reader: NameReader) => number): Steps<void> {
-  let from: NameInterval['from'] = null;
-  do {
-    let cost = 0;
-    const name = names.walk({ prefix: '', from, until: null }, (reader) => (cost += visit(reader)) < LOAD_STEP_COST);
-    from = name === null ? null : { name, isInclusive: false };
-    yield cost * DECODE_MICROSECONDS;
-  } while (from !== null);
-}
-
-/** Returns whether the entry is a tombstone or a hidden record, such as a delete marker. */
-export function isDeleted(entry: Pick<IndexEntry, 'kind' | 'isHidden'> | null): boolean {
-  return entry !== null && (entry.kind === 'tombstone' || entry.isHidden);
-}
-
-/** Returns null if the register has no accepted record. */
-export function toNamedEntry(name: string, key: ObjectKey, entry: IndexEntry | null): NamedEntry | null {
-  if (entry === null || entry.kind === 'none') return null;
-  const { accepted, version, kind, size, hasWork, isHidden, recordAt, recordBytes } = entry;
+export function toNamedEntry(entry: EntryView): NamedEntry {
+  const { name, key } = entry;
+  const { accepted, version, size, hasWork, isHidden, recordAt, recordBytes } = entry.decode();
+  const kind = entry.kind === 'tombstone' ? 'tombstone' : 'object';
   return { name, key, accepted, version, kind, size, hasWork, isHidden, recordAt, recordBytes };
+}
+
+/** Returns the interval as [start, end). Appending NUL gives the next possible name, and UTF-8 has no byte 0xff. */
+function toByteBounds({ prefix, from, until }: NameInterval): { readonly start: Buffer; readonly end: Buffer } {
+  const prefixEnd = Buffer.from(`${prefix}\0`);
+  prefixEnd[prefixEnd.length - 1] = 0xff;
+  const prefixStart = prefixEnd.subarray(0, -1);
+  const start = from === null ? prefixStart : Buffer.from(from.isInclusive ? from.name : `${from.name}\0`);
+  const end = until === null ? prefixEnd : Buffer.from(`${until}\0`);
+  return {
+    start: start.compare(prefixStart) > 0 ? start : prefixStart,
+    end: end.compare(prefixEnd) < 0 ? end : prefixEnd,
+  };
 }

@@ -6,12 +6,19 @@
 import { assert, assertDefined } from '../../common/domain/errors/assert.ts';
 import { ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import { nodeIdToWords } from './hash-tree.ts';
 
 const MAX_NODE_IDS = 65_535;
 
 export class NodeIdTable {
   readonly #ids: NodeId[] = [ZERO_BALLOT.nodeId];
   readonly #numbers = new Map<NodeId, number>([[ZERO_BALLOT.nodeId, 0]]);
+  readonly #words: Uint32Array[] = [];
+
+  /** Returns the ID as 32-bit words, for hashing. */
+  getWords(id: NodeId): Uint32Array {
+    return (this.#words[this.intern(id)] ??= nodeIdToWords(id));
+  }
 
   intern(id: NodeId): number {
     const existing = this.#numbers.get(id);

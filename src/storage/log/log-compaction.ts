@@ -92,7 +92,7 @@ export async function compactSegments(
 ): Promise<CompactionResult> {
   const compaction = new Compaction(deps);
   const bytes = segments.reduce((sum, segment) => sum + getSegmentEnd(segment) - segment.position, 0);
-  const prefersWalk = bytes >= MIN_BYTES_PER_WALKED_ENTRY * deps.state.index.registers;
+  const prefersWalk = bytes >= MIN_BYTES_PER_WALKED_ENTRY * deps.state.index.totals.registers;
   const remaining: Segment[] = [];
   for (const segment of segments)
     if (prefersWalk || parsedSegments.has(segment) || !(await compaction.copyByParsing(segment)))
@@ -266,6 +266,7 @@ class Compaction {
     const { log, state, now } = this.#deps;
     if (log.failure !== null) throw log.failure;
     try {
+      state.prepare(record);
       const at = log.append(record, body, 'none');
       state.apply(record, at, body?.length ?? 0, now());
       const bytes = at.recordBytes + (body?.length ?? 0);

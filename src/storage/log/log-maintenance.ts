@@ -2,14 +2,13 @@
  * Bounds the size of the log through checkpoints, segment removal and compaction. A round starts each time the log has
  * grown by `checkpointBytes`:
  *
- *   1. Write a checkpoint and delete all but the two newest.
- *   2. Delete the unreferenced segments that end before the older of the two.
+ *   1. Measure segment usage, with one pass over the index.
+ *   2. Write a checkpoint, and delete the unreferenced segments.
  *   3. Compact the segments whose live fraction is at most `minLiveFraction`.
  *   4. Repeat immediately if another checkpoint would reclaim enough space.
  *
- * Keeping two checkpoints means that a corrupt one only lengthens startup. One round runs at a time. It is throttled to
- * protect client I/O, unless the log has become oversized. Shutdown aborts the round and writes a final checkpoint if
- * that would clearly speed up the next startup.
+ * One round runs at a time. It is throttled to protect client I/O, unless the log has become oversized. Shutdown aborts
+ * it. The checkpoints that bound memory and replay do not wait for a round (checkpointer.ts).
  *
  * Deletes barely grow the log, so a *shrink round* starts once they have subsided (shrink-policy.ts). It compacts until
  * the deleted bytes are returned (compaction-debt.ts). No timer runs while there are none to return. Unless most of
@@ -20,8 +19,8 @@
  * every segment that yields a gain, a few at a time. A round that runs out of space is aborted and retried later. Any
  * other disk error is fatal.
  *
- * Cost: the checkpoint interval is at least the size of the last checkpoint, so under overwrites, checkpoints account
- * for at most half of all bytes written. Compaction copies at most one byte per byte reclaimed, or 32 after deletes or
+ * Cost: the interval between rounds is at least the size of the key table, so passes read no more than the log
+ * grows. Compaction copies at most one byte per byte reclaimed, or 32 after deletes or
  * under pressure. Log size is bounded by `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written
  * during a round, and the segments that pinned records keep (C9).
  *
@@ -29,18 +28,12 @@
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import type { Clock, Timer } from '../../common/ports/clock.ts';
-import type { Disk } from '../../common/ports/disk.ts';
-import type { Log } from '../../common/ports/log.ts';
-import { isOutOfSpace, isTransientDiskError } from '../bodies/disk-errors.ts';
-import { formatCheckpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
-import { verifyCheckpoint } from '../checkpoint/checkpoint-reader.ts';
-import { writeCheckpoint, type Checkpoint } from '../checkpoint/checkpoint-writer.ts';
+import type { Timer } from '../../common/ports/clock.ts';
+import { Checkpointer, type CheckpointerDeps, type CheckpointerOptions } from '../checkpoint/checkpointer.ts';
+import type { Checkpoint } from '../checkpoint/checkpoint-writer.ts';
 import { compactSegments } from './log-compaction.ts';
-import type { WriteAheadLog } from './write-ahead-log.ts';
-import { formatSegmentName } from './log-format.ts';
 import type { Segment } from './log-segments.ts';
-import { computeLiveFraction, findUnreferencedSegments, SegmentUsage } from './segment-usage.ts';
+import { computeLiveFraction, INDEX_ROW_BYTES, measureSegmentUsage, SegmentUsage } from './segment-usage.ts';
 import {
   computeShrinkThreshold,
   haveDeletesSettled,
@@ -48,11 +41,10 @@ import {
   mustWaitForQuiet,
   selectShrinkSegments,
 } from './shrink-policy.ts';
-import type { StoreState } from '../store-state.ts';
 import type { SpaceGuard } from '../volume/space-guard.ts';
 
 export interface LogMaintenanceTuning {
-  /** Minimum log growth between checkpoints. A higher value means fewer writes but longer crash recovery. */
+  /** Minimum log growth between rounds. A quarter of it causes a checkpoint, which bounds crash recovery. */
   readonly checkpointBytes: number;
   /** Segments with at most this live fraction (0 to 1) are compacted. A higher value reclaims more but copies more. */
   readonly minLiveFraction: number;
@@ -62,34 +54,22 @@ export interface LogMaintenanceTuning {
   readonly settleMs: number;
 }
 
-export interface LogMaintenanceDeps {
-  readonly disk: Disk;
-  readonly clock: Clock;
-  readonly operatorLog: Log;
-  readonly log: WriteAheadLog;
-  readonly state: StoreState;
-  /** Rejects if another process has taken over the data directory. */
-  readonly verifyOwnership: () => Promise<void>;
-  /** Makes the removal of unreferenced body files durable. */
-  readonly syncUnlinks: () => Promise<void>;
-  /** Waits for `work`, but rejects with DHT_ERR_DISK_FULL if log writes are blocked on disk space. */
-  readonly waitUnlessStalled: (work: Promise<void>) => Promise<void>;
+export interface LogMaintenanceDeps extends CheckpointerDeps {
   readonly space: Pick<
     SpaceGuard,
     'isUnderPressure' | 'freeBytes' | 'ballastBytes' | 'measureFreeBytes' | 'releaseBallast' | 'view'
   >;
-  readonly onFailure: (error: unknown) => void;
   /** `key` identifies the affected object, or is null if there is none or it is unknown. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
 }
 
 /** Maintenance statistics. Counters are cumulative since startup. */
 export interface MaintenanceStats {
-  /** Referenced log bytes, measured at startup and at each checkpoint. */
+  /** Log bytes that accepted records and their bodies take. */
   readonly liveBytes: number;
   /** Log bytes that a restart would replay. */
   readonly sinceCheckpointBytes: number;
-  /** Size of the newest checkpoint, or 0 if there is none. */
+  /** Size of the checkpoint and the index tables, or 0 if there is none. */
   readonly checkpointBytes: number;
   readonly checkpointMs: number;
   readonly checkpoints: number;
@@ -100,18 +80,10 @@ export interface MaintenanceStats {
   readonly isShrinking: boolean;
 }
 
-export interface LogMaintenanceOptions extends LogMaintenanceTuning {
-  /** The log directory. */
-  readonly directory: string;
-  readonly nodeId: string;
-  readonly keyBits: number;
-  readonly salt: Buffer;
-}
+export type LogMaintenanceOptions = LogMaintenanceTuning & CheckpointerOptions;
 
-/** A retry or a shutdown checkpoint requires the log to have grown by at least 1/16 of `checkpointBytes`. */
-const MIN_GROWTH_DIVISOR = 16;
-/** Replaying a log byte costs at least this many times as much as writing a checkpoint byte. */
-const REPLAY_COST_FACTOR = 4;
+/** A failed round is repeated once the log has grown by this fraction of the usual interval. */
+const RETRY_FRACTION = 1 / 16;
 /** Throttling stops when the log is larger than OVERSIZE_FACTOR * (live bytes + 2 * `checkpointBytes`). */
 const OVERSIZE_FACTOR = 3;
 /** Shorter delays are accumulated instead of scheduling a timer. */
@@ -125,15 +97,13 @@ const RECLAIM_GROWTH_FRACTION = 1 / 4;
 const MAX_COPY_FRACTION = 1 / 2;
 /** Under pressure, the copies and the checkpoint together may take this fraction. The rest is left for deletes. */
 const MAX_RECLAIM_FRACTION = 7 / 8;
-/** An upper estimate of a register's size in a checkpoint, without its name. */
-const CHECKPOINT_ENTRY_BYTES = 110;
 /** Deleting a version logs several records, and copies an inline body if another version becomes current. */
 const DELETION_LOG_FACTOR = 4;
-/** Two checkpoints are kept while a third is written. */
-const MAX_CHECKPOINT_FILES = 3;
+/** Merges of the index need about this many segments' worth of space. */
+const MERGE_SEGMENTS = 4;
 /** Under pressure, segments with at most this live fraction are compacted. */
 const RECLAIM_LIVE_FRACTION = 0.97;
-/** A checkpoint frees the compacted segments once the copies are this many times its own size. */
+/** A checkpoint frees the compacted segments once the copies are this many times its cost. */
 const RECLAIM_COPY_FACTOR = 4;
 /** A shrink round ends after this many passes in a row that remove nothing. The active segment needs two. */
 const MAX_PASSES_WITHOUT_REMOVAL = 3;
@@ -148,11 +118,9 @@ class OutOfHeadroomError extends Error {}
 export class LogMaintenance {
   readonly #deps: LogMaintenanceDeps;
   readonly #options: LogMaintenanceOptions;
-  #newestCheckpoint: Checkpoint | null;
-  /** Assumed to equal the size of the newest one after a restart. */
-  #olderCheckpointBytes: number;
-  /** Log position at which the next checkpoint is due. */
-  #nextCheckpointPosition: number;
+  readonly checkpointer: Checkpointer;
+  /** Log position at which the next round is due. */
+  #nextRoundPosition: number;
   #task: Promise<void> | null = null;
   /** The end of the last round under pressure, or the start of the pressure. */
   #lastReclaim: { readonly position: number; readonly at: MonotonicMs } | null = null;
@@ -162,41 +130,35 @@ export class LogMaintenance {
   /** The segments that the last shrink round had to keep for their pins (C9). */
   #pinnedSegments: readonly Segment[] = [];
   #isStopping = false;
-  #isUnthrottled = false;
   #pendingDelay: { readonly timer: Timer; readonly stop: () => void } | null = null;
   #accruedDelayMs = 0;
   #usage: SegmentUsage;
   /** Segments that must be kept because they contain an unreadable record. */
   readonly #corruptSegments = new Set<number>();
-  #checkpoints = 0;
-  #checkpointMs = 0;
+  /** The duration of the last pass and its checkpoint. */
+  #collectionMs = 0;
   #compactedSegments = 0;
   #copiedBytes = 0;
   #removedSegments = 0;
 
-  constructor(
-    deps: LogMaintenanceDeps,
-    options: LogMaintenanceOptions,
-    initial: { readonly checkpoint: Checkpoint | null; readonly usage: SegmentUsage },
-  ) {
+  constructor(deps: LogMaintenanceDeps, options: LogMaintenanceOptions, checkpoint: Checkpoint | null) {
     this.#deps = deps;
     this.#options = options;
-    this.#newestCheckpoint = initial.checkpoint;
-    this.#olderCheckpointBytes = this.#checkpointBytes;
-    this.#usage = initial.usage;
-    this.#nextCheckpointPosition = this.#computeDuePosition(initial.checkpoint);
-    const { debt } = deps.state;
-    debt.recentBytes = this.#planShrink(deps.log.durablePosition).length > 0 ? debt.bytes : 0;
+    this.checkpointer = new Checkpointer(deps, options, checkpoint);
+    this.#usage = new SegmentUsage(deps.log.segments);
+    this.#nextRoundPosition = (checkpoint?.measuredPosition ?? 0) + this.#intervalBytes;
+    deps.state.debt.recentBytes = deps.state.debt.bytes;
     this.#scheduleShrink();
   }
 
   report(): MaintenanceStats {
+    const { totals, tables } = this.#deps.state.index;
     return {
-      liveBytes: this.#usage.total,
-      sinceCheckpointBytes: this.#deps.log.durablePosition - (this.#newestCheckpoint?.position ?? 0),
-      checkpointBytes: this.#newestCheckpoint?.bytes ?? 0,
-      checkpointMs: this.#checkpointMs,
-      checkpoints: this.#checkpoints,
+      liveBytes: totals.logBytes,
+      sinceCheckpointBytes: this.checkpointer.growthBytes,
+      checkpointBytes: tables.diskBytes,
+      checkpointMs: this.checkpointer.lastDurationMs,
+      checkpoints: this.checkpointer.count,
       compactedSegments: this.#compactedSegments,
       copiedBytes: this.#copiedBytes,
       removedSegments: this.#removedSegments,
@@ -204,21 +166,21 @@ export class LogMaintenance {
     };
   }
 
-  /** Returns the free bytes that checkpoints of the current state need before compaction can free anything. */
+  /** Returns the free bytes that the index needs before compaction can free anything. */
   estimateHeadroomBytes(): number {
-    const { index, names } = this.#deps.state;
-    const stateBytes = index.registers * CHECKPOINT_ENTRY_BYTES + names.bytes;
-    return MAX_CHECKPOINT_FILES * stateBytes - this.#checkpointBytes - this.#olderCheckpointBytes;
+    const { log, state } = this.#deps;
+    return this.#checkpointBytes + Math.min(state.index.tables.diskBytes, MERGE_SEGMENTS * log.segmentBytes);
   }
 
   estimateDeletionBytes(): number {
     return DELETION_LOG_FACTOR * this.#deps.log.bytes;
   }
 
-  /** Starts a round if a checkpoint is due. Called after each durable batch. */
+  /** Starts a round or a checkpoint if one is due. Called after each durable batch. */
   onBatchDurable(): void {
     this.#scheduleShrink();
-    if (this.#deps.log.durablePosition >= this.#nextCheckpointPosition) this.#startRound(() => this.#runRound());
+    if (this.#deps.log.durablePosition >= this.#nextRoundPosition) this.#startRound(() => this.#runRound());
+    if (this.checkpointer.isDue && this.#canCheckpoint(this.#deps.space.freeBytes)) this.checkpointer.request();
   }
 
   /** Starts a round if it may free space. Called periodically while the volume is short of space. */
@@ -238,40 +200,18 @@ export class LogMaintenance {
   requestCheckpoint(): void {
     // Repair requests one after it has replaced corrupt records, whose segments can then be compacted.
     this.#corruptSegments.clear();
-    // A checkpoint in progress may predate the request.
-    if (this.#task !== null)
-      void this.#task.then(() => {
-        this.requestCheckpoint();
-      });
-    this.#nextCheckpointPosition = 0;
-    this.onBatchDurable();
+    this.checkpointer.request();
   }
 
   /**
-   * Verifies the checkpoint files. Requests a new checkpoint if one is corrupt, or if the log has grown since the
-   * newest one, because that part of the log is otherwise unverified until the next replay.
+   * Verifies and repairs the index files. Requests a checkpoint if the log has grown since the last one, because that
+   * part of the log is otherwise unverified until the next replay.
    *
-   * @returns False if a checkpoint was corrupt.
+   * @returns False if a file was corrupt.
    */
   async verify(delay: () => Promise<void>): Promise<boolean> {
-    const { disk, log, operatorLog } = this.#deps;
-    const { directory } = this.#options;
-    const newest = this.#newestCheckpoint;
-    let intactCheckpoint: Checkpoint | null = null;
-    let isIntact = true;
-    const positions = (await disk.list(directory)).map(parseCheckpointName).filter((position) => position !== null);
-    for (const position of positions.sort((a, b) => a - b)) {
-      const file = `${directory}/${formatCheckpointName(position)}`;
-      const read = await verifyCheckpoint({ disk, delay }, file, this.#options);
-      if (read?.kind === 'valid') intactCheckpoint = read;
-      if (read?.kind !== 'corrupt') continue;
-      isIntact = false;
-      const { offset, detail } = read;
-      operatorLog.error('Corrupt checkpoint detected; writing a new one', { file, offset, detail });
-      // Retain the segments that the intact checkpoint needs until there are two valid checkpoints again.
-      if (position === newest?.position && newest === this.#newestCheckpoint) this.#newestCheckpoint = intactCheckpoint;
-    }
-    if (!isIntact || log.durablePosition > (newest?.position ?? 0)) this.requestCheckpoint();
+    const isIntact = await this.#deps.state.index.tables.verify(delay);
+    if (!isIntact || this.checkpointer.growthBytes > 0) this.requestCheckpoint();
     return isIntact;
   }
 
@@ -282,9 +222,7 @@ export class LogMaintenance {
     this.#pendingDelay?.timer.cancel();
     this.#pendingDelay?.stop();
     await this.#task;
-    if (this.#deps.log.failure !== null || !this.#shouldCheckpointOnClose()) return;
-    this.#isUnthrottled = true;
-    await this.#runAndHandleErrors(() => this.#checkpoint());
+    await this.checkpointer.close();
   }
 
   #startRound(run: () => Promise<void>): void {
@@ -295,46 +233,46 @@ export class LogMaintenance {
   }
 
   async #runAndHandleErrors(work: () => Promise<unknown>): Promise<void> {
-    const { log, operatorLog, onFailure } = this.#deps;
     try {
       await work();
     } catch (error) {
-      if (error instanceof AbortedError || log.failure !== null) return;
-      if (!isTransientDiskError(error)) {
-        onFailure(error);
-        return;
-      }
-      // The state may have outgrown the last checkpoint, by whose size the round has planned.
-      if (isOutOfSpace(error)) await this.#deps.space.releaseBallast();
-      operatorLog.warn('Failed to write a checkpoint; the log keeps growing until a retry succeeds', {
-        detail: String(error),
-      });
-      this.#nextCheckpointPosition = log.durablePosition + this.#options.checkpointBytes / MIN_GROWTH_DIVISOR;
+      if (error instanceof AbortedError) return;
+      this.#nextRoundPosition = this.#deps.log.durablePosition + this.#intervalBytes * RETRY_FRACTION;
+      await this.checkpointer.handleError(error);
     }
   }
 
   /** Alternates checkpoints and compaction while enough space can be reclaimed. */
   async #runRound(): Promise<void> {
     // Each pass needs a new checkpoint to refresh segment usage, or it would select the same segments again.
-    while (await this.#checkpoint()) {
+    while (await this.#collectSegments()) {
       const budgetBytes = this.#deps.space.freeBytes * MAX_COPY_FRACTION;
       const segments = this.#fitSegments(this.#listSparseSegments(this.#options.minLiveFraction), budgetBytes);
       const reclaimedBytes = await this.#compact(segments, (bytes) => this.#throttle(bytes));
-      if (reclaimedBytes < Math.max(this.#options.checkpointBytes, this.#checkpointBytes)) return;
+      if (reclaimedBytes < this.#intervalBytes) return;
     }
   }
 
   get #checkpointBytes(): number {
-    return this.#newestCheckpoint?.bytes ?? 0;
+    return this.checkpointer.estimateBytes();
+  }
+
+  /** The bytes that measuring segment usage reads. */
+  get #collectionBytes(): number {
+    return this.#deps.state.index.totals.registers * INDEX_ROW_BYTES;
+  }
+
+  get #intervalBytes(): number {
+    return Math.max(this.#options.checkpointBytes, this.#collectionBytes);
   }
 
   /** The most that one pass copies before a checkpoint frees the compacted segments. */
   get #passBytes(): number {
-    return Math.max(this.#options.checkpointBytes, RECLAIM_COPY_FACTOR * this.#checkpointBytes);
+    return Math.max(this.#options.checkpointBytes, RECLAIM_COPY_FACTOR * this.#collectionBytes);
   }
 
   get #shrinkThreshold(): number {
-    return computeShrinkThreshold(this.#deps.log.segmentBytes, this.#checkpointBytes);
+    return computeShrinkThreshold(this.#deps.log.segmentBytes, this.#collectionBytes);
   }
 
   #scheduleShrink(quietIntervals = 0): void {
@@ -362,7 +300,7 @@ export class LogMaintenance {
     const released = this.#pinnedSegments.filter(({ number }) => !pins.isPinned(number));
     // Pins end one by one, and each round costs a checkpoint.
     return (
-      released.length === this.#pinnedSegments.length || released.length * log.segmentBytes >= this.#checkpointBytes
+      released.length === this.#pinnedSegments.length || released.length * log.segmentBytes >= this.#collectionBytes
     );
   }
 
@@ -376,14 +314,12 @@ export class LogMaintenance {
     let passesWithoutRemoval = 0;
     for (;;) {
       const removedSegments = this.#removedSegments;
-      if (space.isUnderPressure || !(await this.#checkpoint())) return;
+      if (space.isUnderPressure || !(await this.#collectSegments())) return;
       passesWithoutRemoval = this.#removedSegments > removedSegments ? 0 : passesWithoutRemoval + 1;
       const segments = this.#planShrink(endPosition);
       this.#pinnedSegments = segments.filter(({ number }) => this.#usage.isPinned(number));
       if (passesWithoutRemoval > MAX_PASSES_WITHOUT_REMOVAL || !(await this.#runShrinkPass(segments))) break;
     }
-    // The older checkpoint still has the purged keys.
-    if (this.#olderCheckpointBytes - this.#checkpointBytes >= this.#shrinkThreshold) await this.#checkpoint();
     this.#isShrinkUnfinished = false;
   }
 
@@ -391,7 +327,7 @@ export class LogMaintenance {
   #planShrink(endPosition: number): readonly Segment[] {
     const { log, state } = this.#deps;
     // What was appended after segment usage was measured is not known to be garbage.
-    const measuredPosition = Math.max(endPosition, this.#newestCheckpoint?.position ?? 0);
+    const measuredPosition = this.#usage.position;
     const costs = log.segments
       .all()
       .filter(({ number, position }) => position < endPosition && !this.#corruptSegments.has(number))
@@ -441,10 +377,10 @@ export class LogMaintenance {
     // Only a log that is about to need the ballast anyway justifies releasing it for a checkpoint.
     if (log.durablePosition - this.#lastReclaim.position > space.freeBytes * RECLAIM_GROWTH_FRACTION)
       return this.#canCheckpoint(space.freeBytes + space.ballastBytes);
-    const pauseMs = Math.max(RECLAIM_PAUSE_MS, RECLAIM_PAUSE_FACTOR * this.#checkpointMs);
+    const pauseMs = Math.max(RECLAIM_PAUSE_MS, RECLAIM_PAUSE_FACTOR * this.#collectionMs);
     if (elapsedMs(this.#lastReclaim.at, clock.monotonicNow()) < pauseMs || !this.#canCheckpoint(space.freeBytes))
       return false;
-    const hasGrown = log.durablePosition > (this.#newestCheckpoint?.position ?? 0);
+    const hasGrown = log.durablePosition > this.#usage.position;
     return hasGrown || this.#planReclaim(space.freeBytes + space.ballastBytes).length > 0;
   }
 
@@ -459,7 +395,7 @@ export class LogMaintenance {
       log.append(NO_OP, null, 'none');
     }
     let previousBytes = Infinity;
-    while ((await this.#checkpoint()) && log.bytes < previousBytes && space.isUnderPressure) {
+    while ((await this.#collectSegments()) && log.bytes < previousBytes && space.isUnderPressure) {
       previousBytes = log.bytes;
       if (!(await this.#compactUnderPressure())) return;
     }
@@ -515,21 +451,18 @@ export class LogMaintenance {
     return segments.filter(({ number }) => this.#usage.copyBytes(number) <= maxBytes).slice(0, 1);
   }
 
-  /** Returns false if the log has failed. */
-  async #checkpoint(): Promise<boolean> {
-    const { disk, log, state, clock, verifyOwnership, syncUnlinks, waitUnlessStalled } = this.#deps;
-    await verifyOwnership();
-    // Checkpoints are named by log position, so advance an idle log with a no-op record.
-    if (log.durablePosition === (this.#newestCheckpoint?.position ?? 0)) log.append(NO_OP, null, 'none');
+  /** Measures segment usage, and deletes what a checkpoint then no longer needs. Returns false if the log has failed. */
+  async #collectSegments(): Promise<boolean> {
+    const { log, state, clock, waitUnlessStalled } = this.#deps;
     const start = clock.monotonicNow();
-    const result = await writeCheckpoint(
-      { disk, log, state, syncUnlinks, waitUnlessStalled, throttle: (bytes) => this.#throttle(bytes) },
-      this.#options,
-    );
-    if (result === null) return false;
-    this.#checkpoints++;
-    this.#checkpointMs = elapsedMs(start, clock.monotonicNow());
-    await this.#adoptCheckpoint(result.checkpoint, result.usage);
+    await waitUnlessStalled(log.commit());
+    const usage = await measureSegmentUsage(state, log.segments, log.durablePosition, (bytes) => this.#throttle(bytes));
+    const obsoleteSegments = usage.listUnreferenced();
+    if (!(await this.checkpointer.write({ obsoleteSegments, measuredPosition: usage.position }))) return false;
+    this.#usage = usage;
+    this.#removedSegments += obsoleteSegments.length;
+    this.#nextRoundPosition = usage.position + this.#intervalBytes;
+    this.#collectionMs = elapsedMs(start, clock.monotonicNow());
     return true;
   }
 
@@ -554,10 +487,9 @@ export class LogMaintenance {
   #listSparseSegments(maxLiveFraction: number): readonly Segment[] {
     const { log } = this.#deps;
     const usage = this.#usage;
-    const checkpointPosition = this.#newestCheckpoint?.position ?? 0;
     return log.segments
       .all()
-      .filter(({ number, end }) => end !== null && end <= checkpointPosition && !this.#corruptSegments.has(number))
+      .filter(({ number, end }) => end !== null && end <= usage.position && !this.#corruptSegments.has(number))
       .filter((segment) => !this.#holdsOnlyPins(segment))
       .map((segment) => ({ segment, liveFraction: computeLiveFraction(segment, usage) }))
       .filter(({ liveFraction }) => liveFraction <= maxLiveFraction)
@@ -571,52 +503,12 @@ export class LogMaintenance {
     return segments.filter(({ number }) => (remainingBytes -= this.#usage.copyBytes(number)) >= 0);
   }
 
-  /** Adopts a durable checkpoint and deletes the checkpoints and segments that are now obsolete. */
-  async #adoptCheckpoint(checkpoint: Checkpoint, usage: SegmentUsage): Promise<void> {
-    const { disk, log, state } = this.#deps;
-    const { directory } = this.#options;
-    const previousCheckpoint = this.#newestCheckpoint;
-    this.#olderCheckpointBytes = this.#checkpointBytes;
-    this.#newestCheckpoint = checkpoint;
-    this.#usage = usage;
-    this.#nextCheckpointPosition = this.#computeDuePosition(checkpoint);
-    for (const name of await disk.list(directory)) {
-      const position = parseCheckpointName(name);
-      if (position !== null && position !== checkpoint.position && position !== previousCheckpoint?.position)
-        await disk.remove(`${directory}/${name}`);
-    }
-    for (const { number, position, end } of previousCheckpoint === null
-      ? []
-      : findUnreferencedSegments(log.segments, usage, previousCheckpoint.position)) {
-      await log.segments.remove(number);
-      await disk.remove(`${directory}/${formatSegmentName(number)}`);
-      state.debt.onSegmentRemoved((end ?? position) - position);
-      this.#removedSegments++;
-    }
-    await disk.syncDirectory(directory);
-  }
-
-  #computeDuePosition(checkpoint: Checkpoint | null): number {
-    return (checkpoint?.position ?? 0) + Math.max(this.#options.checkpointBytes, checkpoint?.bytes ?? 0);
-  }
-
-  /** Returns whether a final checkpoint would save clearly more replay time than it takes to write. */
-  #shouldCheckpointOnClose(): boolean {
-    const { log, state } = this.#deps;
-    const growthBytes = log.durablePosition - (this.#newestCheckpoint?.position ?? 0);
-    const stateBytes = state.index.allocatedBytes + state.names.bytes;
-    return (
-      growthBytes >= this.#options.checkpointBytes / MIN_GROWTH_DIVISOR &&
-      growthBytes * REPLAY_COST_FACTOR >= stateBytes
-    );
-  }
-
   #isOversized(): boolean {
-    return this.#deps.log.bytes > OVERSIZE_FACTOR * (this.#usage.total + 2 * this.#options.checkpointBytes);
+    const { log, state } = this.#deps;
+    return log.bytes > OVERSIZE_FACTOR * (state.index.totals.logBytes + 2 * this.#options.checkpointBytes);
   }
 
   async #throttle(bytes: number): Promise<void> {
-    if (this.#isUnthrottled) return;
     if (this.#isStopping) throw new AbortedError();
     this.#accruedDelayMs += (bytes / this.#options.bytesPerSecond) * 1000;
     if (this.#accruedDelayMs < MIN_DELAY_MS) return;

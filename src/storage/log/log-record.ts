@@ -79,6 +79,10 @@ export type LogRecord =
   | { readonly kind: 'watermark'; readonly range: TokenRange; readonly watermark: Ballot }
   /** Drops keys that this node no longer replicates. */
   | { readonly kind: 'drop-registers'; readonly keys: readonly ObjectKey[] }
+  /** Removes the rows of keys that a layout has discarded. Does not affect a key that has been written since. */
+  | { readonly kind: 'drop-discarded'; readonly keys: readonly ObjectKey[] }
+  /** The key's row before its first change since the last flush (key-index.ts). Changes nothing. */
+  | { readonly kind: 'base-entry'; readonly key: ObjectKey; readonly value: Buffer }
   /** Installs a new layout (cluster map) and drops the data in the given token ranges. */
   | { readonly kind: 'adopt-layout'; readonly layout: Layout; readonly discards: readonly TokenRange[] }
   /** The Paxos acceptor state for choosing the next layout. */
@@ -145,6 +149,7 @@ const nodeId = hex<NodeId>(16);
 const position = u64 as unknown as Codec<Position>;
 const range = struct({ from: position, to: position });
 const layout: Codec<Layout> = { write: writeLayout, read: readLayout };
+const rowValue: Codec<Buffer> = { write: (writer, value) => writer.bytes(value), read: (r) => r.bytes(r.remaining) };
 const objectRecord: Codec<ObjectRecord> = { write: writeRecord, read: readRecord };
 
 /** `promise` and `accept` are hand-written because they are on the hot path of every put. */
@@ -216,6 +221,8 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   'lost-record': [40, accept],
   pin: [41, pin],
   'release-pin': [42, struct({ key, bodyId, release: oneOf(['unpin', 'delete', 'retain']) })],
+  'base-entry': [43, struct({ key, value: rowValue })],
+  'drop-discarded': [44, struct({ keys: list(key, MAX_LIST_LENGTH, 20) })],
 };
 
 const KINDS = new Map(Object.entries(FORMATS).map(([kind, [type]]) => [type, kind as Kind]));
@@ -228,9 +235,9 @@ const NO_KEYS: readonly ObjectKey[] = [];
 
 /** Returns the keys whose index entries applying the record reads. They must be held. */
 export function listRecordKeys(record: LogRecord): readonly ObjectKey[] {
-  if (record.kind === 'drop-registers') return record.keys;
+  if (record.kind === 'drop-registers' || record.kind === 'drop-discarded') return record.keys;
   if (record.kind === 'purge') return record.entries.map((entry) => entry.key);
-  if (record.kind === 'stage' || record.kind === 'release-pin') return NO_KEYS;
+  if (record.kind === 'stage' || record.kind === 'release-pin' || record.kind === 'base-entry') return NO_KEYS;
   return 'key' in record && record.key !== null ? [record.key] : NO_KEYS;
 }
 

@@ -77,10 +77,7 @@ export interface RecoveredLog {
   readonly lastBatch: BatchBytes | null;
   /** Log positions of replayed bodies with a checksum mismatch, each with its key if a record names one. */
   readonly corruptBodies: ReadonlyMap<number, ObjectKey | null>;
-  /**
-   * Segment files to delete: a last segment whose header never became durable, and segments whose deletion was undone
-   * by a crash.
-   */
+  /** To be deleted: a last segment whose header never became durable. */
   readonly orphanedFiles: readonly string[];
 }
 
@@ -147,8 +144,8 @@ class LogRecovery {
     const firstSegment = start?.segments.at(-1)?.number ?? 1;
     for (const number of numbers.filter((number) => number < firstSegment)) {
       const extent = extents.get(number);
-      if (extent === undefined) this.#orphanedFiles.push(this.#path(number));
-      else this.#segments.push(extent);
+      // An unlisted one is deleted after the next checkpoint, because this one may not be durable in both copies.
+      if (extent !== undefined) this.#segments.push(extent);
     }
     return this.#replay(
       numbers.filter((number) => number >= firstSegment),

@@ -1,7 +1,7 @@
 /**
  * Counts the live bytes in each log segment: Paxos-accepted records and object bodies, including uncommitted bodies.
- * The counts are computed at startup and at each checkpoint, when the whole index is scanned anyway. The write path
- * maintains no counters, because a counter that drifted could cause a live segment to be deleted.
+ * The counts come from a pass over the index. The write path maintains no counters per segment, because one that
+ * drifted could cause a live segment to be deleted.
  *
  * Once a closed segment is unreferenced, it stays unreferenced, because a later change can reference only new log
  * positions or bodies that are already counted.
@@ -10,12 +10,20 @@
  */
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { PinnedShard } from '../bodies/staged-bodies.ts';
-import { visitLogPositions, type BucketEntries } from '../index/entry-format.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { IndexEntry } from '../index/entry-format.ts';
+import { ALL_POSITIONS } from '../index/key-index.ts';
+import type { StoreState } from '../store-state.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log-format.ts';
 import type { LogSegments, Segment } from './log-segments.ts';
 
 /** Compaction precedes each body with a `move-body` record, which is dead at once. An upper bound of its size. */
 const MOVE_RECORD_BYTES = 64;
+/** The typical size of a row in the key table. */
+export const INDEX_ROW_BYTES = 110;
+const ROWS_PER_THROTTLE = 100_000;
+
+type LogPositions = Pick<IndexEntry, 'recordAt' | 'recordBytes' | 'bodyAt' | 'size'>;
 
 interface SegmentTotals {
   readonly segment: Segment;
@@ -24,25 +32,45 @@ interface SegmentTotals {
 }
 
 export class SegmentUsage {
+  /** Nothing is known about the log from this position on. */
+  readonly position: number;
   readonly #segments: LogSegments;
   /** By segment number. */
   readonly #totals = new Map<number, SegmentTotals>();
   readonly #pinnedSegments = new Set<number>();
+  readonly #keptSegments = new Set<number>();
   /** Caches the last lookup, because a body is usually next to its record. */
   #lastTotals: SegmentTotals | null = null;
   #firstDanglingPosition: number | null = null;
   #totalLiveBytes = 0;
 
-  constructor(segments: LogSegments) {
+  constructor(segments: LogSegments, position = 0) {
     this.#segments = segments;
+    this.position = position;
   }
 
-  /** Adds the records and bodies referenced by the entries of one index bucket. */
-  addEntries(entries: BucketEntries): void {
-    visitLogPositions(entries, (recordPosition, recordBytes, bodyPosition, bodyBytes) => {
-      this.#add(recordPosition, recordBytes, 0);
-      if (bodyPosition !== 0) this.addBody(bodyPosition, bodyBytes);
-    });
+  addEntry({ recordAt, recordBytes, bodyAt, size }: LogPositions): void {
+    if (recordAt === 0) return;
+    this.#add(recordAt, recordBytes, 0);
+    if (bodyAt !== 0) this.addBody(bodyAt, size);
+  }
+
+  /** Protects the entry's segments without counting its bytes, which may have been counted already. */
+  keepEntry({ recordAt, bodyAt }: LogPositions): void {
+    for (const at of [recordAt, bodyAt]) {
+      const segment = at > BODY_IN_FILE ? this.#segments.find(at) : null;
+      if (segment !== null) this.#keptSegments.add(segment.number);
+    }
+  }
+
+  /** Excludes a segment that ends exactly at `position`, because log replay may start by opening it. */
+  listUnreferenced(): readonly Segment[] {
+    return this.#segments
+      .all()
+      .filter(({ end }) => end !== null && end < this.position)
+      .filter(
+        ({ number }) => this.liveBytes(number) === 0 && !this.isPinned(number) && !this.#keptSegments.has(number),
+      );
   }
 
   addBody(position: number, bytes: number): void {
@@ -105,19 +133,40 @@ export class SegmentUsage {
 }
 
 /**
- * Returns the unreferenced segments that end before `position`. A segment that ends exactly at `position` is excluded,
- * because log replay starts by opening that segment.
+ * Passes over the index while it changes. Every reference that exists at the end is covered: it is in an entry that did
+ * not change, in one that was written meanwhile, or in a staged body or pin. Only one pass may run at a time.
+ *
+ * @param position - The log's durable position.
+ * @param throttle - Awaited with the number of bytes read.
+ * @throws DhtError if part of the index cannot be read, so that any segment may be referenced.
  */
-export function findUnreferencedSegments(
+export async function measureSegmentUsage(
+  state: StoreState,
   segments: LogSegments,
-  usage: SegmentUsage,
   position: number,
-): readonly Segment[] {
-  return segments
-    .all()
-    .filter(
-      ({ number, end }) => end !== null && end < position && usage.liveBytes(number) === 0 && !usage.isPinned(number),
-    );
+  throttle: (bytes: number) => Promise<void> = () => Promise.resolve(),
+): Promise<SegmentUsage> {
+  const { index } = state;
+  const usage = new SegmentUsage(segments, position);
+  index.onWrite = (entry) => usage.keepEntry(entry);
+  try {
+    let after: ObjectKey | null = null;
+    for (let result = 'stopped'; result === 'stopped';) {
+      let rows = 0;
+      result = await index.walk(ALL_POSITIONS, after, (entry) => {
+        usage.addEntry(entry);
+        if (++rows < ROWS_PER_THROTTLE) return 'continue';
+        after = entry.key;
+        return 'stop';
+      });
+      await throttle(rows * INDEX_ROW_BYTES);
+    }
+  } finally {
+    index.onWrite = null;
+  }
+  for (const { at, size } of state.snapshotStaged().locations) usage.addBody(at, size);
+  for (const pin of state.listPins()) usage.addPin(pin);
+  return usage;
 }
 
 /** Returns the size of the copies that compacting a closed segment would write, as a fraction of its size. */

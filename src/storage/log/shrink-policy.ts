@@ -24,9 +24,9 @@ const SETTLED_FRACTION = 1 / 32;
 /** 90 seconds outlast the pauses of a job that runs every minute, and leave three minutes for the compaction. */
 const QUIET_INTERVALS = 6;
 
-/** Returns the deleted bytes that justify a round, which writes at least one checkpoint of the given size. */
-export function computeShrinkThreshold(segmentBytes: number, checkpointBytes: number): number {
-  return MIN_DELETED_FRACTION * Math.max(segmentBytes, checkpointBytes);
+/** Returns the deleted bytes that justify a round, which reads an index of the given size. */
+export function computeShrinkThreshold(segmentBytes: number, indexBytes: number): number {
+  return MIN_DELETED_FRACTION * Math.max(segmentBytes, indexBytes);
 }
 
 /**

@@ -12,14 +12,13 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { SkippedLogRange } from '../../common/ports/offline-salvage.ts';
-import { formatCheckpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
-import { readCheckpoint } from '../checkpoint/checkpoint-reader.ts';
 import type { ParsedRecord } from '../log/damaged-batch.ts';
 import { BATCH_HEADER_BYTES } from '../log/log-format.ts';
 import { listRecordKeys, type LogRecord } from '../log/log-record.ts';
 import { LogSegments, type Segment } from '../log/log-segments.ts';
 import type { RegisterSummary } from '../register-store.ts';
-import type { StoreRecoveryDeps, StoreRecoveryOptions } from '../store-recovery.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
+import { loadReplayBase, type StoreRecoveryDeps, type StoreRecoveryOptions } from '../store-recovery.ts';
 import type { StoreState } from '../store-state.ts';
 import { openSegments, type ScannedBatch } from './segment-scan.ts';
 
@@ -40,7 +39,10 @@ const MAX_OVERWRITTEN_KEYS = 250_000;
 
 /** The caller closes the segments. Rejects only on a disk error. */
 export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<SalvagedLog> {
-  const { state, position } = await loadCheckpoint(deps, options);
+  const base = await loadReplayBase(deps, options);
+  assert(base.kind === 'loaded', 'the format must have been checked');
+  const { state } = base;
+  const position = base.start?.position ?? 0;
   const replay = new LossyReplay(deps, options.keyBits, state, position);
   const segments: Segment[] = [];
   let lastPath = options.directory;
@@ -58,7 +60,6 @@ export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecov
     segments.push({ number: scan.number, position: scan.position, end: scan.position + scan.dataBytes });
   }
   if (hasDamagedTail || segments.length === 0 || replay.position < options.minEnd) await replay.skipTail(lastPath);
-  state.finishLoading();
   return {
     state,
     segments: new LogSegments({ ...options, disk: deps.disk }, segments),
@@ -96,21 +97,6 @@ export function buildLostRecord(
     isHidden,
   };
   return { kind: 'lost-record', key, name, ballot: accepted, bodyAt: 0, record };
-}
-
-async function loadCheckpoint(
-  { disk, clock, newState }: StoreRecoveryDeps,
-  options: StoreRecoveryOptions,
-): Promise<{ state: StoreState; position: number }> {
-  const positions = (await disk.list(options.directory)).flatMap((name) => parseCheckpointName(name) ?? []);
-  for (const position of positions.sort((a, b) => b - a)) {
-    const state = newState();
-    const path = `${options.directory}/${formatCheckpointName(position)}`;
-    const deps = { disk, delay: () => Promise.resolve() };
-    if ((await readCheckpoint(deps, path, options, state, clock.monotonicNow())).kind === 'valid')
-      return { state, position };
-  }
-  return { state: newState(), position: 0 };
 }
 
 class LossyReplay {

@@ -1,4 +1,5 @@
 /** Reconstructs an unreadable identity file from the headers of the log (protocol#salvage). */
+import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { deriveSalt } from '../log/damaged-batch.ts';
@@ -15,7 +16,9 @@ import { listLogs, type Identity } from '../volume/identity-file.ts';
 export async function reconstructIdentity(disk: Disk, directory: string): Promise<Identity | null> {
   const [logName, other] = await listLogs(disk, directory);
   if (logName === undefined || other !== undefined) return null;
-  for (const name of await disk.list(`${directory}/${logName}`)) {
+  const names = await disk.list(`${directory}/${logName}`);
+  const hasIndexTables = names.every((name) => parseCheckpointName(name) === null) || undefined;
+  for (const name of names) {
     if (parseSegmentName(name) === null) continue;
     const file = await disk.open(`${directory}/${logName}/${name}`, 'read');
     const bytes = await file.read(0, SEGMENT_HEADER_BYTES + BATCH_HEADER_BYTES).finally(() => file.close());
@@ -25,7 +28,7 @@ export async function reconstructIdentity(disk: Disk, directory: string): Promis
     // Only the batch header confirms the salt, and with it the segment header.
     if (parsed.kind !== 'header' || parseBatchHeader(bytes, SEGMENT_HEADER_BYTES, salt) === null) continue;
     const { keyBits, nodeId } = parsed.header;
-    const log = { logName, logSalt: salt.toString('hex'), hasLog: true };
+    const log = { logName, logSalt: salt.toString('hex'), hasLog: true, hasIndexTables };
     return { name: '', keyBits, nodeId: nodeId as NodeId, bootCount: 0, rejoinSeeds: [], ...log };
   }
   return null;

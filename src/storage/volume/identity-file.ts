@@ -14,7 +14,11 @@ import { crc32 } from 'node:zlib';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { isValidId, type NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
-import { getMinVersion, INVENTORY_VERSION, PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
+import {
+  getMinVersion,
+  INDEX_TABLES_VERSION,
+  PROTOCOL_VERSIONS,
+} from '../../common/domain/cluster/protocol-versions.ts';
 import { RESTORE_STAGES, type RestoreProgress } from '../../common/domain/cluster/restore.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
@@ -65,9 +69,11 @@ export interface Identity {
   /** Likewise, set before the log first holds a layout with this minimum version. */
   readonly minVersion?: number;
   /**
-   * Set from a torn write until the inventory has set aside the files that the write may refer to. Release 0.5.0 would
-   * delete them as orphans, so the directory meanwhile has a format version that it refuses.
+   * Set once the index is in tables. Until then, release 0.5.0 may append to the log, so tables are ignored. Afterward,
+   * the directory has a format version that it refuses.
    */
+  readonly hasIndexTables?: true | undefined;
+  /** Set from a torn write until the inventory has set aside the files that the write may refer to. */
   readonly hasTornWrite?: true | undefined;
   /** The log position at the last clean shutdown. A shorter log is corrupt. */
   readonly logEnd?: number | undefined;
@@ -181,7 +187,8 @@ export function formatIdentity(identity: Identity): string {
   const format = identity.minVersion ?? (identity.isCoded ? CODED_FORMAT_VERSION : IDENTITY_FORMAT_VERSION);
   const line = JSON.stringify({
     format,
-    ...(identity.hasTornWrite && { format: Math.max(format, INVENTORY_VERSION), formatBeforeTornWrite: format }),
+    ...(identity.hasIndexTables && { format: Math.max(format, INDEX_TABLES_VERSION), layoutFormat: format }),
+    hasTornWrite: identity.hasTornWrite,
     ...(identity.minVersion !== undefined && { isCoded: identity.isCoded }),
     name,
     keyBits,
@@ -226,6 +233,7 @@ export function parseIdentity(text: string): IdentityOutcome {
     legacyFormat,
     members,
     hasShrunk,
+    hasTornWrite,
     logEnd,
     restore,
     rolledBackAfter,
@@ -269,6 +277,7 @@ export function parseIdentity(text: string): IdentityOutcome {
       rejoinSeeds,
       ...parseFormat(format, value as Record<string, unknown>),
       ...(members !== undefined && { members }),
+      ...(hasTornWrite === true && { hasTornWrite }),
       ...(hasShrunk === true && { hasShrunk }),
       ...(logEnd !== undefined && { logEnd }),
       ...(restore !== undefined && { restore }),
@@ -283,10 +292,9 @@ function isGatedFormat(format: number): boolean {
 
 function parseFormat(
   format: number,
-  { isCoded, formatBeforeTornWrite }: Record<string, unknown>,
-): DirectoryFormat & Pick<Identity, 'hasTornWrite'> {
-  if (typeof formatBeforeTornWrite === 'number')
-    return { ...parseFormat(formatBeforeTornWrite, { isCoded }), hasTornWrite: true };
+  { isCoded, layoutFormat }: Record<string, unknown>,
+): DirectoryFormat & Pick<Identity, 'hasIndexTables'> {
+  if (typeof layoutFormat === 'number') return { ...parseFormat(layoutFormat, { isCoded }), hasIndexTables: true };
   return {
     ...((format === CODED_FORMAT_VERSION || isCoded === true) && { isCoded: true }),
     ...(isGatedFormat(format) && { minVersion: format }),

@@ -5,7 +5,7 @@
  *
  *   node.json        identity (see identity-file.ts)
  *   log/000001.seg   log segments (see log-format.ts)
- *   log/*.ckpt       checkpoints (see checkpoint-format.ts)
+ *   log/index/       the index tables and the checkpoint (see table-set.ts)
  *   durable-position how far the log of a single node has reached (see log-end-file.ts)
  *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
  *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)
@@ -41,7 +41,10 @@ import { readMinLogEnd } from './log-end-file.ts';
 import { keepTornWrite } from '../salvage/salvage-writer.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
 import { BALLAST_NAME, getBallastPath, retryWithBallast } from './space-guard.ts';
-import { recoverStore, type RecoveredStore } from '../store-recovery.ts';
+import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
+import type { IndexTuning } from '../index/index-tables.ts';
+import type { TableSet } from '../tables/table-set.ts';
+import { closeRecovered, recoverStore, type RecoveredStore, type StoreRecoveryOptions } from '../store-recovery.ts';
 import type { StoreState } from '../store-state.ts';
 
 export interface StoreDirectoryDeps {
@@ -50,10 +53,10 @@ export interface StoreDirectoryDeps {
   /** Generates the node ID and log salt of a new node. */
   readonly random: Random;
   readonly clock: Clock;
-  readonly newState: () => StoreState;
+  readonly newState: (tables: TableSet) => StoreState;
 }
 
-export interface StoreDirectoryOptions {
+export interface StoreDirectoryOptions extends IndexTuning {
   /** Absolute path of the node's exclusive data directory. */
   readonly directory: string;
   /** The node name, `host:port`. */
@@ -155,12 +158,16 @@ async function openLocked(
         };
   const logDirectory = `${directory}/${previousIdentity.logName}`;
   await disk.makeDirectory(logDirectory);
-  const recovered = await recoverStore(deps, {
+  const recoveryOptions: StoreRecoveryOptions = {
     directory: logDirectory,
     keyBits,
     salt: Buffer.from(previousIdentity.logSalt, 'hex'),
     minEnd: await readMinLogEnd(disk, directory, previousIdentity),
-  });
+    hasIndexTables: previousIdentity.hasIndexTables === true,
+    indexBytesMax: options.indexBytesMax,
+    tables: options.tables,
+  };
+  const recovered = await recoverStore(deps, recoveryOptions);
   const { nodeId, rejoinSeeds, members } = previousIdentity;
   if (recovered.kind === 'corrupt') return { ...recovered, nodeId, rejoinSeeds, members };
   if (recovered.kind !== 'recovered') return recovered;
@@ -177,7 +184,7 @@ async function openLocked(
   // On a network volume, a process on another machine may have started concurrently. Boot numbers must be unique.
   const current = await readIdentity(disk, directory);
   if (current.kind === 'identity' && current.identity.bootCount !== previousIdentity.bootCount) {
-    await recovered.segments.close();
+    await closeRecovered(recovered);
     return { kind: 'in-use' };
   }
   // An empty segment does not count as a log, because its file may exist only in the page cache and vanish in a crash.
@@ -188,15 +195,47 @@ async function openLocked(
   try {
     if (recovered.truncateTo !== null && recovered.state.node.layout?.members.length === 1)
       identity = { ...identity, ...(await keepTornTail(deps, options, previousIdentity, recovered)) };
-    await writeReclaimingBallast(deps, directory, async () => {
-      await repairTail(deps, logDirectory, recovered);
-      await writeIdentity(disk, directory, identity);
-    });
-    return { kind: 'opened', opened: { identity, logDirectory, recovered, lock } };
+    await writeReclaimingBallast(deps, directory, () => repairTail(deps, logDirectory, recovered));
+    const { segments, end } = recovered;
+    const builder = recovered.builder?.needsCommit === true && end.position > 0 ? recovered.builder : null;
+    const commit = async (): Promise<void> => await builder?.commit(segments, end, { ...recoveryOptions, nodeId });
+    if (builder !== null)
+      await retryWithBallast(deps, directory, commit).catch((error: unknown) => builder.fail(error));
+    identity = { ...identity, hasIndexTables: true };
+    await writeReclaimingBallast(deps, directory, () => writeIdentity(disk, directory, identity));
+    const opened = builder === null ? recovered : await reopenBuilt(deps, recoveryOptions, recovered);
+    await removeLegacyCheckpoints(disk, logDirectory);
+    return { kind: 'opened', opened: { identity, logDirectory, recovered: opened, lock } };
   } catch (error) {
-    await recovered.segments.close();
+    await closeRecovered(recovered);
     throw error;
   }
+}
+
+/** Opens the committed tables with their whole cache. */
+async function reopenBuilt(
+  deps: StoreDirectoryDeps,
+  options: StoreRecoveryOptions,
+  built: RecoveredStore,
+): Promise<RecoveredStore> {
+  const { directory } = options;
+  const { state, lostBodies, corruptBodies } = built;
+  await closeRecovered(built);
+  const reopened = await recoverStore(deps, { ...options, hasIndexTables: true });
+  if (reopened.kind !== 'recovered' || reopened.builder !== null)
+    throw new Error(`failed to read the new index in ${directory}`);
+  reopened.state.node.lastBatchMs = state.node.lastBatchMs;
+  if (!options.hasIndexTables)
+    deps.log.info('Built the index; release 0.5.0 can no longer open this directory', {
+      directory,
+      keys: state.index.totals.registers,
+    });
+  return { ...reopened, lostBodies, corruptBodies };
+}
+
+async function removeLegacyCheckpoints(disk: Disk, logDirectory: string): Promise<void> {
+  for (const name of await disk.list(logDirectory))
+    if (parseCheckpointName(name) !== null) await disk.remove(`${logDirectory}/${name}`);
 }
 
 /**

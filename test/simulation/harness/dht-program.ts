@@ -1,4 +1,5 @@
 /** Runs the production node as a simulated process. Mirrors the wiring in `main.ts`. */
+import { registerDisk } from '../../support/peek.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import type { NodeOptions, RingOptions } from '../../../src/node/lifecycle/node-options.ts';
@@ -69,6 +70,7 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
           exit(`${termination.kind}: ${termination.detail}`);
         });
     });
+    registerDisk(node.store, adapters.disk);
     return {
       service: node,
       objects: createObjectService(node.objects),

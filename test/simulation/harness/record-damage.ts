@@ -1,7 +1,7 @@
 /** A fault that corrupts the record of one register on one running node. */
 import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
-import type { RecordLocation } from '../../../src/storage/store-state.ts';
+import type { RecordLocation } from '../../../src/storage/index/range-walk.ts';
 import type { SimNode } from './sim-node.ts';
 import { peek } from '../../support/peek.ts';
 

@@ -288,6 +288,11 @@ export class SimDisk {
     return [...this.#corruptPaths].some((path) => path.includes(pathPart));
   }
 
+  /** Reads at once, without faults. Returns null if there is no such file. */
+  peek(path: string, position: number, length: number): Buffer | null {
+    return this.#entries.get(path)?.read(position, length) ?? null;
+  }
+
   /** Returns the current contents of the files whose path contains `pathPart`. */
   snapshot(pathPart = ''): ReadonlyMap<string, Buffer> {
     const paths = [...this.#entries.keys()].filter((path) => path.includes(pathPart)).sort();
@@ -508,6 +513,9 @@ class DiskHandle implements Disk {
     this.#process = process;
   }
 
+  peek(path: string, position: number, length: number): Buffer | null {
+    return this.#disk.peek(path, position, length);
+  }
   makeDirectory(path: string): Promise<void> {
     // Drawing a latency would shift the pinned seeds.
     if (!this.#process.isDead && path.endsWith('/bodies')) return Promise.resolve(this.#disk.makeDirectory(path));

@@ -223,7 +223,7 @@ export class SimNode {
     this.#process = process;
     const adapters: NodeAdapters = {
       clock: new ProcessClock(sim.clock, gate, this.skew),
-      disk: new ProcessDisk(this.disk.boot(), gate),
+      disk: Object.assign(new ProcessDisk(this.disk.boot(), gate), { peek: this.disk.peek.bind(this.disk) }),
       network: new ProcessNetwork(attachment.endpoint, gate),
       random: sim.random.fork(`${this.name}, life ${this.#startCount++}`),
       log: new SimLog((level, text) => sim.note(this.name, level === 'info' ? text : `${level}: ${text}`), {}),

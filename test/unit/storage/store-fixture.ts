@@ -21,6 +21,7 @@ import {
 import { createTestClock, createTestRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { buildLayout, buildMember } from '../../support/builders.ts';
+import { registerDisk } from '../../support/peek.ts';
 
 export const DIRECTORY = '/data/127.0.0.1_7001';
 
@@ -32,7 +33,7 @@ export const storeOptions: LocalStoreOptions = {
   recordCacheBytes: 1024 * 1024,
   bodyCacheBytes: 1024 * 1024,
   stagedBodiesMax: 1000,
-  indexBytesMax: Infinity,
+  indexBytesMax: 2 ** 28,
   maintenance: { checkpointBytes: Infinity, minLiveFraction: 0.5, bytesPerSecond: Infinity, settleMs: 2 ** 30 },
   bodies: BODY_LIMITS,
   // The ballast is a reserve file that is deleted to free space when the disk fills up.
@@ -62,12 +63,14 @@ export function createStoreDeps(disk: Disk, deps: Partial<LocalStoreDeps> = {}):
   };
 }
 
-export function openStore(
+export async function openStore(
   disk: Disk,
   options: Partial<LocalStoreOptions> = {},
   deps: Partial<LocalStoreDeps> = {},
 ): Promise<OpenOutcome> {
-  return LocalStore.open(createStoreDeps(disk, deps), { ...storeOptions, ...options });
+  const outcome = await LocalStore.open(createStoreDeps(disk, deps), { ...storeOptions, ...options });
+  if (outcome.kind === 'opened') registerDisk(outcome.store, disk);
+  return outcome;
 }
 
 export async function openStoreOrThrow(

@@ -28,8 +28,8 @@ export const LIST_WINDOW_VERSION = 12;
 /** The first version whose nodes let their drives spin down. */
 export const STANDBY_VERSION = 12;
 
-/** The first version whose nodes finish setting aside the files of a torn write after their start. */
-export const INVENTORY_VERSION = 12;
+/** The first version whose nodes keep their index on disk. */
+export const INDEX_TABLES_VERSION = 12;
 
 /** The first version whose nodes can read the body of a current version from its row. */
 export const BODY_IN_ROW_VERSION = 12;

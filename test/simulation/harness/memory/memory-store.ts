@@ -38,7 +38,9 @@ import type {
 import type { VerifyResult } from '../../../../src/storage/scrub.ts';
 import type { BodyLocation } from '../../../../src/storage/bodies/staged-bodies.ts';
 import { PromiseCeiling } from '../../../../src/storage/promise-ceiling.ts';
-import { StoreState, type PinRules, type RecordLocation } from '../../../../src/storage/store-state.ts';
+import type { RecordLocation } from '../../../../src/storage/index/range-walk.ts';
+import { createMemoryState } from '../../../support/memory-state.ts';
+import type { StoreState, PinRules } from '../../../../src/storage/store-state.ts';
 import type { StoredShard } from '../checkers/shards.ts';
 import { LoadDelays } from './load-delays.ts';
 
@@ -111,17 +113,15 @@ export class MemoryStore implements RepairStore {
     this.#log = log;
     this.#clock = clock;
     this.#options = options;
-    this.#state = new StoreState({ ...options, stagedBodiesMax: 1000 });
+    this.#state = createMemoryState(clock, { ...options, stagedBodiesMax: 1000 });
     const { loads = { clock, drawMs: () => 0 } } = options;
     this.#loads = new LoadDelays(this.#state.index, loads.clock, loads.drawMs);
     log.records.forEach((_, i) => {
-      this.#state.index.peek(() => {
+      this.#state.index.runOnMemtables(() => {
         this.#apply(i);
       });
     });
-    this.#state.index.peek(() => {
-      this.#state.finishLoading();
-    });
+    this.#dropDiscarded();
     this.#promiseCeiling = new PromiseCeiling(this.#state.node, log.nodeId);
     this.bootCount = ++log.bootCount;
     this.recoveredPosition = log.durableCount;
@@ -137,7 +137,15 @@ export class MemoryStore implements RepairStore {
   #append(record: LogRecord, body: Buffer | null): number {
     const end = this.#log.records.push({ record, body });
     this.#apply(end - 1);
+    if (record.kind === 'adopt-layout') this.#dropDiscarded();
     return end;
+  }
+
+  #dropDiscarded(): void {
+    void this.#state.dropDiscarded((record) => {
+      this.#state.index.runOnMemtables(() => this.#append(record, null));
+      return Promise.resolve();
+    });
   }
 
   #appendAndSync(record: LogRecord, body: Buffer | null = null): Promise<void> {
@@ -302,12 +310,12 @@ export class MemoryStore implements RepairStore {
   }
 
   isBodyCached(key: ObjectKey): boolean {
-    this.#state.index.assertHeld(key);
+    this.#state.index.find(key);
     return false;
   }
 
   hasPartialBody(key: ObjectKey): boolean {
-    this.#state.index.assertHeld(key);
+    this.#state.index.find(key);
     return false;
   }
 
@@ -332,7 +340,7 @@ export class MemoryStore implements RepairStore {
   }
 
   invalidateBodyHandle(key: ObjectKey): void {
-    this.#state.index.assertHeld(key);
+    this.#state.index.find(key);
   }
 
   markWrongShard(): void {
@@ -392,7 +400,8 @@ export class MemoryStore implements RepairStore {
 
   findShard(bodyId: BodyId, key: ObjectKey): StoredShard | null {
     const file = this.#log.files.get(bodyId);
-    if (file?.shard === undefined || this.#state.index.peek(() => this.#findBody(key, bodyId)) === null) return null;
+    if (file?.shard === undefined || this.#state.index.runOnMemtables(() => this.#findBody(key, bodyId)) === null)
+      return null;
     const { chunkBytes } = this.#options.bodies;
     return { ...file.shard, bodyId, file, digest: file.digest, length: file.bytes.length, chunkBytes };
   }
@@ -408,12 +417,12 @@ export class MemoryStore implements RepairStore {
   }
 
   confirmBody(key: ObjectKey): Promise<void> | null {
-    this.#state.index.assertHeld(key);
+    this.#state.index.find(key);
     return null;
   }
 
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {
-    this.#state.index.assertHeld(key);
+    this.#state.index.find(key);
     const isForeign = this.#state.isForeignShard(this.nodeId, key, this.#locate(key, bodyId)?.shard);
     return !isForeign && this.#findBody(key, bodyId) !== null;
   }
@@ -444,7 +453,7 @@ export class MemoryStore implements RepairStore {
   }
 
   subscribeToWork(listener: () => void): () => void {
-    return this.#state.work.subscribe(listener);
+    return this.#state.subscribeToWork(listener);
   }
 
   scanTombstones(

@@ -1,0 +1,148 @@
+/**
+ * Copies the index of a checkpoint file of release 0.5.0 or older into the tables. It has these blocks, in this order:
+ *
+ *   entries     = (bucket 2 | length 4 | length of full entries 4 | compact item* | full item*)*
+ *   item        = key 18 | entry                        sorted; the bucket is the first two bytes of the key
+ *   name-blocks = (length 4 | (shared prefix length | 2 * suffix length + key flag | suffix | optional key 20)*)*
+ *   work-names  = like name-blocks, and redundant
+ *
+ * The two lengths in a name block take one byte below 128, and otherwise two. Version 1 instead has:
+ *
+ *   buckets     = (bucket 2 | length 4 | full item*)*
+ *   names       = (length 2 | name | key 20)*
+ *
+ * The entries stay in memory until their names have been read. That takes less than half of what 0.5.0 needed.
+ */
+import { computeObjectKey } from '../../common/domain/cluster/hasher.ts';
+import { KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
+import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
+import { keyToBucket } from '../index/bucket-table.ts';
+import { COMPACT_FORMAT, FULL_FORMAT, readEntry, type EntryFormat } from '../index/entry-format.ts';
+import type { KeyIndex } from '../index/key-index.ts';
+
+/** Awaited often. `fraction` is the share of the entries that have been copied. */
+export type Pace = (fraction: number) => Promise<void> | null;
+
+/** Sorted items of one bucket and format. */
+interface ItemGroup {
+  readonly format: EntryFormat;
+  readonly bytes: Buffer;
+}
+
+const SUFFIX_BYTES = 18;
+/** Replaces the kind byte of an entry that is in the tables. */
+const COPIED = 0xff;
+
+export class LegacyIndex {
+  readonly #index: KeyIndex;
+  readonly #keyBits: number;
+  readonly #pace: Pace;
+  readonly #buckets = new Map<number, ItemGroup[]>();
+  #entryCount = 0;
+
+  /** @param index - Must be empty. */
+  constructor(index: KeyIndex, keyBits: number, pace: Pace) {
+    this.#index = index;
+    this.#keyBits = keyBits;
+    this.#pace = pace;
+  }
+
+  addEntries(kind: 'entries' | 'buckets', block: BinaryReader): void {
+    const reader = new BinaryReader(Buffer.from(block.raw(block.remaining)));
+    while (reader.remaining > 0) {
+      const bucket = reader.u16();
+      const bytes = reader.u32();
+      const fullBytes = kind === 'entries' ? reader.u32() : bytes;
+      if (fullBytes > bytes) throw new DecodeError('malformed bucket entries');
+      this.#addGroup(bucket, { format: COMPACT_FORMAT, bytes: reader.raw(bytes - fullBytes) });
+      this.#addGroup(bucket, { format: FULL_FORMAT, bytes: reader.raw(fullBytes) });
+    }
+  }
+
+  /** Skips stale names, which have no accepted entry. */
+  async addNames(kind: 'name-blocks' | 'names', block: BinaryReader): Promise<void> {
+    while (block.remaining > 0) {
+      if (kind === 'names') this.#addName(block.text(MAX_NAME_BYTES), block.hex(KEY_BYTES) as ObjectKey);
+      else this.#addNameBlock(new BinaryReader(block.bytes(block.remaining)));
+      await this.#pause();
+    }
+  }
+
+  /** Copies the entries without a name: promises, and registers that the log removes after the checkpoint. */
+  async finish(): Promise<void> {
+    for (const [bucket, groups] of this.#buckets) {
+      const prefix = bucket.toString(16).padStart(4, '0');
+      for (const group of groups) {
+        const { format, bytes } = group;
+        for (let at = 0; at < bytes.length; at += SUFFIX_BYTES + format.bytes)
+          if (!isCopied(group, at))
+            this.#copy(group, at, (prefix + bytes.toString('hex', at, at + SUFFIX_BYTES)) as ObjectKey, '');
+      }
+      await this.#pause();
+    }
+  }
+
+  #pause(): Promise<void> | null {
+    return this.#pace(this.#index.totals.registers / Math.max(1, this.#entryCount));
+  }
+
+  #addGroup(bucket: number, group: ItemGroup): void {
+    const count = group.bytes.length / (SUFFIX_BYTES + group.format.bytes);
+    if (!Number.isInteger(count)) throw new DecodeError('malformed bucket entries');
+    this.#entryCount += count;
+    if (count > 0) this.#buckets.set(bucket, [...(this.#buckets.get(bucket) ?? []), group]);
+  }
+
+  #addNameBlock(reader: BinaryReader): void {
+    const bytes = Buffer.allocUnsafe(MAX_NAME_BYTES);
+    while (reader.remaining > 0) {
+      const shared = readVarint(reader);
+      const header = readVarint(reader);
+      const name = bytes.toString('utf8', 0, shared + reader.raw(header >>> 1).copy(bytes, shared));
+      this.#addName(
+        name,
+        (header & 1) === 0 ? computeObjectKey(name, this.#keyBits) : (reader.hex(KEY_BYTES) as ObjectKey),
+      );
+    }
+  }
+
+  #addName(name: string, key: ObjectKey): void {
+    const suffix = Buffer.from(key.slice(4), 'hex');
+    for (const group of this.#buckets.get(keyToBucket(key)) ?? []) {
+      const at = findItem(group, suffix);
+      if (at !== null && !isCopied(group, at)) this.#copy(group, at, key, name);
+    }
+  }
+
+  #copy({ format, bytes }: ItemGroup, at: number, key: ObjectKey, name: string): void {
+    const index = this.#index;
+    const entry = readEntry(format, bytes, at + SUFFIX_BYTES, index.nodeIds);
+    bytes[at + SUFFIX_BYTES + format.kind] = COPIED;
+    index.runOnMemtables(() => index.put(key, entry, entry.kind === 'none' ? '' : name));
+  }
+}
+
+function isCopied({ format, bytes }: ItemGroup, at: number): boolean {
+  return bytes[at + SUFFIX_BYTES + format.kind] === COPIED;
+}
+
+/** Returns the offset of the item with this key suffix, or null. */
+function findItem({ format, bytes }: ItemGroup, suffix: Buffer): number | null {
+  const itemBytes = SUFFIX_BYTES + format.bytes;
+  let low = 0;
+  let high = bytes.length / itemBytes;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    const order = suffix.compare(bytes, middle * itemBytes, middle * itemBytes + SUFFIX_BYTES);
+    if (order === 0) return middle * itemBytes;
+    if (order > 0) low = middle + 1;
+    else high = middle;
+  }
+  return null;
+}
+
+function readVarint(reader: BinaryReader): number {
+  const first = reader.u8();
+  return first < 0x80 ? first : ((first & 0x7f) << 8) | reader.u8();
+}

@@ -1,0 +1,33 @@
+/** The location of the index tables, and the division of their memory. */
+import { TABLE_TUNING, type TableSetOptions, type TableTuning } from '../tables/table-set.ts';
+
+export interface IndexTuning {
+  /** Memory for the block cache and the memtables. It does not limit the number of keys. */
+  readonly indexBytesMax: number;
+  /** Test only: makes a small store flush and merge. */
+  readonly tables?: TableTuning | undefined;
+}
+
+/** Bounds the records that a start replays: about 150,000 new keys. */
+const MAX_MEMTABLE_BYTES = 32 * 1024 * 1024;
+const MEMTABLE_FRACTION = 1 / 8;
+
+/** Returns the size at which the memtables are flushed. The next ones fill meanwhile. */
+export function getMemtableLimit({ indexBytesMax }: IndexTuning): number {
+  return Math.min(MAX_MEMTABLE_BYTES, indexBytesMax * MEMTABLE_FRACTION);
+}
+
+export function getIndexDirectory(logDirectory: string): string {
+  return `${logDirectory}/index`;
+}
+
+export function buildTableOptions(logDirectory: string, salt: Buffer, tuning: IndexTuning): TableSetOptions {
+  return {
+    ...(tuning.tables ?? TABLE_TUNING),
+    directory: getIndexDirectory(logDirectory),
+    salt,
+    cacheBytes: tuning.indexBytesMax - 2 * getMemtableLimit(tuning),
+    // By key, and by name.
+    tables: [{ hasFilter: true }, { hasFilter: false }],
+  };
+}

@@ -1,0 +1,123 @@
+/** Reads the registers of token ranges. See the methods of the same names in `RegisterStore`. */
+import { getKeyPosition, MAX_KEY_BITS, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { KeyBallot, RegisterStore, RegisterSummary, ScanEntry, TombstoneEntry } from '../register-store.ts';
+import { positionToBucket, type InclusiveSpan } from './bucket-table.ts';
+import type { IndexEntry } from './entry-format.ts';
+import { visitIntervals } from './hash-intervals.ts';
+import { addDigest, BUCKETS_PER_PAGE, computeRegisterDigest, DIGEST_WORDS, PAGE_COUNT } from './hash-tree.ts';
+import type { EntryVisitor, KeyIndex } from './key-index.ts';
+
+/** The concrete type of `RegisterSummary.recordLocation`. */
+export interface RecordLocation {
+  readonly position: number;
+  readonly bytes: number;
+}
+
+type Spans = readonly InclusiveSpan[];
+
+export async function scan(
+  index: KeyIndex,
+  spans: Spans,
+  after: ObjectKey | null,
+  limit: number,
+): ReturnType<RegisterStore['scan']> {
+  const entries: ScanEntry[] = [];
+  const result = await walkSpans(index, spans, after, (entry) => {
+    if (entries.length === limit) return 'stop';
+    entries.push({ key: entry.key, ...toRegisterSummary(entry.decode()) });
+    return 'continue';
+  });
+  return { entries, isLast: result === 'end' };
+}
+
+export async function scanTombstones(
+  index: KeyIndex,
+  spans: Spans,
+  after: ObjectKey | null,
+  maxScanned: number,
+): ReturnType<RegisterStore['scanTombstones']> {
+  const entries: TombstoneEntry[] = [];
+  const promises: KeyBallot[] = [];
+  let remaining = maxScanned;
+  let last: ObjectKey | null = null;
+  const result = await walkSpans(index, spans, after, (entry) => {
+    if (remaining-- === 0) return 'stop';
+    if (remaining === 0) last = entry.key;
+    if (entry.kind === 'object') return 'continue';
+    const { kind, promised, accepted, version } = entry.decode();
+    if (kind === 'tombstone') entries.push({ key: entry.key, accepted, version });
+    else promises.push({ key: entry.key, ballot: promised });
+    return 'continue';
+  });
+  return { entries, promises, next: result === 'end' ? null : last };
+}
+
+/** Visits the keys after the cursor, clockwise. Skips discarded entries. */
+async function walkSpans(
+  index: KeyIndex,
+  spans: Spans,
+  after: ObjectKey | null,
+  visit: EntryVisitor,
+): Promise<'end' | 'stopped'> {
+  const position = after === null ? -1 : getKeyPosition(after, MAX_KEY_BITS);
+  const firstIndex = spans.findIndex(({ first, last }) => position >= first && position <= last);
+  const isHidden = index.discards.createFilter();
+  for (const [i, span] of spans.slice(Math.max(0, firstIndex)).entries()) {
+    const result = await index.walk(span, i === 0 ? after : null, (entry) =>
+      isHidden(entry) ? 'continue' : visit(entry),
+    );
+    if (result === 'stopped') return result;
+  }
+  return 'end';
+}
+
+export async function computeDigests(index: KeyIndex, spans: Spans, page: number | null): Promise<Uint32Array> {
+  const { tree, discards } = index;
+  if (spans.some((span) => discards.overlaps(span)))
+    throw new DhtError('DHT_ERR_NOT_READY', 'the hash tree still includes discarded registers');
+  const digests = new Uint32Array((page === null ? PAGE_COUNT : BUCKETS_PER_PAGE) * DIGEST_WORDS);
+  const toChildIndex = (bucket: number): number => (page === null ? bucket >>> 8 : bucket & 255);
+  const partials: InclusiveSpan[] = [];
+  visitIntervals(spans, page, {
+    visitPage: page === null ? (number) => tree.addPage(number, digests, number) : null,
+    visitBucket: (bucket) => tree.addBucket(bucket, digests, toChildIndex(bucket)),
+    visitPartialBucket: (span) => partials.push(span),
+  });
+  for (const span of partials) {
+    const bucket = positionToBucket(span.first);
+    if (tree.isBucketEmpty(bucket)) continue;
+    await index.walk(span, null, (entry) => {
+      if (entry.kind !== 'none')
+        addDigest(computeRegisterDigest(entry.key, entry.decode().accepted), 0, digests, toChildIndex(bucket));
+      return 'continue';
+    });
+  }
+  return digests;
+}
+
+export async function countObjects(index: KeyIndex, spans: Spans): Promise<number> {
+  const { tree } = index;
+  const partials: { readonly span: InclusiveSpan; readonly sign: number }[] = [];
+  let objects = 0;
+  visitIntervals(spans, null, {
+    visitPage: (page) => (objects += tree.countPageObjects(page)),
+    visitBucket: (bucket) => (objects += tree.countBucketObjects(bucket)),
+    visitPartialBucket: (span, sign) => partials.push({ span, sign }),
+  });
+  for (const { span, sign } of partials) {
+    if (tree.countBucketObjects(positionToBucket(span.first)) === 0) continue;
+    await index.walk(span, null, ({ kind, isHidden }) => {
+      if (kind === 'object' && !isHidden) objects += sign;
+      return 'continue';
+    });
+  }
+  return objects;
+}
+
+export function toRegisterSummary(entry: IndexEntry): RegisterSummary {
+  const { promised, accepted, version, kind, bodyId, size, hasWork, isHidden, recordAt, recordBytes } = entry;
+  const location: RecordLocation = { position: recordAt, bytes: recordBytes };
+  const dataShards = entry.shard?.dataShards ?? 1;
+  return { promised, accepted, version, kind, bodyId, size, dataShards, hasWork, isHidden, recordLocation: location };
+}
