@@ -9,7 +9,7 @@ import type { TableTuning } from './table-types.ts';
 /** Either of these forces a merge of all runs. */
 const MAX_MARKER_SHARE = 1 / 4;
 const MAX_ROWS_PER_KEY = 1.5;
-/** Sizes in a tier differ by at most the merge width to this power. Below 1, so that a merge's output leaves its tier. */
+/** Sizes in a tier differ by at most the merge width to this power. Below 1, so that the output leaves its tier. */
 const TIER_EXPONENT = 0.75;
 const MAX_UNFINISHED_MERGES = 4;
 /** A merge frees only whole files, so a run needs several, and they must be small on a full disk. */

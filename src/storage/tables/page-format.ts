@@ -10,7 +10,7 @@ import { crc32 } from '../../common/encoding/crc32.ts';
 export const PAGE_CRC_BYTES = 4;
 
 /** Bounds the time of `splicePage`, and its chance of a false match to one in a million. */
-const MAX_SPLICED_BYTES = 12;
+const MAX_SPLICED_BITS = 12;
 
 /** Consecutive pages of one file. */
 export interface Extent {
@@ -27,6 +27,16 @@ export function joinPayloads(pages: Buffer, pageBytes: number): Buffer {
   for (let at = 0; at < pages.length; at += pageBytes)
     payloads.push(pages.subarray(at, at + pageBytes - PAGE_CRC_BYTES));
   return Buffer.concat(payloads);
+}
+
+/** Stops once there are too many to splice. */
+function listDifferentBits(a: Buffer, b: Buffer): number[] {
+  const bits = [];
+  for (let at = 0; at < a.length && bits.length <= MAX_SPLICED_BITS; at++) {
+    const difference = (a[at] as number) ^ (b[at] as number);
+    for (let bit = 0; difference >> bit !== 0; bit++) if ((difference >> bit) & 1) bits.push(8 * at + bit);
+  }
+  return bits;
 }
 
 /** The page checksums of one file. */
@@ -84,14 +94,16 @@ export class PageCodec {
     return { firstPage, pageCount, bytes, lostPages, recovered };
   }
 
-  /** Recovers a page whose copies are damaged in a few different bytes, by trying their combinations. */
+  /** Recovers a page whose copies are damaged in a few different bits, by trying their combinations. */
   #splicePage(a: Buffer, b: Buffer, page: number): Buffer | null {
     if (a.length < this.pageBytes || b.length < this.pageBytes) return null;
-    const differences = [];
-    for (let at = 0; at < a.length; at++) if (a[at] !== b[at] && differences.push(at) > MAX_SPLICED_BYTES) return null;
+    const bits = listDifferentBits(a, b);
+    if (bits.length > MAX_SPLICED_BITS) return null;
     const candidate = Buffer.from(a);
-    for (let choice = 1; choice < 1 << differences.length; choice++) {
-      differences.forEach((at, i) => (candidate[at] = ((choice >> i) & 1 ? b : a)[at] as number));
+    for (let step = 1; step < 1 << bits.length; step++) {
+      // In Gray code order, each combination differs from the previous one in a single bit.
+      const bit = bits[31 - Math.clz32(step & -step)] as number;
+      (candidate[bit >> 3] as number) ^= 1 << (bit & 7);
       if (this.isIntact(candidate, page, 1)) return candidate;
     }
     return null;

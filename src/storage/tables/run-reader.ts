@@ -1,6 +1,6 @@
 /**
  * Searches runs without doing I/O. An operation that lacks a block returns `blocked` and leaves a request. The driver
- * supplies the pages and repeats the operation. Supplied pages are retained, so that it progresses even without a cache.
+ * supplies the pages and repeats the operation. Supplied pages are retained, so that it progresses without a cache.
  */
 import { BlockReader, REMOVED, type ValueSlice } from './block-format.ts';
 import { mayContain, selectFilterPage } from './bloom-filter.ts';

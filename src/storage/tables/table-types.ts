@@ -71,7 +71,7 @@ export type ScanOutcome = 'end' | 'stopped';
 /** Returns null if the file is missing or unreadable. */
 export type BlockingRead = (path: string, position: number, length: number) => Buffer | null;
 
-/** A sorted map. Keys and values have up to 4 KiB each, and the caller may reuse its buffers as soon as a call returns. */
+/** A sorted map. Keys and values have up to 4 KiB each. The caller may reuse its buffers as soon as a call returns. */
 export interface Table {
   put(key: Buffer, keyBytes: number, value: Buffer, valueBytes: number): void;
   remove(key: Buffer, keyBytes: number): void;
@@ -81,7 +81,7 @@ export interface Table {
   getFromMemtables(key: Buffer, keyBytes: number): Buffer | null;
   /**
    * Returns synchronously if no read is needed; that view is valid until the next call or `await`. A promise resolves
-   * with a copy of the value that the key has after the last read, or rejects with DHT_ERR_DATA_DAMAGED or a disk error.
+   * with a copy of the key's value after the last read, or rejects with DHT_ERR_DATA_DAMAGED or a disk error.
    */
   get(key: Buffer, keyBytes: number): Buffer | null | Promise<Buffer | null>;
   /**

@@ -1,3 +1,4 @@
+import { expect, test } from '@jest/globals';
 import type { Random } from '../../../../src/common/ports/random.ts';
 import type { Table } from '../../../../src/storage/tables/table-set.ts';
 import { decodeRow, type Rows, TableFixture, toBytes } from './table-fixture.ts';

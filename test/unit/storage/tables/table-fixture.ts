@@ -1,4 +1,5 @@
 /** A table set on the simulated disk, with a reference model. Keys and values are Latin-1 strings. */
+import { expect } from '@jest/globals';
 import type { Random } from '../../../../src/common/ports/random.ts';
 import {
   type BlockingRead,
