@@ -13,6 +13,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/kv/bodies/body-sweeper.ts',
     ['test/unit/kv/bodies/body-sweeper.test.ts'],
-    [['claims outlive their layout', '    this.#requireSettledLayout(epoch);', '']],
+    [['claims outlive their layout', 'this.#requireSettledLayout(epoch); return', 'return']],
   ),
 ];

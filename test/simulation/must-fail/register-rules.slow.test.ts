@@ -17,16 +17,16 @@ import { createSingleRangeLayout, ReplicaCluster } from '../../support/replica-c
 /** Each test disables one safety rule of the per-key Paxos register and expects a consistency violation. */
 const MAX_SEEDS = 1000;
 const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
-  replyAfterFsync: 793,
-  retryChecksPurgedHistory: 314,
+  replyAfterFsync: 102,
+  retryChecksPurgedHistory: 4,
   emptyDiskGetsNewId: 18,
-  readWriteBack: 78,
-  retainedCatchUp: 60,
+  readWriteBack: 11,
+  retainedCatchUp: 67,
   discardsStaleRanges: 423,
   epochFence: 91,
-  jointQuorum: 22,
-  requiresNewSetQuorum: 267,
-  purgeReconcilesReplicas: 12,
+  jointQuorum: 46,
+  requiresNewSetQuorum: 7,
+  purgeReconcilesReplicas: 13,
 };
 
 const historyEntry = (
