@@ -31,7 +31,6 @@ export async function openStore(directory: string, options: Partial<LocalStoreOp
       directory,
       name: '127.0.0.1:7001',
       keyBits: 48,
-      indexBytesMax: Infinity,
       bodies: BODY_LIMITS,
       resolveBeforeSync: false,
       unlinkBeforeSync: false,

@@ -14,8 +14,6 @@ import { DISK_BENCH } from './hardware/disk-bench.ts';
 import { runHardwareBench } from './hardware/hardware-bench.ts';
 import { isolateMounts } from './hardware/model-drive.ts';
 import { NETWORK_BENCH } from './hardware/network-bench.ts';
-import { runIndexMemoryBench } from './index-memory-bench.ts';
-import { runIndexWriteBench } from './index-write-bench.ts';
 import { runLogBench } from './log-bench.ts';
 import { MILLION_MEASUREMENTS, MIN_OBJECTS, runMillionBench, type MillionOptions } from './million-bench.ts';
 import { runObjectModelBench } from './object-model-bench.ts';
@@ -35,8 +33,6 @@ const build = (): void => void execSync('npm run --silent build', { stdio: 'inhe
 
 const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>> = {
   store: runStoreBench,
-  memory: runIndexMemoryBench,
-  index: runIndexWriteBench,
   log: runLogBench,
   codec: runCodecBench,
   peer: runPeerBench,

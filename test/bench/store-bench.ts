@@ -1,7 +1,7 @@
 /**
- * Benchmarks the local store on a real disk: durable 4 KiB appends, large bodies, the name index and the key
- * index. `stage` stores an uncommitted body; `promise` and `accept` are the two Paxos phases of a write. Write results
- * are compared with plain files using write and fdatasync.
+ * Benchmarks the local store on a real disk: durable 4 KiB appends and large bodies. `stage` stores an uncommitted
+ * body; `promise` and `accept` are the two Paxos phases of a write. Write results are compared with plain files using
+ * write and fdatasync.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
@@ -10,22 +10,14 @@ import path from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
 import type { LiveRecord } from '../../src/common/domain/registers/stored-object.ts';
-import { MAX_LIST_PAGE_SIZE } from '../../src/common/domain/limits.ts';
-import { computeObjectKey } from '../../src/common/domain/cluster/hasher.ts';
-import { NOTHING_ACCEPTED } from '../../src/storage/index/entry-format.ts';
-import { KeyIndex } from '../../src/storage/index/key-index.ts';
-import { NameIndex } from '../../src/storage/index/name-index.ts';
 import type { Report } from './report.ts';
 import { makeBallot, makeBodyId, makeKey, makeRecord, openStore } from './disk-store.ts';
 
 const SIZE = 4096;
 const SECONDS = Number(process.env['BENCH_SECONDS'] ?? 4) / 2;
 const WRITERS = [1, 16, 64];
-const INDEX_ENTRIES = 1_000_000;
-const LOOKUP_COUNT = 1_000_000;
 const BODY_FILE_BYTES = 64 * 1024 * 1024;
 const READ_BYTES = 1024 * 1024;
-const NAMES_ADDED = 200_000;
 
 const OPTIONS = { segmentBytes: 2 ** 26, recordCacheBytes: 2 ** 24, bodyCacheBytes: 2 ** 24, stagedBodiesMax: 100_000 };
 const BODY = randomBytes(SIZE);
@@ -61,8 +53,6 @@ export async function runStoreBench(report: Report): Promise<void> {
   } finally {
     await fs.rm(directory, { recursive: true, force: true });
   }
-  benchNames(report);
-  benchIndex(report);
 }
 
 /** Runs `writers` concurrent loops for a fixed time and returns steps per second. */
@@ -164,76 +154,4 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
     }));
   report({ label: 'store: read and verify in 1 MiB chunks, MB/s', value: readRate });
   await store.close();
-}
-
-function benchNames(report: Report): void {
-  const makeName = (n: number): string =>
-    `photos/2026/${((n * 7919) % INDEX_ENTRIES).toString().padStart(7, '0')}/original.x`;
-  const names = new NameIndex({ hashName: (name) => computeObjectKey(name, 48), isLive: () => true });
-  for (let n = 0; n < INDEX_ENTRIES; n++) names.add(makeName(n), computeObjectKey(makeName(n), 48));
-  const start = performance.now();
-  names.finishLoading();
-  report({
-    label: `name index: bulk sort of ${INDEX_ENTRIES} names, names/s`,
-    value: INDEX_ENTRIES / ((performance.now() - start) / 1000),
-  });
-  report({
-    label: `name index of ${INDEX_ENTRIES} names: inserts/s`,
-    value: measureRate(NAMES_ADDED, (n) => {
-      names.add(`${makeName(n * 13)}+`, computeObjectKey(`${makeName(n * 13)}+`, 48));
-    }),
-  });
-  report({
-    label: 'name index: bytes per 30-byte name',
-    value: names.bytes / (INDEX_ENTRIES + NAMES_ADDED),
-  });
-  report({
-    label: `name index: pages/s (${MAX_LIST_PAGE_SIZE} names each)`,
-    value: measureRate(1000, (n) => {
-      let remaining = MAX_LIST_PAGE_SIZE;
-      names.scan('photos/', { name: makeName(n * 997), isInclusive: true }, () =>
-        --remaining === 0 ? 'stop' : 'continue',
-      );
-    }),
-  });
-}
-
-function benchIndex(report: Report): void {
-  const keys = Array.from({ length: INDEX_ENTRIES }, (_, n) => makeKey(n));
-  globalThis.gc?.();
-  const before = process.memoryUsage();
-  const index = new KeyIndex();
-  const insertRate = measureRate(INDEX_ENTRIES, (n) => {
-    const key = keys[n];
-    if (key !== undefined)
-      index.setAccepted(key, {
-        ...NOTHING_ACCEPTED,
-        accepted: BALLOT,
-        kind: 'object',
-        recordAt: n,
-        bodyId: makeBodyId(n),
-        bodyAt: n,
-      });
-  });
-  globalThis.gc?.();
-  const after = process.memoryUsage();
-  report({ label: `key index of ${INDEX_ENTRIES} keys: inserts/s`, value: insertRate });
-  report({ label: 'key index: allocated bytes per key', value: index.allocatedBytes / INDEX_ENTRIES });
-  if (globalThis.gc !== undefined) {
-    const total = after.external + after.heapUsed - before.external - before.heapUsed;
-    report({ label: 'key index: heap and external bytes per key', value: total / INDEX_ENTRIES });
-  }
-  let foundCount = 0;
-  const lookupRate = measureRate(LOOKUP_COUNT, (n) => {
-    const key = keys[(n * 7919) % INDEX_ENTRIES];
-    if (key !== undefined && index.find(key) !== null) foundCount++;
-  });
-  if (foundCount !== LOOKUP_COUNT) throw new Error('the index lost keys');
-  report({ label: `key index of ${INDEX_ENTRIES} keys: lookups/s`, value: lookupRate });
-}
-
-function measureRate(count: number, step: (n: number) => void): number {
-  const start = performance.now();
-  for (let n = 0; n < count; n++) step(n);
-  return count / ((performance.now() - start) / 1000);
 }
