@@ -6,7 +6,7 @@ import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import type { Disk } from '../../src/common/ports/disk.ts';
 import { toNamedEntry } from '../../src/storage/index/name-walk.ts';
 import { toRegisterSummary } from '../../src/storage/index/range-walk.ts';
-import { EntryView } from '../../src/storage/index/row-format.ts';
+import { EntryView, WORK_PREFIX, type StoredEntry } from '../../src/storage/index/row-format.ts';
 import type { BlockingRead, Row } from '../../src/storage/tables/table-set.ts';
 
 type KeyReader = Pick<RegisterStore, 'getSummary' | 'hasBody' | 'hasPartialBody'>;
@@ -18,6 +18,10 @@ export interface StoreView extends KeyReader {
   describeAccepted(): string;
   /** Returns the accepted registers whose names have the prefix, in name order. */
   listNames(prefix?: string): readonly NamedEntry[];
+}
+
+export interface IndexRow extends StoredEntry {
+  readonly key: ObjectKey;
 }
 
 const WHOLE_RING = { from: 0, to: 0 } as TokenRange;
@@ -35,7 +39,7 @@ export function peek(store: KeyReader | null | undefined): StoreView | undefined
   // A fake store is its own view.
   if ('listRegisters' in store) return store as StoreView;
   const { state } = store as KeyReader & { readonly state: StoreState };
-  const read: BlockingRead = (...args) => assertDefined(disks.get(store), "the store's disk").peek(...args);
+  const read = createReader(store);
   return {
     getSummary: (key: ObjectKey) => state.index.peek(read, () => store.getSummary(key)),
     hasBody: (key, bodyId) => state.index.peek(read, () => store.hasBody(key, bodyId)),
@@ -51,6 +55,26 @@ export function peek(store: KeyReader | null | undefined): StoreView | undefined
       ),
     listNames: (prefix = '') => listNames(state, read, prefix),
   };
+}
+
+/** Returns the rows of one part of the index, including discarded ones. */
+export function peekRows(store: { readonly state: StoreState }, part: 'keys' | 'names' | 'work'): IndexRow[] {
+  const { tables, nodeIds } = store.state.index;
+  const view = new EntryView(nodeIds, part === 'keys' ? 'keys' : 'names');
+  const rows: IndexRow[] = [];
+  const visit = (row: Row): boolean => {
+    const { key, name, generation } = view.moveTo(row);
+    rows.push({ key, name, generation, entry: view.decode() });
+    return true;
+  };
+  const start = part === 'work' ? Buffer.of(WORK_PREFIX) : Buffer.alloc(0);
+  const end = part === 'names' ? Buffer.of(WORK_PREFIX) : null;
+  tables.tables[part === 'keys' ? 0 : 1]?.peekRange(start, end, visit, createReader(store));
+  return rows;
+}
+
+function createReader(store: object): BlockingRead {
+  return (...args) => assertDefined(disks.get(store), "the store's disk").peek(...args);
 }
 
 function listRegisters(state: StoreState, read: BlockingRead, range: TokenRange): ScanEntry[] {

@@ -32,7 +32,14 @@ import type { CorruptLogStartupOptions } from './startup/corrupt-log-startup.ts'
 
 export type StoreTuning = Pick<
   LocalStoreOptions,
-  'segmentBytes' | 'recordCacheBytes' | 'bodyCacheBytes' | 'stagedBodiesMax' | 'indexBytesMax' | 'maintenance' | 'space'
+  | 'segmentBytes'
+  | 'recordCacheBytes'
+  | 'bodyCacheBytes'
+  | 'stagedBodiesMax'
+  | 'indexBytesMax'
+  | 'tables'
+  | 'maintenance'
+  | 'space'
 >;
 
 export interface NodeTuning extends BackgroundRateOptions {

@@ -66,7 +66,14 @@ import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import { between, chance, pick, type SimRandom } from './sim-random.ts';
-import { codesSmallBodies, FAST_SWEEPERS, getInventoryLimits, SMALL_CACHES, toRingOptions } from './sim-tuning.ts';
+import {
+  drawTinyIndex,
+  codesSmallBodies,
+  FAST_SWEEPERS,
+  getInventoryLimits,
+  SMALL_CACHES,
+  toRingOptions,
+} from './sim-tuning.ts';
 import { Simulation } from './simulation.ts';
 import { peek } from '../../support/peek.ts';
 
@@ -165,7 +172,8 @@ class DamageRun {
       this.#count('unpredictable loss');
       this.#checkChunks();
     }
-    this.#cluster.stopChecks();
+    this.#cluster.finishChecks();
+    Object.assign(this.counts, this.#cluster.indexCounts);
   }
 
   async #runPhases(): Promise<void> {
@@ -179,6 +187,7 @@ class DamageRun {
     for (let i = 0; i < OBJECTS; i++) this.#objects.push(await this.#store());
     for (const name of SMALL_KEYS) await this.#writeSmall(name);
     await this.#waitForRepair();
+    void this.#cluster.injectIndexFaults();
     for (let round = 0; round < ROUNDS && !this.#sim.hasFailed(); round++) await this.#runRound();
     if (this.#cluster.nodes().length >= 3 && !this.#sim.hasFailed())
       await this.#changeMembers(() => this.#replaceDisk());
@@ -755,6 +764,7 @@ function createCluster(
       store: {
         ...store,
         ...SMALL_CACHES,
+        ...drawTinyIndex(sim.seed),
         segmentBytes: 2 ** 14,
         // Damage takes effect at once.
         recordCacheBytes: 0,

@@ -22,6 +22,7 @@ import { checkConvergence } from './checkers/convergence.ts';
 import { checkMajorityVersion } from './checkers/majority-version.ts';
 import { checkDurability } from './checkers/durability.ts';
 import { findGarbage } from './checkers/orphaned-files.ts';
+import { INDEX_EVENTS } from './checkers/indexes.ts';
 import { checkLinearizability } from './checkers/linearizability.ts';
 import { checkListing } from './checkers/listings.ts';
 import { findUnsettledLogs } from './checkers/log-space.ts';
@@ -188,6 +189,7 @@ export class FullNodeRun {
       ...faults,
       ...this.#workload.counts,
       ...Object.entries(this.#cluster.shards.coverage.counts),
+      ...Object.entries(this.#cluster.indexCounts),
       ['layouts', this.#cluster.layouts.count()],
       ['liveness mode runs', this.#livenessRuns],
       ['disasters', this.#disasters],
@@ -195,6 +197,7 @@ export class FullNodeRun {
     ]);
     if (faults.has('crash') || faults.has('crash-all')) counts.set('runs with a crash', 1);
     if (faults.has('join') || faults.has('leave')) counts.set('runs with a layout change', 1);
+    if (INDEX_EVENTS.every((event) => counts.get(event) !== 0)) counts.set('runs with all index events', 1);
     return { ...result, counts };
   }
 
@@ -203,6 +206,7 @@ export class FullNodeRun {
     this.#boot(plan.initialNodes);
     if (!(await this.#waitForQuiescence(this.#options.bootMsMax, 'started'))) return;
     const bootLayouts = this.#cluster.layoutSizes.length;
+    void this.#cluster.injectIndexFaults();
     await Promise.all([this.#workload.run(), this.#faults.run(plan)]);
     this.#faults.finish();
     if (plan.livenessMode !== null) await this.#runLivenessMode(plan.livenessMode);
@@ -219,7 +223,7 @@ export class FullNodeRun {
     this.#checkHistory();
     if (plan.disaster !== null && !this.#sim.hasFailed()) await this.#runDisaster(plan.disaster);
     if (this.#sim.hasFailed()) return;
-    this.#cluster.stopChecks();
+    this.#cluster.finishChecks();
     await Promise.all(this.#cluster.nodes().map((node) => node.stop()));
   }
 

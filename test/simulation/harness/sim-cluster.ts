@@ -10,20 +10,24 @@ import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
 import type { NodeView } from '../../../src/node/status/node-service.ts';
 import type { Timer } from '../../../src/common/ports/clock.ts';
+import { checkIndex, IndexCoverage } from './checkers/indexes.ts';
 import { LayoutChecker } from './checkers/layouts.ts';
 import { RegisterChecker } from './checkers/registers.ts';
 import { checkReplicaSets } from './checkers/replica-sets.ts';
 import { SlotChecker } from './checkers/slots.ts';
 import { describeUnfinishedRecoding, ShardChecker } from './checkers/shards.ts';
+import { damageIndexCopy } from './index-damage.ts';
 import type { SimDiskOptions } from './sim-disk.ts';
 import { SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
 import type { SimNodeConfig, NodeInstance, StartInstance } from './sim-node.ts';
 import { SimNode } from './sim-node.ts';
+import { between, chance } from './sim-random.ts';
 import type { Simulation } from './simulation.ts';
 import type { Gateway } from './workload.ts';
 
 const CHECK_INTERVAL_MS = 100;
+const INDEX_FAULTS_PER_RUN = 40;
 const RECODING_TIMEOUT_MS = 120_000;
 /** Connection limit per peer (invariant I21). Counts inbound, outbound and replayed connections. */
 const CONNECTIONS_PER_NODE = 30;
@@ -44,6 +48,8 @@ export class SimCluster {
   /** The member count of each layout so far. */
   readonly layoutSizes: number[] = [];
   readonly #registerChecker: RegisterChecker;
+  readonly #indexes = new IndexCoverage();
+  readonly #indexFaults: Record<string, number> = {};
   readonly #slots = new SlotChecker();
   readonly #replicationFactors = new Set<number>();
   readonly #deps: SimClusterDeps;
@@ -84,7 +90,11 @@ export class SimCluster {
         disk,
         latencies,
         attachment,
-        startInstance: (adapters, config) => startInstance({ ...adapters, meter: this.shards.coverage.meter }, config),
+        startInstance: async (adapters, config) => {
+          const instance = await startInstance({ ...adapters, meter: this.shards.coverage.meter }, config);
+          this.#indexes.track(name, instance.store);
+          return instance;
+        },
         listNodeNames: () => this.nodes().map((other) => other.name),
       },
       nodeConfig,
@@ -162,6 +172,33 @@ export class SimCluster {
     if (!(await sim.waitUntil(() => sim.hasFailed() || describePending() === null, RECODING_TIMEOUT_MS, 200)))
       sim.fail(`the recoding does not finish: ${describePending() ?? ''}`);
     return !sim.hasFailed();
+  }
+
+  get indexCounts(): Record<string, number> {
+    return { ...this.#indexes.counts, ...this.#indexFaults };
+  }
+
+  /** On half of the seeds, damages single copies of index files during the next 20 seconds or so. */
+  async injectIndexFaults(): Promise<void> {
+    const { sim } = this.#deps;
+    const random = sim.random.fork('index faults');
+    if (chance(random, 0.5)) return;
+    for (let i = 0; i < INDEX_FAULTS_PER_RUN; i++) {
+      await sim.clock.sleep(between(random, 0, 1_000));
+      const victim = random.intBelow(this.#nodes.length);
+      const { name, disk } = this.#nodes[victim] as SimNode;
+      const damage = damageIndexCopy(random, disk, (sim.seed + victim) % 2 === 0 ? 'a' : 'b');
+      if (damage === null) continue;
+      sim.note(name, `${damage.fault}: ${damage.path}`);
+      this.#indexFaults[damage.fault] = (this.#indexFaults[damage.fault] ?? 0) + 1;
+    }
+  }
+
+  /** Checks the index of every running node, and stops the periodic checks. */
+  finishChecks(): void {
+    for (const instance of this.programs())
+      for (const violation of checkIndex(formatAddress(instance), instance.store)) this.#deps.sim.fail(violation);
+    this.stopChecks();
   }
 
   stopChecks(): void {

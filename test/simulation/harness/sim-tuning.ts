@@ -11,6 +11,7 @@ import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES, STAGING_TTL_MS } from '../
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { RingOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
+import type { IndexTuning } from '../../../src/storage/index/index-tables.ts';
 import { pick, SimRandom } from './sim-random.ts';
 
 /** Small codes are drawn more often, because they run faster and have the least to spare. */
@@ -34,6 +35,18 @@ export const SIM_BODIES: BodyLimits = {
 
 /** Each start of a node allocates its caches. At their usual size, a few starts cause a full garbage collection. */
 export const SMALL_CACHES = { recordCacheBytes: 2 ** 19, bodyCacheBytes: 2 ** 20 };
+
+/**
+ * Returns an index so small that every run flushes, merges and evicts.
+ *
+ * @param scale - At 1, a memtable holds about two keys. Workloads with many keys use more, to stay fast.
+ */
+export function drawTinyIndex(seed: number, scale = 1): IndexTuning {
+  const random = new SimRandom(`seed ${seed}`).fork('index');
+  const blockBytes = pick(random, [512, 1024]);
+  const tables = { blockBytes, fileBytes: scale * blockBytes, mergeWidth: pick(random, [2, 2, 3]) };
+  return { indexBytesMax: scale * 3072, tables };
+}
 
 /** Makes sweeps race with writes and faults. */
 export const FAST_SWEEPERS = {

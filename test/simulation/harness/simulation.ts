@@ -6,8 +6,9 @@
  * them in batches of 64 reduces the cost per event from 0.9 to 0.18 microseconds.
  *
  * A run ends when its main routine returns. It fails on an invariant violation, an exception in an event, a deadlock,
- * or an exceeded time or event limit.
+ * an exceeded time or event limit, or a failed assertion, even if that is caught.
  */
+import { AssertionFailure } from '../../../src/common/domain/errors/assert.ts';
 import { EventQueue } from './event-queue.ts';
 import { SimClock } from './sim-clock.ts';
 import { SimRandom } from './sim-random.ts';
@@ -134,11 +135,16 @@ export class Simulation {
     if (this.#hasEnded) return;
     const run = event.run as () => void;
     event.run = null;
+    AssertionFailure.observer = this.#onAssertionFailure;
     try {
       run();
     } catch (error) {
       this.#abort(`an event threw ${formatErrorStack(error)}`);
     }
+  };
+
+  readonly #onAssertionFailure = (failure: AssertionFailure): void => {
+    this.fail(`an assertion failed: ${formatErrorStack(failure)}`);
   };
 
   #abort(text: string): void {
@@ -149,6 +155,7 @@ export class Simulation {
 
   #finish(): void {
     this.#hasEnded = true;
+    AssertionFailure.observer = null;
     this.#resolveCompletion();
   }
 }

@@ -17,6 +17,7 @@ import { addTopologyChanges, type FaultPlanOptions } from './fault-plan.ts';
 import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
 import {
+  drawTinyIndex,
   changesCode,
   codesSmallBodies,
   FAST_RECODER,
@@ -119,7 +120,7 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
         recordCacheBytes: 2 ** 12,
         bodyCacheBytes: 2 ** 18,
         stagedBodiesMax: 1000,
-        indexBytesMax: 2 ** 20,
+        ...drawTinyIndex(seed),
         maintenance: { checkpointBytes: 2 ** 14, minLiveFraction: 0.5, bytesPerSecond: 2 ** 24, settleMs: 500 },
         space: SIM_SPACE,
       },

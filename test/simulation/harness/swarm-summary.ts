@@ -1,6 +1,8 @@
 /** Aggregates the counters of many simulation runs. A zero count for an expected event is a coverage gap. */
+import { INDEX_EVENTS } from './checkers/indexes.ts';
 import { FAULT_KINDS } from './fault.ts';
 import type { FullNodeRunResult } from './full-node-run.ts';
+import { INDEX_FAULTS } from './index-damage.ts';
 
 /** Counter names ("operation outcome") that must each be nonzero after a large set of runs. */
 const EXPECTED_OUTCOMES: readonly string[] = [
@@ -45,7 +47,9 @@ export function addTotals(a: SwarmTotals, b: SwarmTotals): SwarmTotals {
 
 /** Returns the faults and expected outcomes that never occurred. */
 export function findCoverageGaps(totals: SwarmTotals): readonly string[] {
-  return [...FAULT_KINDS, ...EXPECTED_OUTCOMES].filter((name) => (totals.counts[name] ?? 0) === 0);
+  return [...FAULT_KINDS, ...INDEX_FAULTS, ...INDEX_EVENTS, ...EXPECTED_OUTCOMES].filter(
+    (name) => (totals.counts[name] ?? 0) === 0,
+  );
 }
 
 export function formatTotals(totals: SwarmTotals): string {

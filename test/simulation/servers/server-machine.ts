@@ -32,9 +32,12 @@ import { ProcessGate } from '../harness/process-gate.ts';
 import { ProcessNetwork } from '../harness/process-network.ts';
 import { createSystemError } from '../harness/sim-error.ts';
 import { SimLog } from '../harness/sim-log.ts';
+import type { IndexCoverage } from '../harness/checkers/indexes.ts';
 import { SIM_METER } from '../harness/sim-meter.ts';
 import type { SimNetwork } from '../harness/sim-network.ts';
+import { drawTinyIndex } from '../harness/sim-tuning.ts';
 import { formatErrorStack, type Simulation } from '../harness/simulation.ts';
+import { registerDisk } from '../../support/peek.ts';
 import type { ServerDrive } from './server-drive.ts';
 
 const VARIABLES = { MINIO_ROOT_USER: 'admin', MINIO_ROOT_PASSWORD: 'password', DHT_TOKENS: '2', DHT_CANDIDATES: '2' };
@@ -54,6 +57,7 @@ export interface ServerWorld {
   readonly sim: Simulation;
   readonly network: SimNetwork;
   readonly dns: Map<string, ServerMachine>;
+  readonly indexes: IndexCoverage;
   /** Called after each change that a supervisor makes to a drive. */
   readonly onDriveWrite: (machine: ServerMachine) => void;
   readonly onHeartbeat: (node: DhtNode, settings: NodeSettings) => void;
@@ -246,12 +250,13 @@ export class ServerMachine {
   ): Promise<DhtNode> {
     const { gate, clock, random, log } = process;
     const drive = this.#getDrive(settings.dataDir);
+    const disk = drive.boot(getNodeDirectory(settings.dataDir, settings));
     const node = await DhtNode.start(
       {
         ...process,
         log: log.child({ node: formatAddress(settings) }),
         random: random.fork(settings.dataDir),
-        disk: new ProcessDisk(drive.boot(getNodeDirectory(settings.dataDir, settings)), gate),
+        disk: new ProcessDisk(disk, gate),
         meter: SIM_METER,
         authorizeBootstrap: null,
         rules: ALL_RULES,
@@ -259,10 +264,12 @@ export class ServerMachine {
       {
         ...toNodeOptions(settings, options, getBindInterfaces(settings).listen, 'tls-psk', 1000),
         deployment: { command: 'server', isSupervised: true, manager: null },
-        tuning: TUNING,
+        tuning: { ...TUNING, store: { ...TUNING.store, ...drawTinyIndex(this.#world.sim.seed) } },
       },
     );
     void node.whenTerminated.then((it) => this.#world.sim.fail(`${this.id} terminated: ${JSON.stringify(it)}`));
+    registerDisk(node.store, disk);
+    this.#world.indexes.track(this.id + settings.dataDir, node.store);
     this.nodes.push(node);
     const sendHeartbeat = (): void => {
       this.#world.onHeartbeat(node, { ...settings, clusterSecret: settings.storedSecret ?? drive.secret });

@@ -9,6 +9,7 @@ import { getVolumeWeight } from '../../../src/common/domain/cluster/topology.ts'
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { buildPut } from '../../support/builders.ts';
 import { put } from '../../support/conditional-writes.ts';
+import { checkIndex, IndexCoverage } from '../harness/checkers/indexes.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import { chance, pick, shuffled, type SimRandom } from '../harness/sim-random.ts';
 import { Simulation } from '../harness/simulation.ts';
@@ -24,6 +25,7 @@ export class ServerRun implements ServerWorld {
   readonly sim: Simulation;
   readonly network: SimNetwork;
   readonly dns = new Map<string, ServerMachine>();
+  readonly indexes = new IndexCoverage();
   readonly random: SimRandom;
   readonly machines: ServerMachine[] = [];
   /** The chance that a machine crashes after a change to a drive. */
@@ -44,7 +46,11 @@ export class ServerRun implements ServerWorld {
 
   /** Returns the first violation with the end of the transcript, or null. */
   async run(main: (run: ServerRun) => Promise<void>): Promise<string | null> {
-    const { violations, lines } = await this.sim.run(() => main(this));
+    const { violations, lines } = await this.sim.run(async () => {
+      await main(this);
+      for (const { id, nodes } of this.machines)
+        for (const violation of nodes.flatMap(({ store }) => checkIndex(id, store))) this.sim.fail(violation);
+    });
     return violations[0] === undefined ? null : [violations[0], ...lines.slice(-60)].join('\n');
   }
 

@@ -63,6 +63,7 @@ describe('the full-node simulation', () => {
       expect(totals.seeds).toBe(SEEDS);
       expect(totals.counts['runs with a crash']).toBe(SEEDS);
       expect(totals.counts['runs with a layout change']).toBe(SEEDS);
+      expect(totals.counts['runs with all index events']).toBe(SEEDS);
       if (IS_LONG_RUN) expect(findCoverageGaps(totals)).toEqual([]);
     },
     SWARM_TIMEOUT_MS,

@@ -13,6 +13,7 @@ import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import {
+  drawTinyIndex,
   codesSmallBodies,
   FAST_RECODER,
   FAST_SWEEPERS,
@@ -91,6 +92,7 @@ export class HostCluster {
       ring: { keyBits: KEY_BITS, ...redundancy, tokensPerNode: 2, candidatesPerToken: 4 },
       tuning: {
         ...tuning,
+        store: { ...tuning.store, ...drawTinyIndex(sim.seed, 2) },
         bodies: {
           ...BODIES,
           ...getInventoryLimits(sim.seed),

@@ -123,7 +123,8 @@ class HostRun {
     await this.#scenarios[fault]();
     await this.#heal();
     this.#oracle.stop();
-    this.#hosts.cluster.stopChecks();
+    this.#hosts.cluster.finishChecks();
+    Object.assign(this.counts, this.#hosts.cluster.indexCounts);
   }
 
   /** Destroys a host or zone soon after `prepare`, at a random instant or at an acknowledgment. */

@@ -35,6 +35,7 @@ import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 
 const TIMEOUT_MS = 60_000;
 const POLL_MS = 50;
+const INDEX_SCALE = 10;
 /** A part in another partition than its upload stays if no snapshot has that upload. */
 const SPREAD_PART = /#[0-9a-f]\0/;
 
@@ -81,10 +82,8 @@ class RestoreRun {
     this.#sim = sim;
     this.#plan = createRestorePlan(sim.random.fork('faults'), code && getCodeWidth(code));
     const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
-    this.#cluster = createCluster(sim, network, code, {
-      ...FAST_SWEEPERS.shardSweeper,
-      retentionMs: getRetentionMs(this.#plan),
-    });
+    const shardSweeper = { ...FAST_SWEEPERS.shardSweeper, retentionMs: getRetentionMs(this.#plan) };
+    this.#cluster = createCluster(sim, network, code, shardSweeper, INDEX_SCALE);
     this.#workload = new RestoreWorkload(sim, () => this.#listModels(), code !== null);
     this.faults = new FaultRunner({
       sim,
@@ -111,6 +110,7 @@ class RestoreRun {
     while (this.#nextPort <= this.#plan.initialNodes) this.#addNode();
     await this.#waitUntilServing();
     await workload.createBuckets();
+    void this.#cluster.injectIndexFaults();
     await Promise.all([this.#injectFaults(), workload.run()]);
     await this.#waitUntilServing();
     this.counts.versions = await workload.check();
@@ -125,7 +125,8 @@ class RestoreRun {
     for await (const { name } of scanRecords(registers, { prefix: ROW_PREFIX, limit: 100 }))
       if (!SPREAD_PART.test(name)) throw new Violation(`I31: leaked ${JSON.stringify(name)}`);
     await this.#checkShards(findGarbage);
-    this.#cluster.stopChecks();
+    this.#cluster.finishChecks();
+    Object.assign(this.counts, this.#cluster.indexCounts);
   }
 
   /** A deep check also compares the shards that the restore has rebuilt. */

@@ -15,7 +15,14 @@ import { SimCluster } from '../sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { between, pick, type SimRandom } from '../sim-random.ts';
-import { drawTargetCode, FAST_RECODER, FAST_SWEEPERS, SMALL_CACHES, toRingOptions } from '../sim-tuning.ts';
+import {
+  drawTinyIndex,
+  drawTargetCode,
+  FAST_RECODER,
+  FAST_SWEEPERS,
+  SMALL_CACHES,
+  toRingOptions,
+} from '../sim-tuning.ts';
 import { Simulation } from '../simulation.ts';
 import { countEvents, runFinalChecks } from './final-checks.ts';
 import type { Endpoint } from './s3-client.ts';
@@ -88,13 +95,14 @@ class S3ClusterRun {
   }
 
   get counts(): Record<string, number> {
-    return { ...this.faultCounts, ...this.#cluster.shards.coverage.counts };
+    return { ...this.faultCounts, ...this.#cluster.shards.coverage.counts, ...this.#cluster.indexCounts };
   }
 
   async main(converts: boolean): Promise<void> {
     for (let port = 1; port <= this.#seeds.length; port++) this.#addNode(port);
     await this.#waitForQuiescence();
     await this.workload.createBucket();
+    void this.#cluster.injectIndexFaults();
     await Promise.all([
       this.workload.run().then(() => (this.#isWorkloadDone = true)),
       this.#injectFaults(),
@@ -111,7 +119,7 @@ class S3ClusterRun {
     ];
     if (!(await this.#sim.waitUntil(() => listGarbage().length === 0, GARBAGE_TIMEOUT_MS, 1_000)))
       this.#sim.fail(`I20: ${listGarbage().join(', ')}`);
-    this.#cluster.stopChecks();
+    this.#cluster.finishChecks();
   }
 
   #listEndpoints(): Endpoint[] {
@@ -227,6 +235,7 @@ export function createCluster(
   network: SimNetwork,
   code: ErasureCode | null = null,
   shardSweeper = FAST_SWEEPERS.shardSweeper,
+  indexScale = 3,
 ): SimCluster {
   const { space } = NODE_TUNING.store;
   const startInstance = createDhtInstance({
@@ -240,6 +249,7 @@ export function createCluster(
       store: {
         ...NODE_TUNING.store,
         ...SMALL_CACHES,
+        ...drawTinyIndex(sim.seed, indexScale),
         segmentBytes: 2 ** 20,
         space: { ...space, ballastBytes: 4096, ballastChunkBytes: 1024 },
       },

@@ -150,7 +150,8 @@ class SessionRun {
     ]);
     await this.#waitForQuiescence();
     await this.#checkRecreation();
-    this.#cluster.stopChecks();
+    this.#cluster.finishChecks();
+    Object.assign(this.counts, this.#cluster.indexCounts);
   }
 
   async #repeat(maxDelayMs: number, step: () => unknown): Promise<void> {

@@ -1,0 +1,30 @@
+/** Damages one of the two copies of an index file, which must change no reply. */
+import type { Random } from '../../../src/common/ports/random.ts';
+import type { SimDisk } from './sim-disk.ts';
+import { pick } from './sim-random.ts';
+
+export const INDEX_FAULTS = ['index bit flips', 'index files truncated', 'index files deleted'] as const;
+
+/**
+ * Returns null if the disk has no index files.
+ *
+ * @param copy - Must always be the same for a disk, because earlier damage may not be repaired yet.
+ */
+export function damageIndexCopy(
+  random: Random,
+  disk: SimDisk,
+  copy: 'a' | 'b',
+): { readonly fault: string; readonly path: string } | null {
+  const sizes = new Map(disk.files().filter(([path, size]) => path.includes('/index/') && size > 0));
+  const twin = copy === 'a' ? 'b' : 'a';
+  const files = [...sizes].filter(([path]) => path.endsWith(`.${copy}`) && sizes.has(path.slice(0, -1) + twin));
+  if (files.length === 0) return null;
+  const [path, size] = pick(random, files);
+  // Otherwise a power failure could take the twin of the first manifest.
+  disk.syncDirectory(path.slice(0, path.lastIndexOf('/')));
+  const fault = pick(random, INDEX_FAULTS);
+  if (fault === 'index bit flips') disk.flipBit(path, random.intBelow(size), random.intBelow(8));
+  else if (fault === 'index files truncated') disk.truncateFile(path, random.intBelow(size));
+  else disk.loseFile(path);
+  return { fault, path };
+}

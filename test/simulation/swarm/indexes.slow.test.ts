@@ -1,0 +1,39 @@
+import { expect, test } from '@jest/globals';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { INDEX_EVENTS } from '../harness/checkers/indexes.ts';
+import { runComponent, type ComponentRun } from '../harness/component-swarm.ts';
+import { INDEX_FAULTS } from '../harness/index-damage.ts';
+import { createSwarmRun } from '../harness/swarm-run.ts';
+import { grow, ServerRun } from '../servers/server-run.ts';
+
+/** Has index faults. */
+const SEED = 2;
+const WITH_FAULTS = [...INDEX_EVENTS, ...INDEX_FAULTS];
+
+async function runSwarm(): Promise<ComponentRun> {
+  const { violations, counts } = await createSwarmRun({ seed: SEED, linesMax: 0, rules: ALL_RULES }).run();
+  return { violation: violations[0] ?? null, counts: Object.fromEntries(counts) };
+}
+
+async function runServers(): Promise<ComponentRun> {
+  const run = new ServerRun(SEED);
+  return { violation: await run.run(grow), counts: run.indexes.counts };
+}
+
+test.each<[string, () => Promise<ComponentRun>, readonly string[]]>([
+  ['swarm', runSwarm, WITH_FAULTS],
+  ['damage', () => runComponent('damage', SEED), [...WITH_FAULTS, 'index repairedBlocks']],
+  ['s3-ring', () => runComponent('s3-ring', SEED), WITH_FAULTS],
+  ['restore', () => runComponent('restore', SEED), WITH_FAULTS],
+  ['hosts', () => runComponent('hosts', SEED), INDEX_EVENTS],
+  ['sessions', () => runComponent('sessions', SEED), INDEX_EVENTS],
+  ['servers', runServers, INDEX_EVENTS],
+])(
+  'the %s workload flushes, merges and evicts',
+  async (_, run, events) => {
+    const { violation, counts } = await run();
+    expect(violation).toBeNull();
+    expect(events.filter((event) => (counts[event] ?? 0) === 0)).toEqual([]);
+  },
+  120_000,
+);
