@@ -53,7 +53,7 @@ import { findInlineBodies, LocalBodies } from './bodies/local-bodies.ts';
 import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from './volume/identity-file.ts';
 import { WriteAheadLog } from './log/write-ahead-log.ts';
 import { getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
-import { ALL_POSITIONS } from './index/key-index.ts';
+import { ALL_POSITIONS, SKIP_GAPS } from './index/key-index.ts';
 import type { RecordLocation } from './index/range-walk.ts';
 import { closeRecovered } from './store-recovery.ts';
 import type { TableSet } from './tables/table-set.ts';
@@ -547,7 +547,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       next = key;
       return 'stop';
     };
-    await this.#state.index.walk(ALL_POSITIONS, after, visit, { onGap: () => undefined });
+    await this.#state.index.walk(ALL_POSITIONS, after, visit, SKIP_GAPS);
     return next;
   }
 
@@ -728,8 +728,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.hold(key, () => this.#bodies.readDamaged(key, bodyId, offset, length)).catch(throwReadError);
   }
 
-  scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
-    return this.#state.scan(range, after, limit);
+  scan(...args: Parameters<RegisterStore['scan']>): ReturnType<RegisterStore['scan']> {
+    return this.#state.scan(...args);
   }
 
   get revision(): number {
@@ -766,6 +766,16 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   checkCapacity(_key: ObjectKey, source: WriteOrigin): DhtError | null {
     return this.#spaceGuard.checkCapacity(source);
+  }
+
+  /** Whether part of the index is known to be lost in both copies. Requests that need it fail. */
+  get hasIndexGap(): boolean {
+    return this.#state.index.tables.hasLostRows;
+  }
+
+  /** Updates `hasIndexGap`, because media errors can be temporary. */
+  recheckIndexGaps(): Promise<void> {
+    return this.#state.index.tables.recheckLosses();
   }
 
   indexMemory(): IndexMemory {

@@ -15,7 +15,7 @@ import type { Log } from '../common/ports/log.ts';
 import type { SkippedLogRange } from '../common/ports/offline-salvage.ts';
 import { getRepairDirectory, getWholeSize, listLinkIds, type BodyFileMetadata } from './bodies/body-format.ts';
 import { BodyVerifier } from './bodies/body-verifier.ts';
-import { openIfExists } from './bodies/disk-errors.ts';
+import { isOutOfSpace, openIfExists } from './bodies/disk-errors.ts';
 import { parseDisplacedFiles, type DisplacedFile } from './bodies/displaced-shards.ts';
 import { listBodyFiles, type StoredFile } from './bodies/stored-files.ts';
 import type { IndexEntry } from './index/entry-format.ts';
@@ -27,8 +27,16 @@ import type { BodyIdentity, DamagedChunk, NamedPage, RegisterSummary } from './r
 import { findIdentityCorrection, findLogCorrections, toReadOnlyDisk, type Corrections } from './salvage/corrections.ts';
 import { replayLossily, type SalvagedLog } from './salvage/lossy-replay.ts';
 import { reconstructIdentity } from './salvage/lost-identity.ts';
+import { scanForGaps } from './salvage/index-refill.ts';
+import { removeScratch, ScratchFullError, type ScratchSpace } from './salvage/scratch-space.ts';
 import type { TableSet } from './tables/table-set.ts';
-import { closeRecovered, recoverStore, type StoreRecoveryOutcome } from './store-recovery.ts';
+import {
+  closeRecovered,
+  recoverStore,
+  type StoreRecoveryDeps,
+  type StoreRecoveryOptions,
+  type StoreRecoveryOutcome,
+} from './store-recovery.ts';
 import { StoreState } from './store-state.ts';
 import { SystemCopyFile } from './system-copy-file.ts';
 import { catchDamaged, catchUnreadable, readWithRetry } from './unreadable.ts';
@@ -41,6 +49,8 @@ export interface ReadOnlyStoreDeps {
   readonly log: Log;
   /** The chunk size of a body file that has lost its footer, if it is not the default. */
   readonly chunkBytes?: number;
+  /** Without it, an index that must be built stays in memory. */
+  readonly allocateScratch?: () => ScratchSpace;
 }
 
 export type ReadOnlyOutcome =
@@ -86,7 +96,7 @@ export class ReadOnlyStore {
   readonly systemCopy: Pick<SystemCopyFile, 'readSlice'>;
   /** The damaged bytes that every read corrects. */
   readonly corrections: Corrections;
-  /** Whether the log or the identity file is unusable even with the corrections. */
+  /** Whether the log, the index or the identity file is unusable even with the corrections. */
   readonly isLossy: boolean;
   readonly skipped: readonly SkippedLogRange[];
   readonly overwrittenKeys: SalvagedLog['overwrittenKeys'];
@@ -96,6 +106,7 @@ export class ReadOnlyStore {
   readonly disk: Disk;
   readonly #deps: ReadOnlyStoreDeps;
   readonly #segments: LogSegments;
+  readonly #scratch: ScratchSpace | null;
   #displacedFiles: Promise<ReadonlyMap<BodyId, readonly DisplacedFile[]>> | undefined;
 
   /**
@@ -119,6 +130,7 @@ export class ReadOnlyStore {
     const minEnd = await readMinLogEnd(deps.disk, directory, identity);
     const stateOptions = { keyBits, stagedBodiesMax: MAX_STAGED_BODIES, bodies: BODY_LIMITS };
     const recoveryDeps = { ...deps, newState: (tables: TableSet) => new StoreState(stateOptions, tables) };
+    const scratch = deps.allocateScratch?.() ?? null;
     const log = {
       directory: `${directory}/${logName}`,
       keyBits,
@@ -126,32 +138,26 @@ export class ReadOnlyStore {
       minEnd,
       hasIndexTables: identity.hasIndexTables === true,
       indexBytesMax: INDEX_BYTES,
-      isReadOnly: true,
+      scratch,
     };
-    // Null if a segment cannot be opened.
-    const recover = (): Promise<StoreRecoveryOutcome | null> => readWithRetry(() => recoverStore(recoveryDeps, log));
-    let recovered = scope === 'startup' ? await recover() : null;
-    if (recovered === null || recovered.kind === 'corrupt') {
-      await findLogCorrections(deps.disk, log, corrections, (file) => {
-        deps.log.info('Scanning the log', { file });
-      });
-      recovered = await recover();
-    }
-    if (recovered?.kind === 'unsupported-version') return recovered;
-    const replayed =
-      recovered?.kind === 'recovered' && (!identity.hasLog || recovered.segments.last() !== null)
-        ? { ...recovered, skipped: [], overwrittenKeys: new Set<ObjectKey>(), isLossy: found.kind !== 'identity' }
-        : { ...(await replayLossily(recoveryDeps, log)), isLossy: true };
+    const request = { scope, corrections, hasLog: identity.hasLog };
+    const replayed = await replay(recoveryDeps, log, request).catch(async (error: unknown) => {
+      if (scratch === null) throw error;
+      await removeScratch(scratch);
+      throw isOutOfSpace(error) ? new ScratchFullError(scratch) : error;
+    });
+    if (replayed.kind === 'unsupported-version') return replayed;
+    const contents = { ...replayed, corrections, scratch, isLossy: replayed.isLossy || found.kind !== 'identity' };
     const member = replayed.state.node.layout?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     const named = { ...identity, name: identity.name || (member?.name ?? '') };
-    return { kind: 'opened', store: new ReadOnlyStore(deps, directory, named, { ...replayed, corrections }) };
+    return { kind: 'opened', store: new ReadOnlyStore(deps, directory, named, contents) };
   }
 
   private constructor(
     deps: ReadOnlyStoreDeps,
     directory: string,
     identity: Identity,
-    log: SalvagedLog & Pick<ReadOnlyStore, 'corrections' | 'isLossy'>,
+    log: SalvagedLog & Pick<ReadOnlyStore, 'corrections' | 'isLossy'> & { readonly scratch: ScratchSpace | null },
   ) {
     this.#deps = deps;
     this.disk = deps.disk;
@@ -159,6 +165,7 @@ export class ReadOnlyStore {
     this.identity = identity;
     this.state = log.state;
     this.#segments = log.segments;
+    this.#scratch = log.scratch;
     this.systemCopy = new SystemCopyFile(deps, directory);
     this.corrections = log.corrections;
     this.isLossy = log.isLossy;
@@ -253,8 +260,9 @@ export class ReadOnlyStore {
     return found.kind !== 'identity' || found.identity.bootCount !== this.identity.bootCount;
   }
 
-  close(): Promise<void> {
-    return closeRecovered({ state: this.state, segments: this.#segments });
+  async close(): Promise<void> {
+    await closeRecovered({ state: this.state, segments: this.#segments });
+    if (this.#scratch !== null) await removeScratch(this.#scratch);
   }
 
   /** Returns no bytes if the segment is missing or the sector is unreadable. */
@@ -291,6 +299,40 @@ export class ReadOnlyStore {
       close: () => file.close(),
     };
   }
+}
+
+interface ReplayRequest {
+  readonly scope: 'startup' | 'whole-log';
+  /** Receives the corrections of the log. */
+  readonly corrections: Corrections;
+  readonly hasLog: boolean;
+}
+
+type ReplayOutcome =
+  | (SalvagedLog & { readonly kind: 'recovered'; readonly isLossy: boolean })
+  | Extract<ReadOnlyOutcome, { kind: 'unsupported-version' }>;
+
+async function replay(
+  deps: StoreRecoveryDeps,
+  log: StoreRecoveryOptions,
+  { scope, corrections, hasLog }: ReplayRequest,
+): Promise<ReplayOutcome> {
+  // Null if a segment cannot be opened, or recovery needs a lost part of the index.
+  const recover = (): Promise<StoreRecoveryOutcome | null> =>
+    catchDamaged(readWithRetry(() => recoverStore(deps, log)));
+  let recovered = scope === 'startup' ? await recover() : null;
+  if (recovered === null || recovered.kind === 'corrupt') {
+    await findLogCorrections(deps.disk, log, corrections, (file) => deps.log.info('Scanning the log', { file }));
+    recovered = await recover();
+  }
+  if (recovered?.kind === 'unsupported-version') return recovered;
+  if (recovered?.kind === 'recovered') {
+    const isLogMissing = hasLog && recovered.segments.last() === null;
+    if (!isLogMissing && !(await scanForGaps(recovered.state.index.tables)))
+      return { ...recovered, skipped: [], overwrittenKeys: new Set<ObjectKey>(), isLossy: false };
+    await closeRecovered(recovered);
+  }
+  return { kind: 'recovered', ...(await replayLossily(deps, log)), isLossy: true };
 }
 
 function describesBody(metadata: BodyFileMetadata, { size, digest }: BodyIdentity): boolean {

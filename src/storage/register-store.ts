@@ -23,6 +23,9 @@ import type { Layout, LayoutSlot } from '../common/domain/cluster/layout.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/cluster/ring-position.ts';
 import type { ObjectRecord, RecordBody } from '../common/domain/registers/stored-object.ts';
 
+/** What a scan does at a lost part of the index. Only scans for work and tombstones skip it by default. */
+export type GapHandling = 'reject' | 'skip';
+
 export type { TokenRange };
 
 /** Immutable snapshot of a register's in-memory index entry. */
@@ -453,7 +456,7 @@ export interface RegisterStore {
    *
    * @throws DhtError if the index cannot be read.
    */
-  scan(range: TokenRange, after: ObjectKey | null, limit: number): Promise<ScanPage>;
+  scan(range: TokenRange, after: ObjectKey | null, limit: number, gaps?: GapHandling): Promise<ScanPage>;
   /**
    * Returns up to `limit` accepted registers whose names start with `prefix`, in UTF-8 byte order, beginning at `from`.
    * Includes hidden records. Not a snapshot: see `walkNames`.

@@ -18,7 +18,7 @@ import { formatCheckpointName, isUnfinishedCheckpoint, parseCheckpointName } fro
 import { loadCheckpoint, loadLegacyCheckpoint, type LoadedCheckpoint } from './checkpoint/checkpoint-reader.ts';
 import type { Checkpoint } from './checkpoint/checkpoint-writer.ts';
 import { IndexBuilder, type IndexBuilderDeps } from './index-builder.ts';
-import { buildTableOptions, getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
+import { buildTableOptions, getIndexDirectory, getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
 import { ALL_POSITIONS } from './index/key-index.ts';
 import type { LogEnd } from './log/write-ahead-log.ts';
 import { BODY_IN_FILE, parseSegmentName } from './log/log-format.ts';
@@ -26,6 +26,7 @@ import { recoverLog, type ApplyRecord, type BatchBytes, type LogCorruption } fro
 import type { LogSegments } from './log/log-segments.ts';
 import { measureSegmentUsage } from './log/segment-usage.ts';
 import { isSpoolName } from './log/spool.ts';
+import type { ScratchSpace } from './salvage/scratch-space.ts';
 import type { StoreState } from './store-state.ts';
 import { TableSet } from './tables/table-set.ts';
 
@@ -42,8 +43,8 @@ export interface StoreRecoveryOptions extends IndexTuning {
   readonly minEnd: number;
   /** See `Identity.hasIndexTables`. */
   readonly hasIndexTables: boolean;
-  /** Keeps the tables in memory if they must be built. */
-  readonly isReadOnly?: boolean;
+  /** Where to build tables if the directory is read-only. Null keeps them in memory. */
+  readonly scratch?: ScratchSpace | null;
 }
 
 export interface RecoveredStore {
@@ -104,16 +105,33 @@ export async function recoverStore(
   const base = await loadReplayBase(deps, options);
   if (base.kind !== 'loaded') return base;
   const { state, start, builder, corruption } = base;
-  const outcome = await replayLog(deps, options, base).catch(async (error: unknown) => {
-    await (builder?.fail(error) ?? state.index.tables.close());
-    throw error;
-  });
+  const obstacle = start === null ? await checkBeforeRebuild(deps, options) : null;
+  const outcome =
+    obstacle ??
+    (await replayLog(deps, options, base).catch(async (error: unknown) => {
+      await (builder?.fail(error) ?? state.index.tables.close());
+      throw error;
+    }));
   if (outcome.kind !== 'recovered') await (builder?.abort() ?? state.index.tables.close());
   if (outcome.kind !== 'corrupt' || corruption === null || start !== null) return outcome;
   return {
     ...corruption,
     detail: `${corruption.detail}; full log replay also failed: ${outcome.file}: ${outcome.detail}`,
   };
+}
+
+/** A build deletes the files of an index that has lost its checkpoint, so the log must be known to replace them. */
+async function checkBeforeRebuild(
+  { disk, clock }: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+): Promise<StoreRecoveryOutcome | null> {
+  if (!options.hasIndexTables || (await disk.list(getIndexDirectory(options.directory))).length === 0) return null;
+  const log = await recoverLog({ disk, retryDelay: createRetryDelay(clock) }, options, null, () => undefined);
+  if (log.kind !== 'recovered') return log;
+  await log.segments.close();
+  const offset = log.end.position;
+  const detail = 'the index has no checkpoint, and the end of the log is missing';
+  return offset < options.minEnd ? { kind: 'corrupt', file: options.directory, offset, detail } : null;
 }
 
 export async function closeRecovered({ segments, state }: Pick<RecoveredStore, 'segments' | 'state'>): Promise<void> {
@@ -173,18 +191,21 @@ async function openTables(
   return start.kind === 'corrupt' ? { ...start, file: tableOptions.directory } : start;
 }
 
-function createTables(
+export function createTables(
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
   needsCommit: boolean,
   cacheFraction = 1,
 ): { readonly state: StoreState; readonly builder: IndexBuilder } {
-  const { directory, salt, isReadOnly = false } = options;
+  const { directory, salt, scratch } = options;
   const tableOptions = buildTableOptions(directory, salt, options);
   const cacheBytes = Math.floor(tableOptions.cacheBytes * cacheFraction);
-  const state = deps.newState(TableSet.create(deps, { ...tableOptions, cacheBytes }));
-  const memtableBytesMax = isReadOnly ? Infinity : getMemtableLimit(options);
-  return { state, builder: new IndexBuilder(deps, { directory, memtableBytesMax, needsCommit }, state) };
+  const buildDeps = { ...deps, disk: scratch?.disk ?? deps.disk };
+  const location = scratch?.directory ?? tableOptions.directory;
+  const state = deps.newState(TableSet.create(buildDeps, { ...tableOptions, directory: location, cacheBytes }));
+  const memtableBytesMax = scratch === null ? Infinity : getMemtableLimit(options);
+  const target = scratch ? { directory: scratch.parent, needsCommit: true } : { directory, needsCommit };
+  return { state, builder: new IndexBuilder(buildDeps, { ...target, memtableBytesMax }, state) };
 }
 
 async function replayLog(

@@ -428,8 +428,8 @@ export class StoreState {
       .reduce(maxBallot);
   }
 
-  scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
-    return scan(this.index, this.toSpans([range]), after, limit);
+  scan(...[range, ...page]: Parameters<RegisterStore['scan']>): ReturnType<RegisterStore['scan']> {
+    return scan(this.index, this.toSpans([range]), ...page);
   }
 
   scanTombstones(

@@ -1,4 +1,5 @@
 /** Assembles the access to the data directories of stopped nodes, for `dht export` and `dht salvage`. */
+import { tmpdir } from 'node:os';
 import { resolve } from 'node:path';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -11,6 +12,7 @@ import { ServerEnvironment } from '../../compat/minio/server/server-environment.
 import { createOfflineRegisters } from '../../kv/offline/offline-registers.ts';
 import { salvageNode } from '../../kv/offline/salvage.ts';
 import { createRunningError, findDirectories, StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
+import type { ScratchSpace } from '../../storage/salvage/scratch-space.ts';
 import { Documents } from '../../documents/documents.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
 import { ExternalKey } from '../../model/encryption/external-key.ts';
@@ -53,14 +55,27 @@ async function* salvage(deps: OfflineExportDeps, path: string, options: SalvageO
   const directories = await findDirectories(disk, resolve(path));
   for (const directory of directories) if (await isDirectoryLocked(directory)) throw createRunningError(directory);
   for (const directory of directories) {
-    const result = await salvageNode({ ...deps, disk: createGuardedDisk(directory) }, directory, options);
-    const isCorrected = await correctSecret(deps, directory, options);
+    // The node's volume must have room for its index anyway. The fixed name lets a repeated run remove leftovers.
+    const allocateScratch = (): ScratchSpace =>
+      options.isDryRun ? allocateTemporary(deps) : { disk, parent: directory, directory: `${directory}/salvage-index` };
+    const nodeDeps = { ...deps, allocateScratch };
+    const result = await salvageNode({ ...nodeDeps, disk: createGuardedDisk(directory) }, directory, options);
+    const isCorrected = await correctSecret(nodeDeps, directory, options);
     yield isCorrected && result.outcome === 'intact' ? { ...result, outcome: 'corrected' } : result;
   }
 }
 
+function allocateTemporary({ random }: OfflineExportDeps): ScratchSpace {
+  const parent = resolve(tmpdir());
+  return { disk: new NodeDisk(), parent, directory: `${parent}/dht-index-${random.hex(16)}` };
+}
+
 /** Keeps no copy of the damaged file, which would reveal the secret. Returns whether there was a bit to correct. */
-async function correctSecret(deps: OfflineExportDeps, directory: string, options: SalvageOptions): Promise<boolean> {
+async function correctSecret(
+  deps: OfflineExportDeps & { readonly allocateScratch: () => ScratchSpace },
+  directory: string,
+  options: SalvageOptions,
+): Promise<boolean> {
   const disk = new NodeDisk();
   if ((await readLocalSecret(disk, directory)) === null) return false;
   let nodes: StoppedNodes;
@@ -102,7 +117,7 @@ async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptio
   const rootSecrets = rootSecretKey === null ? [] : [Buffer.from(rootSecretKey)];
   let secrets = clusterSecret === null ? rootSecrets : parseClusterSecret(clusterSecret).accepted;
   const nodes = await StoppedNodes.open(
-    { ...deps, disk: new NodeDisk(), isLocked: isDirectoryLocked },
+    { ...deps, disk: new NodeDisk(), isLocked: isDirectoryLocked, allocateScratch: () => allocateTemporary(deps) },
     options.directories.map((directory) => resolve(directory)),
   );
   const registers = createOfflineRegisters(nodes, deps.log);

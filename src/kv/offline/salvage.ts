@@ -38,6 +38,7 @@ import {
   removeUnfinishedLog,
   setBodiesAside,
 } from '../../storage/salvage/salvage-writer.ts';
+import { ScratchFullError } from '../../storage/salvage/scratch-space.ts';
 import { findUnexplainedBodies } from '../../storage/salvage/unexplained-bodies.ts';
 import {
   raiseFormat,
@@ -77,6 +78,7 @@ export async function salvageNode(
     const store = await openStore(deps, directory);
     return await new NodeSalvage(deps, store, options).run().finally(() => store.close());
   } catch (error) {
+    if (error instanceof ScratchFullError) throw error;
     if (!isOutOfSpace(error) && !(error instanceof DhtError && isOutOfSpace(error.cause))) throw error;
     throw new DhtError(
       'DHT_ERR_DISK_FULL',

@@ -12,6 +12,7 @@ import type { Disk } from '../../common/ports/disk.ts';
 import type { RingCoverage } from '../../common/ports/offline-export.ts';
 import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
+import { ScratchFullError } from '../../storage/salvage/scratch-space.ts';
 import { catchDamaged } from '../../storage/unreadable.ts';
 import { describeUnmigrated, hasIdentityFile, listLogs } from '../../storage/volume/identity-file.ts';
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
@@ -181,9 +182,10 @@ export async function findDirectories(disk: Disk, path: string): Promise<readonl
 
 async function openStore(deps: StoppedNodesDeps, directory: string): Promise<ReadOnlyStore | null> {
   deps.log.info('Loading the index', { directory });
-  const outcome = await ReadOnlyStore.open(deps, directory).catch(
-    (error: unknown) => ({ kind: 'corrupt', file: directory, detail: formatDiskError(error) }) as const,
-  );
+  const outcome = await ReadOnlyStore.open(deps, directory).catch((error: unknown) => {
+    if (error instanceof ScratchFullError) throw error;
+    return { kind: 'corrupt', file: directory, detail: formatDiskError(error) } as const;
+  });
   if (outcome.kind === 'unmigrated') throw createInvalidError(describeUnmigrated(directory));
   if (outcome.kind === 'unsupported-version')
     throw createInvalidError(`${directory} has format ${outcome.version}; use the release that wrote it`);

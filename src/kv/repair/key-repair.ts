@@ -155,7 +155,7 @@ export class KeyRepair {
     const { scanEntries } = this.#options;
     let foundCount = 0;
     for (let after: ObjectKey | null = null; !scope.isStopped;) {
-      const page = await store.scan(WHOLE_RING, after, scanEntries);
+      const page = await store.scan(WHOLE_RING, after, scanEntries, 'skip');
       const found = await this.#findBodiless(page.entries);
       foundCount += found.length;
       if (!found.every((key) => this.add(key, 'body', 0)) || page.isLast) break;

@@ -71,6 +71,7 @@ import type { NodeContext } from './node-context.ts';
 import { registerNodeCounters, type NodeCounters } from './metrics/node-counters.ts';
 import type { NodeEvents } from './node-events.ts';
 import { registerNodeGauges } from './metrics/node-gauges.ts';
+import { IndexGapMonitor } from './monitoring/index-gap-monitor.ts';
 import { NodeMonitor } from './monitoring/node-monitor.ts';
 import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
 import { NodeReplica } from './node-replica.ts';
@@ -157,7 +158,10 @@ export class DhtNode implements NodeService {
         startedAtMs,
       })),
     );
-    this.#monitor = new NodeMonitor(context, this.#status, this.#counters, this.#layoutMetrics);
+    const indexGaps = new IndexGapMonitor(context, () => {
+      this.#terminate({ kind: 'identity-lost', detail: 'part of the index is lost', isRolledBack: true });
+    });
+    this.#monitor = new NodeMonitor(context, this.#status, this.#counters, this.#layoutMetrics, indexGaps);
   }
 
   /**

@@ -175,6 +175,8 @@ export type MemberReport = field.ValueOf<typeof reportHead> &
     readonly reserveBytes?: number;
     /** Present if only the space that deletes and compaction need is left. Follows `reserveBytes`. */
     readonly isReserveExhausted?: true;
+    /** Present if part of the index is lost, which also counts in `corruptCount`. Follows `isReserveExhausted`. */
+    readonly hasIndexGap?: true;
     /**
      * Present until the node has checked all its body files (R17). Is sent last. A receiver that does not get
      * it, such as release 0.5.0, sees `isCatchingUp` in place of `mayLackFiles`.
@@ -212,12 +214,14 @@ function readTail(reader: BinaryReader, head: field.ValueOf<typeof reportHead>):
 }
 
 /** Is sent with a length prefix, so that fields can be appended. Empty if there are no details. */
-function encodeDetails({ details, reserveBytes, isReserveExhausted, inventory, isCatchingUp }: MemberReport): Buffer {
+function encodeDetails(value: MemberReport): Buffer {
+  const { details, reserveBytes, isReserveExhausted, hasIndexGap, inventory, isCatchingUp } = value;
   const writer = new BinaryWriter(MIN_REPORT_BYTES);
   if (details !== undefined) reportDetails.write(writer, details);
   if (details === undefined || reserveBytes === undefined) return writer.finish();
   field.u64.write(writer, reserveBytes);
   writer.bool(isReserveExhausted === true);
+  writer.bool(hasIndexGap === true);
   if (inventory !== undefined) {
     inventoryStatus.write(writer, inventory);
     writer.bool(isCatchingUp);
@@ -234,6 +238,7 @@ function readDetails(reader: BinaryReader, value: MemberReport): MemberReport {
     details: reportDetails.read(rest),
     ...(rest.remaining > 0 && { reserveBytes: field.u64.read(rest) }),
     ...(rest.remaining > 0 && rest.bool() && { isReserveExhausted: true }),
+    ...(rest.remaining > 0 && rest.bool() && { hasIndexGap: true }),
     ...(rest.remaining > 0 && { inventory: inventoryStatus.read(rest), isCatchingUp: rest.bool() }),
   };
 }

@@ -35,6 +35,8 @@ export type { EntryView };
 export type EntryVisitor = (entry: EntryView) => 'continue' | 'stop';
 
 export const ALL_POSITIONS: InclusiveSpan = { first: 0, last: 2 ** MAX_KEY_BITS - 1 };
+/** For background work that draws no conclusion from a key's absence. */
+export const SKIP_GAPS: ScanOptions = { onGap: () => undefined };
 
 /** Scratch space. The tables copy what they keep. */
 const KEY = Buffer.alloc(KEY_BYTES);
@@ -117,6 +119,14 @@ export class KeyIndex {
     if (!this.#byKey.isModified(encodeKey(key), KEY_BYTES)) this.#byKey.put(KEY, KEY_BYTES, value, value.length);
   }
 
+  /** For salvage: writes the rows of a register that the totals already include. The key must not be held. */
+  restoreRows(key: ObjectKey, stored: StoredEntry): void {
+    const { accepted } = stored.entry;
+    computeEntryDigest(DIGEST, encodeKey(key), accepted, this.nodeIds.getWords(accepted.nodeId));
+    this.#putByKey(stored);
+    if (stored.name !== '') this.#putByName(stored);
+  }
+
   setPromised(key: ObjectKey, promised: Ballot): void {
     this.put(key, withPromise(this.findStored(key) ?? NOTHING_ACCEPTED, promised));
   }
@@ -183,10 +193,20 @@ export class KeyIndex {
   }
 
   /** Like `walk`, for the rows [start, end) of the name table. Skips discarded entries. */
-  walkByName(start: Buffer, end: Buffer | null, visit: EntryVisitor): Promise<'end' | 'stopped'> {
+  walkByName(
+    start: Buffer,
+    end: Buffer | null,
+    visit: EntryVisitor,
+    options?: ScanOptions,
+  ): Promise<'end' | 'stopped'> {
     const view = new EntryView(this.nodeIds, 'names');
     const isHidden = this.discards.createFilter();
-    return this.#byName.scan(start, end, (row: Row) => isHidden(view.moveTo(row)) || visit(view) === 'continue');
+    return this.#byName.scan(
+      start,
+      end,
+      (row: Row) => isHidden(view.moveTo(row)) || visit(view) === 'continue',
+      options,
+    );
   }
 
   #load(key: ObjectKey): StoredEntry | null | Promise<StoredEntry | null> {

@@ -1,6 +1,7 @@
 /** Reads the registers in name order. See the methods of the same names in `RegisterStore`. */
 import type { NamedEntry, NamedPage, NameInterval, NameWalk, NameWalkResult } from '../register-store.ts';
-import type { KeyIndex } from './key-index.ts';
+import type { ScanOptions } from '../tables/table-set.ts';
+import { SKIP_GAPS, type EntryVisitor, type KeyIndex } from './key-index.ts';
 import { WORK_PREFIX, type EntryView } from './row-format.ts';
 
 /** The work of passing a deleted record, relative to decoding a name and its entry. */
@@ -34,16 +35,23 @@ export function scanNames(
 export function scanWork(index: KeyIndex, afterName: string | null, limit: number): Promise<NamedPage> {
   if (index.totals.registersWithWork === 0) return Promise.resolve({ entries: [], isLast: true });
   const start = Buffer.concat([Buffer.of(WORK_PREFIX), Buffer.from(afterName === null ? '' : `${afterName}\0`)]);
-  return readPage(index, start, null, limit);
+  return readPage(index, start, null, limit, SKIP_GAPS);
 }
 
-async function readPage(index: KeyIndex, start: Buffer, end: Buffer | null, limit: number): Promise<NamedPage> {
+async function readPage(
+  index: KeyIndex,
+  start: Buffer,
+  end: Buffer | null,
+  limit: number,
+  options?: ScanOptions,
+): Promise<NamedPage> {
   const entries: NamedEntry[] = [];
-  const result = await index.walkByName(start, end, (entry) => {
+  const visit: EntryVisitor = (entry) => {
     if (entries.length === limit) return 'stop';
     entries.push(toNamedEntry(entry));
     return 'continue';
-  });
+  };
+  const result = await index.walkByName(start, end, visit, options);
   return { entries, isLast: result === 'end' };
 }
 

@@ -1,12 +1,19 @@
 /** Reads the registers of token ranges. See the methods of the same names in `RegisterStore`. */
 import { getKeyPosition, MAX_KEY_BITS, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
-import type { KeyBallot, RegisterStore, RegisterSummary, ScanEntry, TombstoneEntry } from '../register-store.ts';
+import type {
+  GapHandling,
+  KeyBallot,
+  RegisterStore,
+  RegisterSummary,
+  ScanEntry,
+  TombstoneEntry,
+} from '../register-store.ts';
 import { positionToBucket, type InclusiveSpan } from './bucket-table.ts';
 import type { IndexEntry } from './entry-format.ts';
 import { visitIntervals } from './hash-intervals.ts';
 import { addDigest, BUCKETS_PER_PAGE, computeRegisterDigest, DIGEST_WORDS, PAGE_COUNT } from './hash-tree.ts';
-import type { EntryVisitor, KeyIndex } from './key-index.ts';
+import { SKIP_GAPS, type EntryVisitor, type KeyIndex } from './key-index.ts';
 
 /** The concrete type of `RegisterSummary.recordLocation`. */
 export interface RecordLocation {
@@ -21,9 +28,10 @@ export async function scan(
   spans: Spans,
   after: ObjectKey | null,
   limit: number,
+  gaps: GapHandling = 'reject',
 ): ReturnType<RegisterStore['scan']> {
   const entries: ScanEntry[] = [];
-  const result = await walkSpans(index, spans, after, (entry) => {
+  const result = await walkSpans(index, spans, after, gaps, (entry) => {
     if (entries.length === limit) return 'stop';
     entries.push({ key: entry.key, ...toRegisterSummary(entry.decode()) });
     return 'continue';
@@ -41,7 +49,7 @@ export async function scanTombstones(
   const promises: KeyBallot[] = [];
   let remaining = maxScanned;
   let last: ObjectKey | null = null;
-  const result = await walkSpans(index, spans, after, (entry) => {
+  const result = await walkSpans(index, spans, after, 'skip', (entry) => {
     if (remaining-- === 0) return 'stop';
     if (remaining === 0) last = entry.key;
     if (entry.kind === 'object') return 'continue';
@@ -58,14 +66,18 @@ async function walkSpans(
   index: KeyIndex,
   spans: Spans,
   after: ObjectKey | null,
+  gaps: GapHandling,
   visit: EntryVisitor,
 ): Promise<'end' | 'stopped'> {
   const position = after === null ? -1 : getKeyPosition(after, MAX_KEY_BITS);
   const firstIndex = spans.findIndex(({ first, last }) => position >= first && position <= last);
   const isHidden = index.discards.createFilter();
   for (const [i, span] of spans.slice(Math.max(0, firstIndex)).entries()) {
-    const result = await index.walk(span, i === 0 ? after : null, (entry) =>
-      isHidden(entry) ? 'continue' : visit(entry),
+    const result = await index.walk(
+      span,
+      i === 0 ? after : null,
+      (entry) => (isHidden(entry) ? 'continue' : visit(entry)),
+      gaps === 'skip' ? SKIP_GAPS : {},
     );
     if (result === 'stopped') return result;
   }

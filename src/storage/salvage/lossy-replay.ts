@@ -13,13 +13,13 @@ import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { SkippedLogRange } from '../../common/ports/offline-salvage.ts';
 import type { ParsedRecord } from '../log/damaged-batch.ts';
-import { BATCH_HEADER_BYTES } from '../log/log-format.ts';
+import { BATCH_HEADER_BYTES, BODY_IN_FILE } from '../log/log-format.ts';
 import { listRecordKeys, type LogRecord } from '../log/log-record.ts';
 import { LogSegments, type Segment } from '../log/log-segments.ts';
 import type { RegisterSummary } from '../register-store.ts';
-import { assert } from '../../common/domain/errors/assert.ts';
-import { loadReplayBase, type StoreRecoveryDeps, type StoreRecoveryOptions } from '../store-recovery.ts';
+import type { ReplayBase, StoreRecoveryDeps, StoreRecoveryOptions } from '../store-recovery.ts';
 import type { StoreState } from '../store-state.ts';
+import { loadGaplessBase } from './index-refill.ts';
 import { openSegments, type ScannedBatch } from './segment-scan.ts';
 
 export interface SalvagedLog {
@@ -39,8 +39,20 @@ const MAX_OVERWRITTEN_KEYS = 250_000;
 
 /** The caller closes the segments. Rejects only on a disk error. */
 export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<SalvagedLog> {
-  const base = await loadReplayBase(deps, options);
-  assert(base.kind === 'loaded', 'the format must have been checked');
+  const base = await loadGaplessBase(deps, options);
+  try {
+    return await replayFrom(base, deps, options);
+  } catch (error) {
+    await base.state.index.tables.close();
+    throw error;
+  }
+}
+
+async function replayFrom(
+  base: ReplayBase,
+  deps: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+): Promise<SalvagedLog> {
   const { state } = base;
   const position = base.start?.position ?? 0;
   const replay = new LossyReplay(deps, options.keyBits, state, position);
@@ -49,7 +61,10 @@ export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecov
   let hasDamagedTail = false;
   for await (const scan of openSegments(deps.disk, options)) {
     lastPath = scan.path;
-    for await (const batch of scan.readBatches(position)) await replay.applyBatch(scan.path, batch);
+    for await (const batch of scan.readBatches(position)) {
+      await replay.applyBatch(scan.path, batch);
+      await base.builder?.pace();
+    }
     // A later batch shows by its position whether anything is missing before it.
     hasDamagedTail = scan.hasDamagedTail;
     await scan.file.close();
@@ -186,7 +201,9 @@ class LossyReplay {
     const { key, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
     const location = body && this.#state.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
-    return { ...record, kind: 'accept', bodyAt: location?.at ?? 0, shard: location?.shard };
+    // Compaction drops the record that announced a file. If the file is missing, the inventory finds out.
+    const presumedAt = body?.where === 'file' && body.dataShards === undefined ? BODY_IN_FILE : 0;
+    return { ...record, kind: 'accept', bodyAt: location?.at ?? presumedAt, shard: location?.shard };
   }
 
   /** Marks the key of a damaged record as lost. Returns false if the record may have changed an unknown key. */

@@ -55,6 +55,7 @@ async function markExplained(state: StoreState, files: BodyIdSet, stagedIds: Set
   for (const { bodyId, at } of state.listPins())
     if (at === BODY_IN_FILE && files.mark(bodyId)) stagedIds.delete(bodyId);
   await state.index.walk(ALL_POSITIONS, null, (entry) => {
+    if (state.index.discards.hides(entry)) return 'continue';
     // A record may have outlived the log record that says that its body is stored.
     const isMissing = entry.bodyAt === 0 && entry.size > 0;
     const bodyId = isMissing || entry.bodyAt === BODY_IN_FILE ? entry.bodyId : null;

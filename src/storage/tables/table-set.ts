@@ -90,6 +90,21 @@ export class TableSet {
     return this.#catalog.diskBytes;
   }
 
+  /** Whether a gap is known. A restart forgets those that no merge has recorded, until they are read again. */
+  get hasLostRows(): boolean {
+    const catalog = this.#catalog;
+    if (this.#hasGaps()) return true;
+    if (this.#directory.counters.lostBlocks === 0) return false;
+    return catalog.listFiles().some((file) => catalog.twins.listLostPages(file).length > 0);
+  }
+
+  /** Reads the lost pages again, until one is still lost. */
+  async recheckLosses(): Promise<void> {
+    const { twins } = this.#catalog;
+    for (const file of this.#catalog.listFiles())
+      for (const page of twins.listLostPages(file)) if ((await twins.read(file, page, 1)).lostPages.length > 0) return;
+  }
+
   /** Enables flushes, merges, repairs and the removal of leftovers. */
   start(hooks: TableHooks): void {
     this.#directory.start(hooks);

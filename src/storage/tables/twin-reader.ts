@@ -91,6 +91,11 @@ export class TwinReader {
     return { ...extent, mayRecover: extent.lostPages.some((page) => unreadablePages.has(page)) };
   }
 
+  /** Returns the data and fence pages that were bad in both copies when they were last read. */
+  listLostPages(file: PagedFile): number[] {
+    return [...(this.#losses.get(file)?.keys() ?? [])].filter((page) => page < file.filterPage);
+  }
+
   markDamaged(file: PagedFile, name: string): void {
     if (this.isDeleted(file) || this.damagedCopies.has(name)) return;
     this.damagedCopies.set(name, file);

@@ -367,8 +367,7 @@ test('reads a corrupt record from another replica, but never an older one in its
   await replicate([0]);
   // Without a checkpoint, the log replay would fail, and the bits would be corrected.
   stores[0]?.requestCheckpoint();
-  const logDirectory = path.join(getDirectory(0), 'log');
-  while (!(await fs.readdir(logDirectory)).some((name) => name.endsWith('.ckpt'))) await sleep(10);
+  while (stores[0]?.maintenanceStats().checkpoints === 0) await sleep(10);
   await stopNodes();
   for (const text of ['on both nodes', 'on one node']) await corrupt(0, Buffer.from(text));
   const { code, failures } = await runExport([0, 1]);
@@ -383,8 +382,7 @@ test('exports the versions behind a corrupt head and a corrupt row', async () =>
   await fixture.put('data', { tags: [['tag', 'in the head']] });
   await replicate([0]);
   stores[0]?.requestCheckpoint();
-  const logDirectory = path.join(getDirectory(0), 'log');
-  while (!(await fs.readdir(logDirectory)).some((name) => name.endsWith('.ckpt'))) await sleep(10);
+  while (stores[0]?.maintenanceStats().checkpoints === 0) await sleep(10);
   await stopNodes();
   for (const text of ['in the row', 'in the head']) await corrupt(0, Buffer.from(text));
   const { code, failures } = await runExport([0, 1], ['--versions']);

@@ -90,12 +90,12 @@ function describeRegister(name: string): string {
 function describeResult(result: SalvageResult, counts: Counts, isDryRun: boolean): readonly string[] {
   const { directory, outcome, needsPeers, reportFile } = result;
   if (outcome === 'intact') return [`${directory}: nothing to repair. To check the objects, run "dht fsck".`];
-  const loss =
-    outcome === 'corrected'
-      ? 'without loss'
-      : `with losses (unreadable parts of the log: ${counts.skipped ?? 0}, ` +
-        `lost records: ${(counts.lost ?? 0) + (counts['body-lost'] ?? 0)}, ` +
-        `records that may be outdated: ${counts['may-be-outdated'] ?? 0})`;
+  const isLossless = outcome === 'corrected' || [...LOSS_STATUSES].every((status) => counts[status] === undefined);
+  const loss = isLossless
+    ? 'without loss'
+    : `with losses (unreadable parts of the log: ${counts.skipped ?? 0}, ` +
+      `lost records: ${(counts.lost ?? 0) + (counts['body-lost'] ?? 0)}, ` +
+      `records that may be outdated: ${counts['may-be-outdated'] ?? 0})`;
   const next = needsPeers
     ? 'If the other nodes have a quorum, the node is rebuilt from them when it starts. Otherwise start every node ' +
       'with --restore and a new ID.'
@@ -107,7 +107,7 @@ function describeResult(result: SalvageResult, counts: Counts, isDryRun: boolean
     `${directory}: repaired ${loss}.${kept}`,
     ...(counts['set-aside'] === undefined ? [] : [`Files that may hold missing objects: ${directory}/salvaged/files`]),
     next,
-    ...(outcome === 'corrected' ? [] : ['To find and restore what was lost, see docs/operations/salvage.md.']),
+    ...(isLossless ? [] : ['To find and restore what was lost, see docs/operations/salvage.md.']),
   ];
 }
 

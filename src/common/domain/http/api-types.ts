@@ -528,6 +528,7 @@ export const HEALTH_CAUSE_CODES = [
   'partial-partition',
   'keyring-unreadable',
   'node-full',
+  'index-damaged',
   'corrupt-replicas',
   'shards-missing',
   'rebalance-stuck',

@@ -178,6 +178,7 @@ export class LocalReporter {
       storedBytes: store.totals().bodyBytes,
       isIndexFull: false,
       corruptCount,
+      ...(store.hasIndexGap && { hasIndexGap: true, corruptCount: corruptCount + 1 }),
       ...this.#describeRepair(),
       isCatchingUp: repair.antiEntropy.followsOutage || systemRecords.isRestorePending() || fsck === null,
       ...(store.inventoryStatus && { inventory: store.inventoryStatus }),
@@ -275,6 +276,8 @@ export class LocalReporter {
     const { store, repair, lostItems } = this.#components;
     const { layout, self } = view;
     const { keyBits } = layout;
+    // No other member may be stopped on the assumption that this one has a key.
+    if (store.hasIndexGap && layout.members.length > 1) return { gaps: [getWholeRingGap(keyBits)] };
     const damaged = repair.listDamagedKeys();
     // The repair queues are bounded, and are still filling after a restart.
     if (damaged === null || store.totals().missingShards > damaged.length + lostItems.count)

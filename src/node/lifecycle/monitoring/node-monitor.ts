@@ -14,6 +14,7 @@ import type { NodeComponents } from '../node-assembly.ts';
 import type { NodeContext } from '../node-context.ts';
 import type { NodeCounters } from '../metrics/node-counters.ts';
 import type { JoinAndLayoutMetrics } from '../metrics/join-and-layout-metrics.ts';
+import type { IndexGapMonitor } from './index-gap-monitor.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
 const TICK_INTERVAL_MS = 1_000;
@@ -28,6 +29,7 @@ export class NodeMonitor {
   readonly #status: StatusReporter;
   readonly #counters: NodeCounters;
   readonly #layoutMetrics: JoinAndLayoutMetrics;
+  readonly #indexGaps: IndexGapMonitor;
   #snapshot: ClusterSnapshot = EMPTY_CLUSTER_SNAPSHOT;
   #timer: Timer | null = null;
   #lastTickAt: MonotonicMs;
@@ -36,11 +38,18 @@ export class NodeMonitor {
   #wasPartitioned = false;
   #wasFull = false;
 
-  constructor(node: NodeContext, status: StatusReporter, counters: NodeCounters, layoutMetrics: JoinAndLayoutMetrics) {
+  constructor(
+    node: NodeContext,
+    status: StatusReporter,
+    counters: NodeCounters,
+    layoutMetrics: JoinAndLayoutMetrics,
+    indexGaps: IndexGapMonitor,
+  ) {
     this.#node = node;
     this.#status = status;
     this.#counters = counters;
     this.#layoutMetrics = layoutMetrics;
+    this.#indexGaps = indexGaps;
     this.#lastTickAt = node.deps.clock.monotonicNow();
     this.#lastRunAt = this.#lastTickAt;
   }
@@ -115,6 +124,7 @@ export class NodeMonitor {
     this.#retryRepairsIfSpaceFreed();
     this.#endEpochIfBallotsAreAhead();
     this.#components.recoder.runIfDue();
+    this.#indexGaps.checkIfDue(now);
     void narrowIfRecoded(this.#components.member.driver, this.#components.collector);
     this.publishChanges();
     const isAlone = view?.layout.members.length === 1;

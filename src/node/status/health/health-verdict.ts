@@ -205,6 +205,7 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | HealthCause[] | null
   checkReadability,
   checkWritability,
   checkSplitBrain,
+  checkIndexGaps,
   checkLostItems,
   checkFsckResults,
   checkDownMembersAndLinks,
@@ -480,11 +481,29 @@ function checkFullMembers(cluster: Cluster): HealthCause | null {
   }));
 }
 
+function checkIndexGaps(cluster: Cluster): HealthCause | null {
+  const remedy =
+    cluster.layout.members.length === 1
+      ? 'Then stop the node and run "dht salvage".'
+      : 'The node restarts and is rebuilt once undamaged nodes have a quorum. If they cannot, use "dht salvage".';
+  return checkReports(
+    cluster,
+    'index-damaged',
+    ({ hasIndexGap }) => hasIndexGap === true,
+    (nodes) => ({
+      summary:
+        `${formatSubject(cluster.names, nodes, 'has', 'have')} lost part of the index. ` +
+        'Some keys and listings may fail, and the log may stop shrinking.',
+      nextStep: `Check the disk, and keep its data. ${remedy} See docs/operations/salvage.md.`,
+    }),
+  );
+}
+
 function checkCorruption(cluster: Cluster): HealthCause | null {
   return checkReports(
     cluster,
     'corrupt-replicas',
-    ({ corruptCount }) => corruptCount > 0,
+    ({ corruptCount, hasIndexGap }) => corruptCount > 0 && hasIndexGap !== true,
     (nodes) => ({
       summary: `${formatSubject(cluster.names, nodes, 'has', 'have')} corrupt replicas that are not repaired yet.`,
       nextStep: 'Check the disks. Repair is automatic; if this persists, run "dht fsck --deep".',

@@ -124,6 +124,7 @@ const report = fc
     fc.oneof(
       fc.record({ reserveBytes: u64 }, { requiredKeys: [] }),
       fc.record({ reserveBytes: u64, isReserveExhausted: fc.constant(true as const) }),
+      fc.record({ reserveBytes: u64, hasIndexGap: fc.constant(true as const) }),
       fc.record({
         reserveBytes: u64,
         inventory: fc.record({ progress: fc.constant(0.5), mayLackFiles: fc.boolean() }),

@@ -1,13 +1,13 @@
 /** Damages a small store in every place, and checks what `dht salvage` makes of it. */
 import { hash } from 'node:crypto';
-import { describe, expect, test } from '@jest/globals';
+import { beforeAll, describe, expect, test } from '@jest/globals';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { ClusterId } from '../../../../src/common/domain/ids.ts';
 import { AUTH_REQUIRED_NAME, SYSTEM_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
 import { getSlice } from '../../../../src/common/encoding/system-record-encoding.ts';
 import type { SalvageFinding, SalvageResult } from '../../../../src/common/ports/offline-salvage.ts';
-import { salvageNode } from '../../../../src/kv/offline/salvage.ts';
-import type { LocalStore } from '../../../../src/storage/local-store.ts';
+import { salvageNode, type SalvageDeps } from '../../../../src/kv/offline/salvage.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
 import { BATCH_HEADER_BYTES, SEGMENT_HEADER_BYTES } from '../../../../src/storage/log/log-format.ts';
 import { SystemCopyFile } from '../../../../src/storage/system-copy-file.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
@@ -21,6 +21,8 @@ import {
   node,
   openStore,
   openStoreOrThrow,
+  storeOptions,
+  tokenRange,
   tombstone,
 } from '../store-fixture.ts';
 import { createTestClock, createTestDisk, createTestRandom, tick } from '../test-disk.ts';
@@ -56,10 +58,10 @@ async function put(store: LocalStore, hlc: number, name: string, value: string |
 async function createFiles(
   write: (store: LocalStore) => Promise<void>,
   hasPeer = false,
-  segmentBytes = 4096,
+  options: Partial<LocalStoreOptions> = {},
 ): Promise<Files> {
   const disk = createTestDisk('salvage');
-  const store = await openStoreOrThrow(disk.boot(), { segmentBytes });
+  const store = await openStoreOrThrow(disk.boot(), { segmentBytes: 4096, ...options });
   const members = [
     buildMember(store.nodeId, '127.0.0.1:7001', [1]),
     ...(hasPeer ? [buildMember(node(2), 'b:1', [2])] : []),
@@ -115,7 +117,7 @@ function eraseBatch(text: string): (copies: Map<string, Buffer>) => void {
 
 let runs = 0;
 
-async function salvage(disk: SimDisk, isDryRun = false) {
+async function salvage(disk: SimDisk, isDryRun = false, extraDeps: Partial<SalvageDeps> = {}) {
   const findings: SalvageFinding[] = [];
   const clock = createTestClock();
   // A failed read is retried after a delay.
@@ -125,7 +127,10 @@ async function salvage(disk: SimDisk, isDryRun = false) {
   };
   const eagerClock = { wallNow: () => clock.wallNow(), monotonicNow: () => clock.monotonicNow(), after };
   const deps = { disk: disk.boot(), clock: eagerClock, log: silentLog, random: createTestRandom(`${runs++}`) };
-  const result: SalvageResult = await salvageNode(deps, DIRECTORY, { isDryRun, onFinding: (f) => findings.push(f) });
+  const result: SalvageResult = await salvageNode({ ...deps, ...extraDeps }, DIRECTORY, {
+    isDryRun,
+    onFinding: (f) => findings.push(f),
+  });
   const list = (status: string): string[] =>
     findings.flatMap((f) => (f.status === status && 'name' in f ? f.name : []));
   return { ...result, findings, list };
@@ -383,7 +388,7 @@ describe('an I/O error', () => {
         await put(store, 3, 'later', 'later');
       },
       false,
-      2 ** 20,
+      { segmentBytes: 2 ** 20 },
     );
     const disk = mount(files, () => undefined);
     for (let at = 0; at < 100_000; at += 4096) disk.addBadSector(LOG, at);
@@ -457,6 +462,121 @@ describe('the end of the log of a single node that was killed', () => {
     const kept = [...disk.snapshot()].filter(([path]) => path.includes('/salvaged/')).map(([, bytes]) => bytes);
     expect([LARGE, 'record 7'].map((text) => kept.some((bytes) => bytes.includes(text)))).toEqual([true, true]);
   });
+});
+
+describe('the index of a compacted log', () => {
+  const BLOCK_BYTES = 512;
+  const expected: Record<string, string | null> = {};
+  const isIndexFile = (path: string): boolean => path.includes('/index/');
+  const deleteManifests = (copies: Map<string, Buffer>): void => {
+    for (const copy of 'ab') copies.delete(`${DIRECTORY}/log/index/manifest.${copy}`);
+  };
+  const eraseBlock = (copies: Map<string, Buffer>, path: string, at: number): void => {
+    for (const copy of 'ab') copies.get(path.slice(0, -1) + copy)?.fill(0, at, at + BLOCK_BYTES);
+  };
+  const readExpected = (disk: SimDisk) => readAll(disk, Object.keys(expected));
+  let files: Files;
+  let runFiles: string[];
+
+  async function writeCompacted(store: LocalStore): Promise<void> {
+    // Keeps the first segment from being compacted.
+    await put(store, 1, 'dense', 'x'.repeat(2500));
+    let hlc = 1;
+    for (let i = 0; i < 24; i++) {
+      const [name, value] = [`key ${i}`, i % 8 === 1 ? LARGE : `value ${i} `.repeat(i < 4 ? 100 : 1)];
+      await put(store, ++hlc, name, value);
+      expected[name] = String(value);
+      if (i >= 4) await put(store, ++hlc, 'garbage', 'x'.repeat(1500));
+    }
+    for (const name of ['key 0', 'key 7']) {
+      await store.accept(toKey(name), name, ballot(++hlc), tombstone(ballot(hlc)));
+      await store.purgeTombstones([{ key: toKey(name), ballot: ballot(hlc) }]);
+      expected[name] = null;
+    }
+    for (let i = 0; i < 40; i++) await put(store, ++hlc, 'garbage', 'x'.repeat(1500)).then(tick);
+    expect(store.maintenanceStats().removedSegments).toBeGreaterThan(10);
+    await store.close();
+  }
+
+  beforeAll(async () => {
+    const maintenance = { ...storeOptions.maintenance, checkpointBytes: 16_384 };
+    const tables = { blockBytes: BLOCK_BYTES, fileBytes: 2 ** 20, mergeWidth: 4 };
+    files = await createFiles(writeCompacted, false, { maintenance, tables });
+    runFiles = [];
+    for (const path of [...files.keys()].filter((name) => /\d\.a$/.test(name)))
+      if ((await openStore(mount(files, (copies) => eraseBlock(copies, path, 0)).boot())).kind === 'opened')
+        runFiles.push(path);
+  });
+
+  test('loses nothing with any one block lost in both copies', async () => {
+    let rewrites = 0;
+    for (const path of runFiles)
+      for (let at = 0; at < (files.get(path)?.length ?? 0); at += BLOCK_BYTES) {
+        const disk = mount(files, (copies) => eraseBlock(copies, path, at));
+        const { outcome, findings } = await salvage(disk);
+        if (outcome === 'rewritten') rewrites++;
+        expect([path, at, findings, await readExpected(disk)]).toEqual([path, at, [], expected]);
+      }
+    expect(rewrites).toBeGreaterThan(8);
+  });
+
+  test('is used without an identity file', async () => {
+    const disk = mount(files, (copies) => copies.delete(IDENTITY));
+    expect([(await salvage(disk)).findings, await readExpected(disk)]).toEqual([[], expected]);
+  });
+
+  test.each([
+    ['both manifests', (path: string) => path.includes('manifest')],
+    ['both checkpoints', (path: string) => /\d\.[ab]$/.test(path) && !runFiles.includes(`${path.slice(0, -1)}a`)],
+    ['both tables', (path: string) => runFiles.includes(`${path.slice(0, -1)}a`)],
+  ])('keeps every object without %s, and names the deleted ones that return', async (_, isLost) => {
+    const disk = mount(files, (copies) => [...files.keys()].filter(isLost).map((path) => copies.delete(path)));
+    const outdated = (await salvage(disk)).list('may-be-outdated');
+    const values = await readExpected(disk);
+    for (const name of outdated) if (expected[name] === null) values[name] = null;
+    expect(values).toEqual(expected);
+  });
+
+  test('survives a rebuild that fails', async () => {
+    expect(files.has(LOG)).toBe(true);
+    const disk = mount(files, deleteManifests);
+    const listIndex = () => [...disk.snapshot().keys()].filter(isIndexFile);
+    const before = listIndex();
+    expect((await openStore(disk.boot(), { indexBytesMax: 8 })).kind).toBe('corrupt');
+    expect(listIndex()).toEqual(before);
+  });
+
+  test('has a gap only while both copies are unreadable, and background scans pass it', async () => {
+    const disk = mount(files, (copies) => runFiles.map((path) => eraseBlock(copies, path, 0)));
+    const handle = disk.boot();
+    const opened = await openStore(handle);
+    if (opened.kind !== 'opened') throw new Error(opened.kind);
+    const { store } = opened;
+    const ring = tokenRange(0, 0);
+    await expect(store.scan(ring, null, 100)).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DAMAGED' });
+    expect((await store.scanTombstones(ring, null, 100)).next).toBeNull();
+    expect((await store.scan(ring, null, 100, 'skip')).isLast).toBe(true);
+    await store.recheckIndexGaps();
+    expect(store.hasIndexGap).toBe(true);
+    for (const path of runFiles) await (await handle.open(path, 'update')).writeDurably(0, [files.get(path) as Buffer]);
+    await store.recheckIndexGaps();
+    expect(store.hasIndexGap).toBe(false);
+  });
+});
+
+test('a large log without an index is indexed in scratch space, which is then removed', async () => {
+  const write = async (store: LocalStore): Promise<void> => {
+    await Promise.all(Array.from({ length: 2500 }, (_, i) => put(store, i + 1, `${i}`.padEnd(1000, 'x'), 'value')));
+  };
+  const disk = mount(await createFiles(write, false, { segmentBytes: 2 ** 24 }), () => undefined);
+  const volume = createTestDisk('scratch');
+  const scratch = { disk: volume.boot(), parent: '/tmp', directory: '/tmp/index' };
+  await scratch.disk.makeDirectory(scratch.parent);
+  const deps = { allocateScratch: () => scratch };
+  expect((await salvage(disk, true, deps)).outcome).toBe('intact');
+  expect(await scratch.disk.list(scratch.parent)).toEqual([]);
+  volume.setCapacity(100_000);
+  await expect(salvage(disk, true, deps)).rejects.toThrow('TMPDIR');
 });
 
 describe('system records', () => {

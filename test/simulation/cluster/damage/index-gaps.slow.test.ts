@@ -1,0 +1,56 @@
+/** Damage to the index files of running nodes. */
+import { expect, test } from '@jest/globals';
+import type { Scenario } from '../../../support/scenario.ts';
+import type { SimNode } from '../../harness/sim-node.ts';
+import { runOnNodes } from '../run-scenario.ts';
+
+const NAMES = ['first', 'second', 'third'];
+/** Longer than two checks for a rebuild. */
+const WAIT_MS = 150_000;
+
+/** Flips a bit in every block that has the first name, and lets the scrub find it. */
+async function damageIndex(scenario: Scenario, node: SimNode, copies: RegExp): Promise<void> {
+  const { store } = scenario.getInstance(node);
+  store.requestCheckpoint();
+  await scenario.sleep(2_000);
+  for (const [path, bytes] of node.disk.snapshot('/index/'))
+    if (copies.test(path) && bytes.includes('first')) node.disk.flipBit(path, bytes.indexOf('first'), 0);
+  await store.verifyCheckpoints(() => Promise.resolve());
+}
+
+async function listCauses(scenario: Scenario, node: SimNode): Promise<readonly string[]> {
+  return (await scenario.getStatus(node)).causes.map(({ code }) => code);
+}
+
+test.each([
+  { size: 1, damaged: 1, isRebuilt: false },
+  { size: 2, damaged: 1, isRebuilt: false },
+  { size: 3, damaged: 2, isRebuilt: false },
+  { size: 3, damaged: 1, isRebuilt: true },
+])('a gap on $damaged of $size nodes causes a rebuild: $isRebuilt', async ({ size, damaged, isRebuilt }) => {
+  await runOnNodes(size, async (scenario, nodes) => {
+    const [first, last] = [nodes[0], nodes.at(-1)] as [SimNode, SimNode];
+    for (const name of NAMES) await scenario.put(last, name, name);
+    const nodeId = first.currentId();
+    if (isRebuilt) first.expectStateLoss();
+    first.expectExits(isRebuilt);
+    for (const node of nodes.slice(0, damaged)) await damageIndex(scenario, node, /\d\.[ab]$/);
+    expect(await listCauses(scenario, last)).toContain('index-damaged');
+    await scenario.sleep(WAIT_MS);
+    expect(first.currentId() !== nodeId).toBe(isRebuilt);
+    if (isRebuilt) await scenario.waitUntilHealthy(last);
+    else expect(await listCauses(scenario, last)).toContain('index-damaged');
+    expect(await scenario.put(first, 'new', 'new')).toBe('stored');
+    if (isRebuilt) for (const name of NAMES) expect(await scenario.get(first, name)).toBe(name);
+  });
+});
+
+test('damage that a twin repairs leaves the node healthy', async () => {
+  await runOnNodes(1, async (scenario, nodes) => {
+    const [node] = nodes as [SimNode];
+    await scenario.put(node, 'first', 'first');
+    await damageIndex(scenario, node, /\d\.a$/);
+    expect(scenario.getInstance(node).store.state.index.tables.stats().repairedBlocks).toBeGreaterThan(0);
+    expect(await listCauses(scenario, node)).toEqual([]);
+  });
+});
