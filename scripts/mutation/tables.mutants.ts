@@ -33,6 +33,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['a merge forgets a gap', 'this.#gaps.push(gap);', ''],
   ]),
   ...createMutants('src/storage/tables/twin-repair.ts', DAMAGE, [
-    ['a repair discards a page that is unreadable for a moment', 'if (extent.mayRecover === true) return 0;', ''],
+    ['a repair discards a page that is unreadable for a moment', 'if (extent.mayRecover === true) return null;', ''],
   ]),
 ];

@@ -75,6 +75,7 @@ export class TableMaintenance {
       if (!this.#directory.isWritable) return;
       if (catalog.needsCleanup && !(await this.#attempt(() => catalog.cleanUp()))) return;
       for (const [name, file] of [...catalog.twins.damagedCopies]) {
+        if (catalog.twins.unrepairableFiles.has(file)) continue;
         if (file.pageCount > 2 * this.#directory.countSparePages()) this.#needsRetry = true;
         else await this.#attempt(() => repairCopy(catalog, file, name));
       }

@@ -21,6 +21,8 @@ export type ReadPurpose = 'query' | 'bulk' | 'merge';
 export class TwinReader {
   /** The copies that need repair, by name. */
   readonly damagedCopies = new Map<string, PagedFile>();
+  /** Their repair waits for the next scrub. The copies stay listed above, so that reads do not request it again. */
+  readonly unrepairableFiles = new WeakSet<PagedFile>();
   onRepairNeeded = (): void => undefined;
   readonly #directory: TableDirectory;
   readonly #loads = new Map<string, Promise<TwinExtent>>();

@@ -13,6 +13,7 @@ export async function scrubFile(
   const names = getCopyNames(file.number);
   // An open descriptor would hide that its file has been deleted or replaced.
   for (const name of names) await directory.handles.evict(directory.getPath(name));
+  twins.unrepairableFiles.delete(file);
   let isComplete = true;
   for (let page = 0; page < file.pageCount && !twins.isDeleted(file); page += BATCH_PAGES) {
     await throttle();
@@ -28,6 +29,10 @@ export async function repairCopy(catalog: Catalog, file: PagedFile, name: string
   await directory.remove(replacement);
   try {
     const pageCount = await writeCopies(directory, replacement, (append) => copyPages(catalog, file, name, append));
+    if (pageCount === null) {
+      twins.unrepairableFiles.add(file);
+      return;
+    }
     await catalog.queue.run(async () => {
       if (pageCount === 0 || twins.isDeleted(file)) return;
       await directory.verifyOwnership();
@@ -42,14 +47,19 @@ export async function repairCopy(catalog: Catalog, file: PagedFile, name: string
   }
 }
 
-/** Returns the number of recovered pages, or 0 if the copy must not be replaced. */
-async function copyPages({ twins }: Catalog, file: PagedFile, name: string, append: AppendBytes): Promise<number> {
+/** Returns the number of recovered pages, or null if the copy must not be replaced. */
+async function copyPages(
+  { twins }: Catalog,
+  file: PagedFile,
+  name: string,
+  append: AppendBytes,
+): Promise<number | null> {
   const names = [name, ...getCopyNames(file.number).filter((other) => other !== name)];
   let recoveredPages = 0;
   for (let page = 0; page < file.pageCount; page += BATCH_PAGES) {
     const extent = await twins.readBoth(file, page, Math.min(BATCH_PAGES, file.pageCount - page), names);
     // An unreadable page may be the only intact one.
-    if (extent.mayRecover === true) return 0;
+    if (extent.mayRecover === true) return null;
     recoveredPages += extent.recovered[0] as number;
     await append(extent.bytes);
   }

@@ -148,6 +148,7 @@ test.each([true, false])(
   async (isTemporary) => {
     const { fixture, paths } = await createTwoRuns();
     for (const [i, path] of paths.entries()) for (const at of [0, 300 + 300 * i]) fixture.disk.addBadSector(path, at);
+    expect(await fixture.set.verify(noThrottle)).toBe(false);
     await forceFullMerge(fixture);
     if (isTemporary) for (const path of paths) fixture.disk.open(path, 'read').badOffsets.length = 0;
     fixture.clock.advance(60_000);

@@ -1,7 +1,9 @@
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import type { Random } from '../../../../src/common/ports/random.ts';
+import { ReadHandles } from '../../../../src/storage/tables/read-handles.ts';
 import type { Table } from '../../../../src/storage/tables/table-set.ts';
-import { decodeRow, type Rows, TableFixture, toBytes } from './table-fixture.ts';
+import { tick } from '../test-disk.ts';
+import { decodeRow, formatKey, type Rows, TableFixture, toBytes } from './table-fixture.ts';
 
 /** Includes the empty key, keys that are prefixes of others, and keys larger than a block. */
 function pickKey(random: Random): string {
@@ -109,4 +111,22 @@ test.each([
   }
   await fixture.expectNoLeftovers();
   expect(fixture.damage).toEqual([]);
+});
+
+test.each(['get', 'scan'])('a merge keeps its inputs until a slow %s has left them', async (kind) => {
+  const fixture = new TableFixture('slow', { cacheBytes: 0 });
+  await fixture.fill(0, 100, 'value');
+  const delay = Promise.withResolvers<void>();
+  const spy = jest.spyOn(ReadHandles.prototype, 'read');
+  spy.mockImplementation(function (this: ReadHandles, ...range) {
+    return delay.promise.then(() => this.read(...range));
+  });
+  const read = kind === 'get' ? fixture.get(formatKey(0)) : fixture.scan();
+  spy.mockRestore();
+  const merge = fixture.fill(0, 100, 'value');
+  await tick();
+  delay.resolve();
+  expect(await read).toEqual(kind === 'get' ? fixture.model.get(formatKey(0)) : fixture.listModel());
+  await merge;
+  await fixture.expectNoLeftovers();
 });
