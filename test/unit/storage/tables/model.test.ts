@@ -123,7 +123,7 @@ test.each(['get', 'scan'])('a merge keeps its inputs until a slow %s has left th
   });
   const read = kind === 'get' ? fixture.get(formatKey(0)) : fixture.scan();
   spy.mockRestore();
-  const merge = fixture.fill(0, 100, 'value');
+  const merge = fixture.fill(1, 100, 'value');
   await tick();
   delay.resolve();
   expect(await read).toEqual(kind === 'get' ? fixture.model.get(formatKey(0)) : fixture.listModel());
