@@ -44,7 +44,7 @@ export const SMALL_CACHES = { recordCacheBytes: 2 ** 19, bodyCacheBytes: 2 ** 20
 export function drawTinyIndex(seed: number, scale = 1): IndexTuning {
   const random = new SimRandom(`seed ${seed}`).fork('index');
   const blockBytes = pick(random, [512, 1024]);
-  const tables = { blockBytes, fileBytes: scale * blockBytes, mergeWidth: pick(random, [2, 2, 3]) };
+  const tables = { blockBytes, fileBytes: Math.ceil(scale) * blockBytes, mergeWidth: pick(random, [2, 2, 3]) };
   return { indexBytesMax: scale * 3072, tables };
 }
 

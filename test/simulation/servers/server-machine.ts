@@ -264,7 +264,7 @@ export class ServerMachine {
       {
         ...toNodeOptions(settings, options, getBindInterfaces(settings).listen, 'tls-psk', 1000),
         deployment: { command: 'server', isSupervised: true, manager: null },
-        tuning: { ...TUNING, store: { ...TUNING.store, ...drawTinyIndex(this.#world.sim.seed) } },
+        tuning: { ...TUNING, store: { ...TUNING.store, ...drawTinyIndex(this.#world.sim.seed, 0.5) } },
       },
     );
     void node.whenTerminated.then((it) => this.#world.sim.fail(`${this.id} terminated: ${JSON.stringify(it)}`));

@@ -92,7 +92,7 @@ export class HostCluster {
       ring: { keyBits: KEY_BITS, ...redundancy, tokensPerNode: 2, candidatesPerToken: 4 },
       tuning: {
         ...tuning,
-        store: { ...tuning.store, ...drawTinyIndex(sim.seed, 2) },
+        store: { ...tuning.store, ...drawTinyIndex(sim.seed, 0.5) },
         bodies: {
           ...BODIES,
           ...getInventoryLimits(sim.seed),
