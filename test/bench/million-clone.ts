@@ -4,14 +4,16 @@
  * record and body on disk.
  */
 import { hash } from 'node:crypto';
+import { statfsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
 import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
-import { objectKey } from '../../src/common/domain/cluster/hasher.ts';
+import { computeObjectKey } from '../../src/common/domain/cluster/hasher.ts';
 import type { BodyId } from '../../src/common/domain/ids.ts';
-import { MAX_KEY_BITS } from '../../src/common/domain/cluster/ring-position.ts';
+import { MAX_KEY_BITS, type ObjectKey } from '../../src/common/domain/cluster/ring-position.ts';
 import type { LiveRecord } from '../../src/common/domain/registers/stored-object.ts';
+import { decodeRow } from '../../src/model/records/record-codec.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import type { LocalStore } from '../../src/storage/local-store.ts';
 import { openStore } from './disk-store.ts';
@@ -30,37 +32,65 @@ export interface CloneTask {
 
 const BATCH_SIZE = 2_000;
 const FILE_CONCURRENCY = 128;
+const MIN_FREE_BYTES = 8e9;
 const PROGRESS_INTERVAL = 500_000;
-/** One checkpoint at the end replaces the periodic ones. */
-const MAINTENANCE = { ...NODE_TUNING.store.maintenance, checkpointBytes: Infinity, bytesPerSecond: Infinity };
+/** Skips the passes that measure segment usage, because a load leaves no garbage. Full memtables are still flushed. */
+const MAINTENANCE = { ...NODE_TUNING.store.maintenance, checkpointBytes: Infinity };
 
-export async function cloneObject({ name, directory, formatName, source, end, body }: CloneTask): Promise<void> {
+/** Returns the bytes that it wrote to index files. Resumes an interrupted task. */
+export async function cloneObject(task: CloneTask): Promise<number> {
+  const { name, directory, formatName, source, end, body } = task;
   const store = await openStore(directory, { name, maintenance: MAINTENANCE });
   try {
-    const record = await loadRecord(store, formatName(source));
-    for (let first = source + 1; first < end; first += BATCH_SIZE) {
+    const original = await loadRecord(store, formatName(source));
+    const record = body.length === 0 ? minimizeRecord(original) : original;
+    const write = (name: string): Promise<void> => {
+      const key = computeObjectKey(name, MAX_KEY_BITS);
+      if (body.length === 0) return store.accept(key, name, record.version, record);
+      return store.hold(key, () => writeCopy(store, { key, name }, record, body));
+    };
+    for (let first = await findResumePoint(store, task); first < end; first += BATCH_SIZE) {
+      checkFreeSpace(directory);
       const names = Array.from({ length: Math.min(BATCH_SIZE, end - first) }, (_, i) => formatName(first + i));
-      const write = (name: string): Promise<void> => writeCopy(store, name, record, body);
       if (body.length <= BODY_LIMITS.inlineBytesMax) await Promise.all(names.map(write));
       else await pMap(names, write, { concurrency: FILE_CONCURRENCY });
       if (first % PROGRESS_INTERVAL < BATCH_SIZE) console.error(`Cloned ${first} of ${end} objects on ${name}`);
     }
     store.requestCheckpoint();
-    while (store.maintenanceStats().checkpoints === 0) await sleep(100);
+    while (store.maintenanceStats().sinceCheckpointBytes > 0) await sleep(100);
+    return store.maintenanceStats().indexWrittenBytes;
   } finally {
     await store.close();
   }
 }
 
+/** A batch starts only once the previous one is durable, so only the last can be incomplete. */
+async function findResumePoint(store: LocalStore, { formatName, source, end }: CloneTask): Promise<number> {
+  let next = source + 1 + BATCH_SIZE;
+  while (next < end && (await store.readSummary(computeObjectKey(formatName(next), MAX_KEY_BITS))) !== null)
+    next += BATCH_SIZE;
+  return next - BATCH_SIZE;
+}
+
 async function loadRecord(store: LocalStore, name: string): Promise<LiveRecord> {
-  const key = objectKey(name, MAX_KEY_BITS);
-  const loaded = await store.load(key, assertDefined(store.getSummary(key), `the register of ${name}`));
+  const key = computeObjectKey(name, MAX_KEY_BITS);
+  const loaded = await store.load(key, assertDefined(await store.readSummary(key), `the register of ${name}`));
   if (loaded?.record.kind !== 'object') throw new Error(`${name} is not an object`);
   return loaded.record;
 }
 
-async function writeCopy(store: LocalStore, name: string, source: LiveRecord, body: Buffer): Promise<void> {
-  const key = objectKey(name, MAX_KEY_BITS);
+/** Omits the optional fields, which saves 200 of 740 bytes in the log. The index entry is the same. */
+function minimizeRecord(record: LiveRecord): LiveRecord {
+  const { current, nullSeq } = decodeRow<Record<string, unknown>>(record);
+  return { ...record, ops: [], contentType: '', value: JSON.stringify({ current, nullSeq }) };
+}
+
+function checkFreeSpace(directory: string): void {
+  const { bavail, bsize } = statfsSync(directory);
+  if (bavail * bsize < MIN_FREE_BYTES) throw new Error(`${directory} is short of space. Free some, and run again.`);
+}
+
+async function writeCopy(store: LocalStore, { key, name }: { readonly key: ObjectKey; readonly name: string }, source: LiveRecord, body: Buffer): Promise<void> {
   // Random IDs spread the files over all directories, as uploads over 45 days would. That is the slowest startup.
   const bodyId = hash('md5', name) as BodyId;
   const record = { ...source, body: { ...source.body, bodyId } };

@@ -36,6 +36,8 @@ export interface DatasetShape {
   /** At most the replication factor. */
   readonly nodeCount: number;
   readonly objectBytes: number;
+  /** Replaces `formatKey`. Must be the same in every run. */
+  readonly formatKey?: (i: number) => string;
 }
 
 const stateSchema = z.object({
@@ -61,11 +63,13 @@ export class Dataset {
   readonly cluster: RealCluster;
   readonly loaded: State['loaded'];
   readonly #body: Buffer;
+  readonly #formatKey: (i: number) => string;
 
-  private constructor(cluster: RealCluster, loaded: State['loaded'], objectBytes: number) {
+  private constructor(cluster: RealCluster, loaded: State['loaded'], shape: DatasetShape) {
     this.cluster = cluster;
     this.loaded = loaded;
-    this.#body = Buffer.alloc(objectBytes, BODY_PATTERN);
+    this.#body = Buffer.alloc(shape.objectBytes, BODY_PATTERN);
+    this.#formatKey = shape.formatKey ?? formatKey;
   }
 
   /** Allocates the nodes without starting them. Without a directory, uses a temporary one. */
@@ -78,7 +82,8 @@ export class Dataset {
     const state = existsSync(file) ? stateSchema.parse(JSON.parse(await readFile(file, 'utf8'))) : null;
     for (let i = 0; i < (state?.peerPorts.length ?? shape.nodeCount); i++)
       await cluster.add('localhost', state?.peerPorts[i]);
-    const dataset = new Dataset(cluster, state?.loaded ?? { objects: 0, versions: 0 }, (state ?? shape).objectBytes);
+    const { objectBytes } = state ?? shape;
+    const dataset = new Dataset(cluster, state?.loaded ?? { objects: 0, versions: 0 }, { ...shape, objectBytes });
     await dataset.#save();
     return dataset;
   }
@@ -88,12 +93,13 @@ export class Dataset {
   }
 
   /** @param scan - When the scan for usage and lifecycle rules starts, so that a measurement includes it or not. */
-  startNode(node: RealNode, scan: 'now' | 'never' = 'never'): void {
+  startNode(node: RealNode, scan: 'now' | 'never' = 'never', environment: Record<string, string> = {}): void {
     const directory = this.cluster.getDataDirectory(node);
     const cursor: ScanCursor = { startMs: scan === 'now' ? 0 : Date.now() + DAY_MS, finishedMs: 0, position: null };
     const text = JSON.stringify(cursor);
     if (existsSync(directory)) writeFileSync(path.join(directory, 'scan-cursor'), `${text}\n${crc32(text)}\n`);
     this.cluster.start(node, node.index === 0 ? [] : ['--join', this.getNode(0).name], null, {
+      ...environment,
       DHT_ROOT_ACCESS_KEY: ACCESS_KEY.id,
       DHT_ROOT_SECRET_KEY: ACCESS_KEY.secret,
     });
@@ -150,13 +156,18 @@ export class Dataset {
     }
   }
 
-  /** Like `load` for the unversioned bucket, but copies its last object in the directories of the stopped nodes. */
-  async clone(count: number): Promise<void> {
+  /**
+   * Like `load` for the unversioned bucket, but copies its last object in the directories of the stopped nodes.
+   *
+   * @returns The bytes written to index files.
+   */
+  async clone(count: number): Promise<number> {
+    let writtenBytes = 0;
     for (const node of this.cluster.nodes) {
-      await cloneObject({
+      writtenBytes += await cloneObject({
         name: node.name,
         directory: this.cluster.getDataDirectory(node),
-        formatName: (i) => `objects/${formatKey(i)}`,
+        formatName: (i) => `objects/${this.#formatKey(i)}`,
         source: this.loaded.objects - 1,
         end: count,
         body: this.#body,
@@ -164,12 +175,13 @@ export class Dataset {
     }
     this.loaded.objects = count;
     await this.#save();
+    return writtenBytes;
   }
 
   /** Continues loading the unversioned bucket until the signal aborts. */
   async putNewObjects(concurrency: number, signal: AbortSignal): Promise<LoadResult> {
     const first = this.loaded.objects;
-    const buildRequest = (i: number): Buffer => buildPutRequest(`/objects/${formatKey(first + i)}`, this.#body);
+    const buildRequest = (i: number): Buffer => buildPutRequest(`/objects/${this.#formatKey(first + i)}`, this.#body);
     const result = await runLoad(this.#targets, { ...UNLIMITED_PUTS, concurrency, signal, buildRequest });
     if (result.failures > 0) throw new Error(`${result.failures} PUTs failed; see ${this.cluster.directory}`);
     this.loaded.objects += result.requests;
@@ -196,7 +208,7 @@ export class Dataset {
         ...UNLIMITED_PUTS,
         concurrency: this.#body.length > BODY_LIMITS.inlineBytesMax ? LARGE_LOAD_CONCURRENCY : LOAD_CONCURRENCY,
         maxRequests: size,
-        buildRequest: (i) => buildPutRequest(`/${bucket}/${formatKey(keyIndex(first + i))}`, this.#body),
+        buildRequest: (i) => buildPutRequest(`/${bucket}/${this.#formatKey(keyIndex(first + i))}`, this.#body),
       });
       if (failures === 0) return perSecond;
       console.error(`${failures} of ${size} PUTs failed`);
@@ -220,13 +232,18 @@ function getStateFile(cluster: RealCluster): string {
 }
 
 function buildPutRequest(target: string, body: Buffer): Buffer {
+  return buildSignedRequest('PUT', target, body);
+}
+
+/** Returns the raw bytes for `runLoad`. */
+export function buildSignedRequest(method: string, target: string, body: Buffer = Buffer.alloc(0)): Buffer {
   const headers = buildSignedHeaders(ACCESS_KEY, {
-    method: 'PUT',
+    method,
     host: 'localhost',
     path: target,
     body,
     headers: { 'content-length': String(body.length), 'content-type': 'application/json' },
   });
   const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
-  return Buffer.concat([Buffer.from(`PUT ${target} HTTP/1.1\r\n${lines.join('')}\r\n`), body]);
+  return Buffer.concat([Buffer.from(`${method} ${target} HTTP/1.1\r\n${lines.join('')}\r\n`), body]);
 }

@@ -76,6 +76,8 @@ export interface MaintenanceStats {
   readonly compactedSegments: number;
   readonly copiedBytes: number;
   readonly removedSegments: number;
+  readonly indexReads: number;
+  readonly indexWrittenBytes: number;
   /** Whether a shrink round is running or pending. */
   readonly isShrinking: boolean;
 }
@@ -153,6 +155,7 @@ export class LogMaintenance {
 
   report(): MaintenanceStats {
     const { totals, tables } = this.#deps.state.index;
+    const { reads, writtenBytes } = tables.stats();
     return {
       liveBytes: totals.logBytes,
       sinceCheckpointBytes: this.checkpointer.growthBytes,
@@ -162,6 +165,8 @@ export class LogMaintenance {
       compactedSegments: this.#compactedSegments,
       copiedBytes: this.#copiedBytes,
       removedSegments: this.#removedSegments,
+      indexReads: reads,
+      indexWrittenBytes: writtenBytes,
       isShrinking: this.#shrinkTimer !== null,
     };
   }

@@ -7,6 +7,8 @@ const COUNTERS = [
   ['compactedSegments', 'dht_storage_compacted_segments_total', 'Log segments compacted.'],
   ['copiedBytes', 'dht_storage_compacted_bytes_total', 'Bytes rewritten by compaction.'],
   ['removedSegments', 'dht_storage_removed_segments_total', 'Log segments deleted.'],
+  ['indexReads', 'dht_storage_index_reads_total', 'Index file reads: cache misses, merges and scans.'],
+  ['indexWrittenBytes', 'dht_storage_index_written_bytes_total', 'Bytes written to index files.'],
 ] as const;
 
 export function registerMaintenanceMetrics(meter: Meter, getStats: () => MaintenanceStats | null): void {

@@ -11,6 +11,8 @@ const report: MaintenanceStats = {
   sinceCheckpointBytes: 1.25e6,
   checkpointBytes: 5e6,
   checkpointMs: 1500,
+  indexReads: 0,
+  indexWrittenBytes: 0,
   checkpoints: 3,
   compactedSegments: 2,
   copiedBytes: 4e6,
