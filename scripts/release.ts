@@ -396,6 +396,11 @@ const SUITES: Readonly<Record<string, Suite>> = {
     description: 'four compressed months of writes and expiry, in which no cost may grow; needs an idle machine',
     commands: [['test/bench/main.ts', 'aging', '--short']],
   },
+  index: {
+    description: 'memory, start time and index I/O with up to 3 million keys; needs root, FUSE, cc and mkfs.xfs',
+    checkPrerequisites: checkDrivePrerequisites,
+    commands: [['test/bench/main.ts', 'index', '--keys', '0.5,3']],
+  },
   hardware: {
     description: 'seeks on model hard disks and round trips between nodes; needs root, FUSE, cc, mkfs.xfs and minio',
     checkPrerequisites: () => {

@@ -50,8 +50,10 @@ function openTunedStore(
 
 function put(store: LocalStore, keyIndex: number, n: number, body: Buffer): Promise<void> {
   const name = `photos/2026/${keyIndex.toString().padStart(7, '0')}/original.x`;
+  return store.hold(makeKey(keyIndex), () => {
   void store.promise(makeKey(keyIndex), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
   return store.accept(makeKey(keyIndex), name, makeBallot(n), makeRecord(n, body.length));
+});
 }
 
 async function loadObjects(directory: string): Promise<void> {
@@ -80,7 +82,7 @@ async function benchCheckpointUnderLoad(directory: string, report: Report): Prom
   }
   loopDelay.disable();
   report({
-    label: 'throttled checkpoint under write load, seconds',
+    label: 'checkpoint under write load, seconds',
     value: store.maintenanceStats().checkpointMs / 1000,
   });
   report({

@@ -14,6 +14,7 @@ import { DISK_BENCH } from './hardware/disk-bench.ts';
 import { runHardwareBench } from './hardware/hardware-bench.ts';
 import { isolateMounts } from './hardware/model-drive.ts';
 import { NETWORK_BENCH } from './hardware/network-bench.ts';
+import { MIN_KEYS, runIndexBench } from './index/index-bench.ts';
 import { runLogBench } from './log-bench.ts';
 import { MILLION_MEASUREMENTS, MIN_OBJECTS, runMillionBench, type MillionOptions } from './million-bench.ts';
 import { runObjectModelBench } from './object-model-bench.ts';
@@ -80,6 +81,10 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
       shouldWrite: values.write,
     });
   },
+  index: (report) => {
+    build();
+    return runIndexBench(report, { keyCounts, directory: values['data-dir'] });
+  },
   disks: () => {
     build();
     return runHardwareBench(DISK_BENCH, values.write);
@@ -90,18 +95,20 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   },
 };
 /** These check targets, and have a release suite of their own. */
-const ONLY_BY_NAME = ['aging', 'disks', 'network'];
+const ONLY_BY_NAME = ['aging', 'index', 'disks', 'network'];
 
 const USAGE = `Usage: npm run bench -- [NAME...] [OPTION...]
 
 Benchmarks: ${Object.keys(BENCHES).join(', ')}.
-With no names, runs all but ${ONLY_BY_NAME.join(', ')}, which fail if dht misses a target. disks needs root.
+With no names, runs all but ${ONLY_BY_NAME.join(', ')}, which fail if dht misses a target.
+index and disks need root.
 
   --objects N       million: number of objects (1000000), at least ${MIN_OBJECTS}; measures at 10% and at 100%
   --size 1024       million: bytes per object, at most 262144
   --replicas 3      million: number of nodes, 1 to 3; each stores every object
   --clone           million: load through the storage engine of the stopped nodes instead of S3
-  --data-dir DIR    million: keep the data in DIR; a later run loads only what is missing
+  --keys 1,10,50    index: ascending millions of keys, from ${MIN_KEYS / 1e6}; each million takes 0.9 GB of disk
+  --data-dir DIR    million, index: keep the data in DIR; a later run loads only what is missing
   --measure LIST    million: a subset of ${MILLION_MEASUREMENTS.join(',')}
   --idle 600        million, startup: seconds over which idle CPU use is averaged; with 0, startup skips that
   --nodes 3,12      scale: cluster sizes, from 3 to 200 (default 3,12,48,100)
@@ -125,6 +132,7 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
     size: { type: 'string', default: '1024' },
     replicas: { type: 'string', default: '3' },
     clone: { type: 'boolean', default: false },
+    keys: { type: 'string', default: '1,10,50' },
     'data-dir': { type: 'string' },
     measure: { type: 'string', default: MILLION_MEASUREMENTS.join(',') },
     idle: { type: 'string', default: '600' },
@@ -150,11 +158,14 @@ if (!['1', '4', '1,4'].includes(values.drives)) exitWithUsage(USAGE, `Invalid --
 const driveCounts = values.drives.split(',').map(Number);
 const dayMs = Math.round(1000 * Number(values.day));
 if (!Number.isFinite(dayMs) || dayMs < 1000) exitWithUsage(USAGE, '--day must be at least 1');
+const keyCounts = values.keys.split(',').map((millions) => Math.round(1e6 * Number(millions)));
+if (!keyCounts.every((count, i) => Number.isInteger(count) && count >= (keyCounts[i - 1] ?? MIN_KEYS)))
+  exitWithUsage(USAGE, `Invalid --keys: ${values.keys}`);
 const systemIds = values.systems.split(',');
 if (!systemIds.every((id) => SYSTEM_IDS.includes(id))) exitWithUsage(USAGE, `Invalid --systems: ${values.systems}`);
 const unknown = selected.filter((name) => BENCHES[name] === undefined);
 if (unknown.length > 0) exitWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
-if (selected.includes('disks')) isolateMounts();
+if (selected.includes('disks') || selected.includes('index')) isolateMounts();
 for (const [name, run] of Object.entries(BENCHES)) {
   if (selected.length > 0 ? !selected.includes(name) : ONLY_BY_NAME.includes(name)) continue;
   console.log(`-- ${name}`);

@@ -1,6 +1,6 @@
 /**
  * Loads objects into real nodes, and measures the cluster with signed S3 requests at 10% and at 100% of the load, so
- * that growth is visible. Every node stores every object. The results are in docs/operations/sizing.md.
+ * that growth is visible. Every node stores every object.
  */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
@@ -20,6 +20,7 @@ import {
 } from './million-dataset.ts';
 import { measureCheckpointLatency, measureLatency, measureScanLatency } from './million-latency.ts';
 import { measureDeletedListing, measureFullListing, measureListings } from './million-listing.ts';
+import { evictFromPageCache } from './page-cache.ts';
 import type { Report } from './report.ts';
 
 export interface MillionOptions extends DatasetShape {
@@ -116,10 +117,7 @@ async function load(dataset: Dataset, count: number, report: Report): Promise<vo
   for (const bucket of ['objects', 'versions'] as const) {
     const missing = targets[bucket] - dataset.loaded[bucket];
     if (missing <= 0) continue;
-    const indexBytes = await dataset.getNode(0).readMetric('dht_storage_index_bytes');
     await measurePuts(dataset, report, `new ${bucket}`, missing, () => dataset.load(bucket, targets[bucket]));
-    const growth = (await dataset.getNode(0).readMetric('dht_storage_index_bytes')) - indexBytes;
-    report({ label: `new ${bucket}: index bytes each`, value: growth / missing });
   }
 }
 
@@ -144,9 +142,9 @@ async function measureFootprint({ cluster }: Dataset, report: Report): Promise<v
   const readers: Readonly<Record<string, (node: RealNode) => Promise<number>>> = {
     'RSS, MiB': (node) => readRssMiB(getPid(node)),
     'peak RSS, MiB': (node) => readPeakRssMiB(getPid(node)),
-    'index, MiB': readMiB('dht_storage_index_bytes'),
+    'index cache, MiB': readMiB('dht_storage_index_bytes'),
     'log, MiB': readMiB('dht_storage_log_bytes'),
-    'checkpoint, MiB': readMiB('dht_storage_checkpoint_bytes'),
+    'index files, MiB': readMiB('dht_storage_checkpoint_bytes'),
     'disk use with the reserve file, MiB': readMiB('dht_storage_disk_used_bytes'),
     'open files': (node) => node.readMetric('process_open_fds'),
   };
@@ -203,7 +201,7 @@ async function measureRestarts(dataset: Dataset, report: Report): Promise<void> 
     node.kill(signal);
     await node.exited;
     if (signal === 'SIGTERM') report({ label: 'SIGTERM: exit, seconds', value: secondsSince(stopMs) });
-    await evictFromPageCache(dataset.cluster.getDataDirectory(node));
+    evictFromPageCache(dataset.cluster.getDataDirectory(node));
     const startMs = performance.now();
     dataset.startNode(node);
     await dataset.waitUntilReady(node);
@@ -212,15 +210,6 @@ async function measureRestarts(dataset: Dataset, report: Report): Promise<void> 
     report({ label: `${signal}: restart until healthy, seconds`, value: secondsSince(startMs) });
     report({ label: `${signal}: peak RSS since the restart, MiB`, value: await readPeakRssMiB(getPid(node)) });
   }
-}
-
-/**
- * Evicts the log and the checkpoints with GNU dd. Startup reads no body file. Directories and inodes stay cached,
- * because only unmounting evicts them without affecting the rest of the machine.
- */
-async function evictFromPageCache(directory: string): Promise<void> {
-  const evict = ['dd', 'if={}', 'iflag=nocache', 'count=0', 'status=none'];
-  await promisify(execFile)('find', [path.join(directory, 'log'), '-type', 'f', '-exec', ...evict, ';']);
 }
 
 async function sum(values: readonly Promise<number>[]): Promise<number> {

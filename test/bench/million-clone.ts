@@ -32,6 +32,7 @@ export interface CloneTask {
 
 const BATCH_SIZE = 2_000;
 const FILE_CONCURRENCY = 128;
+const REWRITES = 4;
 const MIN_FREE_BYTES = 8e9;
 const PROGRESS_INTERVAL = 500_000;
 /** Skips the passes that measure segment usage, because a load leaves no garbage. Full memtables are still flushed. */
@@ -56,12 +57,31 @@ export async function cloneObject(task: CloneTask): Promise<number> {
       else await pMap(names, write, { concurrency: FILE_CONCURRENCY });
       if (first % PROGRESS_INTERVAL < BATCH_SIZE) console.error(`Cloned ${first} of ${end} objects on ${name}`);
     }
-    store.requestCheckpoint();
-    while (store.maintenanceStats().sinceCheckpointBytes > 0) await sleep(100);
+    await writeCheckpoint(store);
     return store.maintenanceStats().indexWrittenBytes;
   } finally {
     await store.close();
   }
+}
+
+/** Logs each record several times, which leaves sparse segments, and then writes a checkpoint. */
+export async function rewriteObjects(node: Pick<CloneTask, 'name' | 'directory'>, names: string[]): Promise<void> {
+  const store = await openStore(node.directory, { name: node.name, maintenance: MAINTENANCE });
+  const rewrite = async (name: string): Promise<void> => {
+    const [key, record] = [computeObjectKey(name, MAX_KEY_BITS), await loadRecord(store, name)];
+    await Promise.all(Array.from({ length: REWRITES }, () => store.accept(key, name, record.version, record)));
+  };
+  try {
+    await pMap(names, rewrite, { concurrency: BATCH_SIZE / REWRITES });
+    await writeCheckpoint(store);
+  } finally {
+    await store.close();
+  }
+}
+
+async function writeCheckpoint(store: LocalStore): Promise<void> {
+  store.requestCheckpoint();
+  while (store.maintenanceStats().sinceCheckpointBytes > 0) await sleep(100);
 }
 
 /** A batch starts only once the previous one is durable, so only the last can be incomplete. */

@@ -23,7 +23,6 @@ export const VERSION_COUNT = 10 * TENANTS;
 const LOAD_CONCURRENCY = 256;
 /** Below one client's share of a node's large uploads, beyond which it gets SlowDown. */
 const LARGE_LOAD_CONCURRENCY = 64;
-const LOG_GROWTH_CONCURRENCY = 16;
 export const BATCH_SIZE = 10_000;
 const BATCH_ATTEMPTS = 3;
 export const TIMEOUT_MS = 600_000;
@@ -187,16 +186,6 @@ export class Dataset {
     this.loaded.objects += result.requests;
     await this.#save();
     return result;
-  }
-
-  /** Overwrites a few objects with the largest body that is stored in the log, until the signal aborts. */
-  async growLog(signal: AbortSignal): Promise<void> {
-    const body = Buffer.alloc(BODY_LIMITS.inlineBytesMax, BODY_PATTERN);
-    const requests = Array.from({ length: 10 * LOG_GROWTH_CONCURRENCY }, (_, i) =>
-      buildPutRequest(`/scratch/${i}`, body),
-    );
-    const buildRequest = (i: number): Buffer => requests[i % requests.length] as Buffer;
-    await runLoad(this.#targets, { ...UNLIMITED_PUTS, concurrency: LOG_GROWTH_CONCURRENCY, signal, buildRequest });
   }
 
   /** Repeats the whole batch if a PUT fails, so that no key is missing. Returns PUTs per second. */

@@ -1,7 +1,5 @@
 /** Measures the latency of PUTs and listings that run together, with and without background work on the first node. */
-import { readdirSync } from 'node:fs';
-import path from 'node:path';
-import { isUnfinishedCheckpoint } from '../../src/storage/checkpoint/checkpoint-format.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { waitUntil } from '../support/real-cluster.ts';
 import { summarizeLatencies, type LoadResult } from './http-load.ts';
 import { formatKey, TIMEOUT_MS, type Dataset } from './million-dataset.ts';
@@ -11,24 +9,25 @@ const PUT_CONCURRENCY = 16;
 const PAGE_SIZE = 100;
 const WARM_UP_SECONDS = 3;
 const SECONDS = 5;
-const POLL_MS = 50;
+const POLL_MS = 500;
 
 export async function measureLatency(dataset: Dataset, report: Report, label = 'no background work'): Promise<void> {
   await runMixedLoad(dataset, AbortSignal.timeout(WARM_UP_SECONDS * 1000));
   reportLatency(report, label, await runMixedLoad(dataset, AbortSignal.timeout(SECONDS * 1000)));
 }
 
-/** Grows the log until a checkpoint starts, and measures until it has ended. */
+/** Measures until the PUTs have caused a checkpoint. */
 export async function measureCheckpointLatency(dataset: Dataset, report: Report): Promise<void> {
-  const directory = path.join(dataset.cluster.getDataDirectory(dataset.getNode(0)), 'log');
-  const isWriting = (): boolean => readdirSync(directory).some(isUnfinishedCheckpoint);
-  await runUntil(isWriting, (signal) => dataset.growLog(signal));
-  const startMs = performance.now();
-  const result = await runUntil(
-    () => !isWriting(),
-    (signal) => runMixedLoad(dataset, signal),
-  );
-  report({ label: 'checkpoint: seconds', value: (performance.now() - startMs) / 1000 });
+  const node = dataset.getNode(0);
+  const countCheckpoints = (): Promise<number> => node.readMetric('dht_storage_checkpoints_total');
+  const startCount = await countCheckpoints();
+  const isDone = async (): Promise<boolean> => (await sleep(POLL_MS).then(countCheckpoints)) > startCount;
+  const controller = new AbortController();
+  const [result] = await Promise.all([
+    runMixedLoad(dataset, controller.signal),
+    waitUntil(isDone, TIMEOUT_MS, 'a checkpoint is written').finally(() => controller.abort()),
+  ]);
+  report({ label: 'checkpoint: seconds', value: await node.readMetric('dht_storage_checkpoint_duration_seconds') });
   reportLatency(report, 'checkpoint', result);
 }
 
@@ -40,14 +39,6 @@ export async function measureScanLatency(dataset: Dataset, report: Report): Prom
   await measureLatency(dataset, report, 'scan');
   const perSecond = (1000 * ((await countScanned()) - startCount)) / (performance.now() - startMs);
   report({ label: 'scan: records per second', value: perSecond });
-}
-
-async function runUntil<T>(isDone: () => boolean, run: (signal: AbortSignal) => Promise<T>): Promise<T> {
-  const controller = new AbortController();
-  const timer = setInterval(() => {
-    if (isDone()) controller.abort();
-  }, POLL_MS);
-  return run(controller.signal).finally(() => clearInterval(timer));
 }
 
 function runMixedLoad(dataset: Dataset, signal: AbortSignal): Promise<[LoadResult, LoadResult]> {

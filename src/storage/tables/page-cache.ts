@@ -34,6 +34,7 @@ export class PageCache {
   #buckets = new Uint32Array(FIRST_SLOT);
   #allocatedPages = 0;
   #dataPages = 0;
+  #metadataPages = 0;
   #freeSlot = 0;
 
   constructor(cacheBytes: number, pageBytes: number) {
@@ -48,6 +49,11 @@ export class PageCache {
 
   get hasRoom(): boolean {
     return this.#freeSlot !== 0 || this.#allocatedPages < this.#capacity;
+  }
+
+  /** How many more metadata pages fit before they evict each other. */
+  get spareMetadataPages(): number {
+    return this.#capacity * (1 - MIN_DATA_SHARE) - this.#metadataPages;
   }
 
   /** Returns the page's slot, which is valid until the next `insert`, or 0. Counts as a use. */
@@ -75,6 +81,7 @@ export class PageCache {
     this.#set(slot, PAGE, page);
     this.#set(slot, LIST, isData ? DATA : METADATA);
     if (isData) this.#dataPages++;
+    else this.#metadataPages++;
     this.#addToBucket(slot);
     this.#linkAsNewest(slot);
     source.copy(this.getSlab(slot), this.getOffset(slot), at, at + this.#pageBytes);
@@ -135,6 +142,7 @@ export class PageCache {
     else this.#set(previous, CHAIN, this.#get(slot, CHAIN));
     this.#unlink(slot);
     if (this.#get(slot, LIST) === DATA) this.#dataPages--;
+    else this.#metadataPages--;
     this.#set(slot, CHAIN, this.#freeSlot);
     this.#freeSlot = slot;
   }

@@ -11,6 +11,9 @@ import { type Extent, joinPayloads, PAGE_CRC_BYTES } from './page-format.ts';
 import { findIntervalAt, findIntervalFrom, type KeyInterval, type Run, type RunFile } from './run.ts';
 
 const READ_AHEAD_GROWTH = 4;
+/** Filters are read in aligned chunks while they fit. Otherwise, after a start, every 2,000 keys would cost a seek. */
+const FILTER_CHUNK_PAGES = 64;
+const MIN_SPARE_PAGES = 16 * FILTER_CHUNK_PAGES;
 
 export interface PageRequest {
   readonly file: RunFile;
@@ -96,9 +99,17 @@ export class RunReader {
         return this.#takeFromExtent(extent, page, pageCount);
     }
     if (pageCount === 1 ? this.#takePage(file, page) : this.#takePages(file, page, pageCount)) return 'ready';
-    const readAhead = level === 0 ? Math.min(this.#growReadAhead(), file.fencePage - page) : 0;
-    this.request = { file, level, firstPage: page, pageCount: Math.max(pageCount, readAhead) };
+    this.request = { level, ...this.#planRead(file, page, pageCount) };
     return 'blocked';
+  }
+
+  #planRead(file: RunFile, page: number, pageCount: number): PageRequest {
+    if (page >= file.filterPage && (this.#source.cache?.spareMetadataPages ?? 0) >= MIN_SPARE_PAGES) {
+      const firstPage = page - ((page - file.filterPage) % FILTER_CHUNK_PAGES);
+      return { file, firstPage, pageCount: Math.min(FILTER_CHUNK_PAGES, file.pageCount - firstPage) };
+    }
+    const readAhead = page < file.fencePage ? Math.min(this.#growReadAhead(), file.fencePage - page) : 0;
+    return { file, firstPage: page, pageCount: Math.max(pageCount, readAhead) };
   }
 
   #growReadAhead(): number {

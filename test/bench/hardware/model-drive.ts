@@ -91,8 +91,8 @@ export class ModelDrive {
 
   /** Drops the log of a dht node from the page cache, without touching any other inode. The node may be running. */
   evictLog(): void {
-    for (const file of globSync(`${this.path}/.dht/*/log*/*`))
-      run('dd', `if=${file}`, 'iflag=nocache', 'count=0', 'status=none');
+    for (const file of globSync(`${this.path}/.dht/*/log*/{*.seg,index/*}`))
+      spawnSync('dd', [`if=${file}`, 'iflag=nocache', 'count=0']);
   }
 
   #mount({ shouldFormat }: { readonly shouldFormat: boolean }): void {

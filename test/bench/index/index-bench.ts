@@ -1,0 +1,184 @@
+/**
+ * Grows one data directory to tens of millions of empty objects, and measures a node with 1 GiB of memory at each size.
+ * Targets are counts and CPU times, which depend little on other load. The results are in docs/operations/sizing.md.
+ */
+import { spawn } from 'node:child_process';
+import path from 'node:path';
+import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { readPeakRssMiB } from '../../support/process-memory.ts';
+import { waitUntil } from '../../support/real-cluster.ts';
+import { median } from '../median.ts';
+import { rewriteObjects } from '../million-clone.ts';
+import { ACCESS_KEY, Dataset, TIMEOUT_MS } from '../million-dataset.ts';
+import { evictFromPageCache } from '../page-cache.ts';
+import type { Report } from '../report.ts';
+import { LimitedNode } from './limited-node.ts';
+import { formatShortKey, getRandomKeys, listRandomPages, overwriteRandomKeys, putNewKeys } from './requests.ts';
+import { measureSeeks } from './seeks.ts';
+
+export interface IndexBenchOptions {
+  /** Ascending. Those that the directory has passed are skipped. */
+  readonly keyCounts: readonly number[];
+  readonly directory: string | undefined;
+}
+
+export const MIN_KEYS = 200_000;
+/** Seeks are counted on a copy of the directory. */
+const MAX_SEEK_KEYS = 1_000_000;
+const MIB = 2 ** 20;
+const PROGRAM = path.resolve(import.meta.dirname, '../../../bin/dht.js');
+const TARGETS = { rssMiB: 600, turnMs: 50, writtenBytesPerKey: 2560, startMiB: 100, startRatio: 1.5 };
+/** A whole usage scan or fsck would take hours at the larger sizes. */
+const TIME_BOX_MS = 45_000;
+const QUIET_MS = 8000;
+const REWRITTEN_KEYS = 100_000;
+const TAIL_WRITES = 10_000;
+const STARTS = 3;
+/** The warm-up of the GETs fills the index cache. */
+const WORKLOADS = [
+  { label: 'GET', send: getRandomKeys, warmUp: 40_000, count: 10_000, target: { budget: 1.2 } },
+  { label: 'PUT of a new key', send: putNewKeys, warmUp: 8000, count: 10_000, target: { budget: 0.05 } },
+  { label: 'page of 1,000 keys', send: listRandomPages, warmUp: 10, count: 20, target: {} },
+];
+
+/** @throws If a target is missed, after all measurements. */
+export async function runIndexBench(print: Report, { keyCounts, directory }: IndexBenchOptions): Promise<void> {
+  const dataset = await Dataset.open(directory, { nodeCount: 1, objectBytes: 0, formatKey: formatShortKey });
+  const server = new LimitedNode(dataset);
+  const misses: string[] = [];
+  const report: Report = (row) => {
+    print(row);
+    if (!(row.value <= (row.budget ?? Infinity))) misses.push(`${row.label} (${dataset.loaded.objects} keys)`);
+  };
+  const remaining = keyCounts.filter((count) => count >= dataset.loaded.objects);
+  if (remaining.length === 0) throw new Error(`The directory already has ${dataset.loaded.objects} keys`);
+  let firstStartSeconds: number | undefined;
+  try {
+    for (const count of remaining) {
+      console.log(`-- ${count.toLocaleString('en-US')} keys`);
+      await load(server, count, report);
+      await measureCompaction(server, report);
+      await measureRequests(server, report);
+      await measureScans(server, report);
+      const seconds = await measureStart(server, report);
+      if (firstStartSeconds === undefined) firstStartSeconds = seconds;
+      else report({ label: 'start: CPU ÷ first size', value: seconds / firstStartSeconds, budget: TARGETS.startRatio });
+      if (count <= MAX_SEEK_KEYS) await measureSeeks(dataset, report);
+    }
+  } finally {
+    await server.stop();
+    await dataset.cluster.stop();
+  }
+  if (misses.length > 0) throw new Error(`Missed targets:\n${misses.join('\n')}`);
+}
+
+async function load(server: LimitedNode, count: number, report: Report): Promise<void> {
+  const { dataset, node } = server;
+  if (dataset.loaded.objects === 0) {
+    await server.start();
+    await dataset.waitUntilHealthy();
+    for (const bucket of ['objects', 'scratch'] as const) await dataset.send(node, 'PUT', bucket, {});
+    await dataset.load('objects', 1);
+    await server.stop();
+  }
+  const missing = count - dataset.loaded.objects;
+  if (missing === 0) return;
+  const value = (await dataset.clone(count)) / missing;
+  report({ label: 'load: index bytes written per added key', value, budget: TARGETS.writtenBytesPerKey });
+}
+
+/** A load makes a pass over the index due, which finds the sparse segments. Without one, nothing may be compacted. */
+async function measureCompaction(server: LimitedNode, report: Report): Promise<void> {
+  const { dataset, node, directory } = server;
+  const { objects } = dataset.loaded;
+  const stride = Math.floor(objects / REWRITTEN_KEYS);
+  const names = Array.from({ length: REWRITTEN_KEYS }, (_, i) => `objects/${formatShortKey(i * stride)}`);
+  await rewriteObjects({ name: node.name, directory }, names);
+  // Cached pages would stay charged to the loader's cgroup.
+  evictFromPageCache(directory);
+  await server.start();
+  await putNewKeys(dataset, 1);
+  await waitUntilQuiet(server);
+  const readMetric = (name: string): Promise<number> => node.readMetric(`dht_storage_${name}`);
+  report({ label: 'index cache, MiB', value: (await readMetric('index_max_bytes')) / MIB });
+  report({ label: 'index bytes stored per key', value: (await readMetric('checkpoint_bytes')) / objects });
+  report({ label: 'compaction: segments', value: await readMetric('compacted_segments_total') });
+  report({ label: 'compaction: CPU seconds', value: await dataset.readCpuSeconds() });
+  await reportBounds(server, 'compaction', report);
+}
+
+async function waitUntilQuiet(server: LimitedNode): Promise<void> {
+  for (let previous = -1, progress = 0; progress !== previous; ) {
+    await sleep(QUIET_MS);
+    previous = progress;
+    progress = (await server.countIndexReads()) + (await server.node.readMetric('dht_storage_log_bytes'));
+  }
+}
+
+async function measureRequests(server: LimitedNode, report: Report): Promise<void> {
+  const { dataset } = server;
+  for (const { label, send, warmUp, count, target } of WORKLOADS) {
+    await send(dataset, warmUp);
+    const [reads, cpuSeconds] = [await server.countIndexReads(), await dataset.readCpuSeconds()];
+    const startMs = performance.now();
+    // Compilation makes the first requests slow.
+    server.takeLongestTurnMs();
+    await send(dataset, count);
+    report({ label: `${label}: per second`, value: (1000 * count) / (performance.now() - startMs) });
+    report({ label: `${label}: CPU µs`, value: (1e6 * ((await dataset.readCpuSeconds()) - cpuSeconds)) / count });
+    report({ label: `${label}: index reads`, value: ((await server.countIndexReads()) - reads) / count, ...target });
+    await reportBounds(server, label, report);
+  }
+  await server.stop();
+}
+
+/** Runs the usage scan and `dht fsck` together. */
+async function measureScans(server: LimitedNode, report: Report): Promise<void> {
+  const { node } = server;
+  await server.start('now');
+  const countScanned = (): Promise<number> => node.readMetric('dht_jobs_scanned_records_total');
+  await waitUntil(() => sleep(1000).then(countScanned).then(Boolean), TIMEOUT_MS, 'the scan has started');
+  server.takeLongestTurnMs();
+  const env = { DHT_URL: node.url, DHT_ADMIN_URL: node.adminUrl, DHT_TOKEN: `${ACCESS_KEY.id}:${ACCESS_KEY.secret}` };
+  const fsck = spawn(process.execPath, [PROGRAM, 'fsck'], { env, timeout: TIME_BOX_MS, killSignal: 'SIGKILL' });
+  const output = (await Promise.all([text(fsck.stderr), text(fsck.stdout)])).join('');
+  const totals = output.match(/Checked .*/g)?.at(-1) ?? '';
+  if (!totals.includes(': 0 damaged, 0 unavailable, 0 unverifiable') || (fsck.exitCode ?? 0) !== 0)
+    throw new Error(`dht fsck failed: ${output}`);
+  const box = `at most ${TIME_BOX_MS / 1000} s`;
+  report({ label: `fsck: versions in ${box}`, value: Number(/\d+/.exec(totals.replaceAll(',', ''))?.[0]) });
+  report({ label: `usage scan: records in ${box}`, value: await countScanned() });
+  await reportBounds(server, 'usage scan and fsck', report);
+  await server.stop();
+}
+
+/** Starts with the same log tail at every size, and an empty page cache. Returns the CPU seconds until ready. */
+async function measureStart(server: LimitedNode, report: Report): Promise<number> {
+  const { dataset, node, directory } = server;
+  await rewriteObjects({ name: node.name, directory }, []);
+  await server.start();
+  await overwriteRandomKeys(dataset, TAIL_WRITES);
+  const tailBytes = await node.readMetric('dht_storage_log_since_checkpoint_bytes');
+  report({ label: 'start: log tail, MiB', value: tailBytes / MIB });
+  const starts = [];
+  for (let i = 0; i < STARTS; i++) {
+    await server.stop('SIGKILL');
+    evictFromPageCache(directory);
+    const startMs = performance.now();
+    await server.start();
+    const [seconds, mib] = [(performance.now() - startMs) / 1000, server.countBytesReadFromDisk() / MIB];
+    starts.push({ seconds, mib, cpu: await dataset.readCpuSeconds() });
+  }
+  await server.stop();
+  const cpuSeconds = median(starts.map(({ cpu }) => cpu));
+  report({ label: 'start: seconds', value: median(starts.map(({ seconds }) => seconds)) });
+  report({ label: 'start: CPU seconds', value: cpuSeconds });
+  report({ label: 'start: MiB read', value: Math.max(...starts.map(({ mib }) => mib)), budget: TARGETS.startMiB });
+  return cpuSeconds;
+}
+
+async function reportBounds(server: LimitedNode, label: string, report: Report): Promise<void> {
+  report({ label: `${label}: peak RSS, MiB`, value: await readPeakRssMiB(server.pid), budget: TARGETS.rssMiB });
+  report({ label: `${label}: longest turn, CPU ms`, value: server.takeLongestTurnMs(), budget: TARGETS.turnMs });
+}
