@@ -52,6 +52,15 @@ describe('reads', () => {
   });
 });
 
+test('after a start, filters that fit the cache take few reads', async () => {
+  const fixture = new TableFixture('filters', { ...ONE_TABLE, blockBytes: 256, fileBytes: 1e8, cacheBytes: 1e6 });
+  await fixture.fill(0, 10_000, 'value');
+  await fixture.reopen();
+  for (let i = 0; i < 300; i++) expect(await fixture.get(`${formatKey(i)}new`)).toBeNull();
+  expect(fixture.set.stats().reads).toBeLessThan(15);
+  await fixture.expectModel();
+});
+
 test('a set that fits the cache never reads, and overwrites keep its disk and memory use flat', async () => {
   const fixture = new TableFixture('flat', { cacheBytes: 1e7, fileBytes: 16_384, mergeWidth: 8 });
   await fixture.fill(0, 1000, 'value');

@@ -50,6 +50,8 @@ describe('log compaction and checkpoint metrics', () => {
     current = { ...report, checkpoints: 4, removedSegments: 9 };
     scrape();
     expect(Object.fromEntries(values)).toEqual({
+      dht_storage_index_reads_total: 0,
+      dht_storage_index_written_bytes_total: 0,
       dht_storage_log_live_bytes: 210e6,
       dht_storage_log_since_checkpoint_bytes: 1.25e6,
       dht_storage_checkpoint_bytes: 5e6,
