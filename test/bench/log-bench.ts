@@ -51,9 +51,9 @@ function openTunedStore(
 function put(store: LocalStore, keyIndex: number, n: number, body: Buffer): Promise<void> {
   const name = `photos/2026/${keyIndex.toString().padStart(7, '0')}/original.x`;
   return store.hold(makeKey(keyIndex), () => {
-  void store.promise(makeKey(keyIndex), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
-  return store.accept(makeKey(keyIndex), name, makeBallot(n), makeRecord(n, body.length));
-});
+    void store.promise(makeKey(keyIndex), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
+    return store.accept(makeKey(keyIndex), name, makeBallot(n), makeRecord(n, body.length));
+  });
 }
 
 async function loadObjects(directory: string): Promise<void> {

@@ -110,7 +110,12 @@ function checkFreeSpace(directory: string): void {
   if (bavail * bsize < MIN_FREE_BYTES) throw new Error(`${directory} is short of space. Free some, and run again.`);
 }
 
-async function writeCopy(store: LocalStore, { key, name }: { readonly key: ObjectKey; readonly name: string }, source: LiveRecord, body: Buffer): Promise<void> {
+async function writeCopy(
+  store: LocalStore,
+  { key, name }: { readonly key: ObjectKey; readonly name: string },
+  source: LiveRecord,
+  body: Buffer,
+): Promise<void> {
   // Random IDs spread the files over all directories, as uploads over 45 days would. That is the slowest startup.
   const bodyId = hash('md5', name) as BodyId;
   const record = { ...source, body: { ...source.body, bodyId } };

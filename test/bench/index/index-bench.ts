@@ -109,7 +109,7 @@ async function measureCompaction(server: LimitedNode, report: Report): Promise<v
 }
 
 async function waitUntilQuiet(server: LimitedNode): Promise<void> {
-  for (let previous = -1, progress = 0; progress !== previous; ) {
+  for (let previous = -1, progress = 0; progress !== previous;) {
     await sleep(QUIET_MS);
     previous = progress;
     progress = (await server.countIndexReads()) + (await server.node.readMetric('dht_storage_log_bytes'));
