@@ -90,7 +90,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/store-recovery.ts',
     ['test/unit/storage/log/shrink.test.ts'],
-    [['an upgrade forgets the deleted bytes', 'start?.hasDebtCounters === false', 'false']],
+    [['an upgrade forgets the deleted bytes', 'start?.debt === null', 'false']],
   ),
   ...createMutants(
     'src/storage/log/log-maintenance.ts',

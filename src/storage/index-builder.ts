@@ -5,7 +5,6 @@
  *
  * Source: protocol#index.
  */
-import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
 import { yieldIfDue } from '../common/pacing/time-slice.ts';
 import type { Clock } from '../common/ports/clock.ts';
@@ -13,7 +12,9 @@ import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import { isOutOfSpace } from './bodies/disk-errors.ts';
 import { writeCheckpoint, type CheckpointWriterOptions } from './checkpoint/checkpoint-writer.ts';
+import { estimateIndexBytes, toShortageError } from './index-space.ts';
 import { listRecordKeys, type LogRecord } from './log/log-record.ts';
+import type { LogRecoveryOptions } from './log/log-recovery.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import type { AppendResult, LogBoundary } from './log/write-ahead-log.ts';
 import type { StoreState } from './store-state.ts';
@@ -22,13 +23,13 @@ export interface IndexBuilderDeps {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly log: Log;
-  /** Called before a build first writes. */
+  /** Called when a build begins that can take long. */
   readonly onIndexBuild?: (() => void) | undefined;
 }
 
-export interface IndexBuilderOptions {
-  /** The log directory. */
-  readonly directory: string;
+export interface IndexBuilderOptions extends LogRecoveryOptions {
+  /** An existing directory on the file system of the tables. */
+  readonly volume: string;
   /** Infinity keeps everything in memory. */
   readonly memtableBytesMax: number;
   /** Whether the store may not be used before `commit`. Otherwise, a full volume only leaves rows in memory. */
@@ -37,9 +38,8 @@ export interface IndexBuilderOptions {
 
 const PROGRESS_INTERVAL_MS = 5_000;
 const STEPS_PER_CLOCK_CHECK = 32;
-/** Leaves room for merges, and for the keys in the log after the checkpoint. */
-const SPACE_FACTOR = 1.5;
-const MIB = 2 ** 20;
+/** What is asked for, relative to the free space, if that should have sufficed but did not. */
+const RETRY_SPACE_FACTOR = 1.5;
 
 export class IndexBuilder {
   readonly #deps: IndexBuilderDeps;
@@ -47,7 +47,7 @@ export class IndexBuilder {
   readonly #state: StoreState;
   #hasRuns = false;
   #freeBytes = Infinity;
-  #neededBytes = 0;
+  #isAnnounced = false;
   #steps = 0;
   #reportedAt: MonotonicMs;
   #failure: { readonly error: unknown } | null = null;
@@ -64,11 +64,18 @@ export class IndexBuilder {
     return this.#options.needsCommit;
   }
 
+  announce(): void {
+    if (this.#isAnnounced) return;
+    this.#isAnnounced = true;
+    this.#deps.onIndexBuild?.();
+    this.#deps.log.info('Building the index', { directory: this.#options.directory, keys: 0 });
+  }
+
   /** Flushes, reports progress and yields when due. `fraction` is the finished share of the work, if it is known. */
   pace(fraction?: number): Promise<void> | null {
     const { clock, log } = this.#deps;
     const { tables, totals } = this.#state.index;
-    if (tables.memtableBytes >= this.#options.memtableBytesMax) return this.#flush(fraction ?? 1);
+    if (tables.memtableBytes >= this.#options.memtableBytesMax) return this.#flush();
     if (++this.#steps % STEPS_PER_CLOCK_CHECK !== 0) return null;
     if (elapsedMs(this.#reportedAt, clock.monotonicNow()) >= PROGRESS_INTERVAL_MS) {
       this.#reportedAt = clock.monotonicNow();
@@ -81,6 +88,7 @@ export class IndexBuilder {
   /** Applies a replayed record. Unlike `StoreState.replay`, it does not rely on base entries. */
   async apply(record: LogRecord, at: AppendResult, bodyBytes: number): Promise<void> {
     const state = this.#state;
+    if (this.needsCommit) this.announce();
     const apply = (): void => state.apply(record, at, bodyBytes, this.#deps.clock.monotonicNow());
     if (this.#hasRuns) await state.index.hold(listRecordKeys(record), apply);
     else state.index.runOnMemtables(apply);
@@ -96,7 +104,7 @@ export class IndexBuilder {
     { position, sequence }: LogBoundary,
     options: CheckpointWriterOptions,
   ): Promise<void> {
-    await this.#prepareWrite(1);
+    await this.#prepareWrite();
     const deps = { clock: this.#deps.clock, state: this.#state, segments, waitForLog: () => Promise.resolve() };
     await writeCheckpoint(deps, options, { position, sequence, obsoleteSegments: [], measuredPosition: 0 });
   }
@@ -108,27 +116,20 @@ export class IndexBuilder {
 
   /** Aborts the build and rethrows its error, with the required space if the volume is full. */
   async fail(error: unknown): Promise<never> {
-    const { directory } = this.#options;
+    const { volume } = this.#options;
     await this.abort();
-    if (!isOutOfSpace(error) || this.#neededBytes === 0) throw error;
-    const { freeBytes } = await this.#deps.disk.getSpace(directory);
-    const neededMib = Math.ceil(Math.max(this.#neededBytes, SPACE_FACTOR * freeBytes) / MIB);
-    throw new DhtError(
-      'DHT_ERR_DISK_FULL',
-      `building the index of ${directory} needs about ${neededMib} MiB of free space, but the volume has ` +
-        `${Math.floor(freeBytes / MIB)} MiB. The data is unchanged, and the release that wrote it can still start`,
-      { cause: error },
-    );
+    if (!isOutOfSpace(error)) throw error;
+    const estimate = await estimateIndexBytes(this.#deps.disk, this.#options);
+    const { freeBytes } = await this.#deps.disk.getSpace(volume);
+    const neededBytes = estimate > freeBytes ? estimate : RETRY_SPACE_FACTOR * freeBytes;
+    throw toShortageError([{ directories: [volume], neededBytes, freeBytes }]);
   }
 
-  async #flush(fraction: number): Promise<void> {
+  async #flush(): Promise<void> {
     const { tables } = this.#state.index;
-    await this.#prepareWrite(fraction);
+    await this.#prepareWrite();
     tables.freeze();
     try {
-      // Failing early keeps a shared volume from filling up.
-      if (this.#neededBytes / SPACE_FACTOR > tables.diskBytes + this.#freeBytes)
-        throw new DhtError('DHT_ERR_DISK_FULL', 'the index does not fit on the volume');
       await tables.flush(null);
     } catch (error) {
       if (this.needsCommit || !isOutOfSpace(error)) throw error;
@@ -136,16 +137,14 @@ export class IndexBuilder {
     await tables.whenCaughtUp();
   }
 
-  async #prepareWrite(fraction: number): Promise<void> {
+  async #prepareWrite(): Promise<void> {
     const { disk, log } = this.#deps;
     const { tables } = this.#state.index;
     if (this.#failure !== null) throw this.#failure.error;
-    const { totalBytes, freeBytes } = await disk.getSpace(this.#options.directory);
+    const { totalBytes, freeBytes } = await disk.getSpace(this.#options.volume);
     this.#freeBytes = totalBytes === 0 ? Infinity : freeBytes;
-    this.#neededBytes = (SPACE_FACTOR * (tables.diskBytes + tables.estimateFlushBytes())) / (fraction || 1);
     if (this.#hasRuns) return;
     this.#hasRuns = true;
-    this.#deps.onIndexBuild?.();
     tables.start({
       verifyOwnership: () => Promise.resolve(),
       getFreeBytes: () => this.#freeBytes,

@@ -14,8 +14,13 @@
 import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
 import type { BodyId } from '../common/domain/ids.ts';
 import type { Clock } from '../common/ports/clock.ts';
-import { formatCheckpointName, isUnfinishedCheckpoint, parseCheckpointName } from './checkpoint/checkpoint-format.ts';
-import { loadCheckpoint, loadLegacyCheckpoint, type LoadedCheckpoint } from './checkpoint/checkpoint-reader.ts';
+import { isUnfinishedCheckpoint } from './checkpoint/checkpoint-format.ts';
+import {
+  listLegacyCheckpoints,
+  loadCheckpoint,
+  loadLegacyCheckpoint,
+  type LoadedCheckpoint,
+} from './checkpoint/checkpoint-reader.ts';
 import type { Checkpoint } from './checkpoint/checkpoint-writer.ts';
 import { IndexBuilder, type IndexBuilderDeps } from './index-builder.ts';
 import { buildTableOptions, getIndexDirectory, getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
@@ -147,10 +152,10 @@ export async function loadReplayBase(
   const { disk, log, clock } = deps;
   let corruption = options.hasIndexTables ? await openTables(deps, options) : null;
   if (corruption !== null && corruption.kind !== 'corrupt') return corruption;
-  const positions = (await disk.list(options.directory)).flatMap((name) => parseCheckpointName(name) ?? []);
-  for (const position of positions.sort((a, b) => b - a)) {
-    const file = `${options.directory}/${formatCheckpointName(position)}`;
+  const files = await listLegacyCheckpoints(disk, options.directory);
+  for (const file of files) {
     const { state, builder } = createTables(deps, options, true, CONVERSION_CACHE_FRACTION);
+    builder.announce();
     const target = { state, now: clock.monotonicNow(), pace: (fraction: number) => builder.pace(fraction) };
     const start = await loadLegacyCheckpoint(
       { disk, retryDelay: createRetryDelay(clock) },
@@ -159,7 +164,7 @@ export async function loadReplayBase(
       target,
     ).catch((error: unknown) => builder.fail(error));
     if (start.kind === 'unsupported-version') return start;
-    const mayHaveLostBodies = corruption !== null || positions.length === 1;
+    const mayHaveLostBodies = corruption !== null || files.length === 1;
     if (start.kind === 'valid') return { kind: 'loaded', state, start, builder, corruption, mayHaveLostBodies };
     await builder.abort();
     corruption ??= { ...start, file };
@@ -204,8 +209,8 @@ export function createTables(
   const location = scratch?.directory ?? tableOptions.directory;
   const state = deps.newState(TableSet.create(buildDeps, { ...tableOptions, directory: location, cacheBytes }));
   const memtableBytesMax = scratch === null ? Infinity : getMemtableLimit(options);
-  const target = scratch ? { directory: scratch.parent, needsCommit: true } : { directory, needsCommit };
-  return { state, builder: new IndexBuilder(buildDeps, { ...target, memtableBytesMax }, state) };
+  const target = scratch ? { volume: scratch.parent, needsCommit: true } : { volume: directory, needsCommit };
+  return { state, builder: new IndexBuilder(buildDeps, { ...options, ...target, memtableBytesMax }, state) };
 }
 
 async function replayLog(
@@ -235,7 +240,7 @@ async function replayLog(
   if (danglingAt !== null)
     return fail(danglingAt, `the segment containing referenced log position ${danglingAt} is missing`);
   const { logBytes, registers } = state.index.totals;
-  if (start?.hasDebtCounters === false) state.debt.estimate(segments.bytes(end.position) - logBytes, registers);
+  if (start?.debt === null) state.debt.estimate(segments.bytes(end.position) - logBytes, registers);
   const temporary = names.filter((name) => isUnfinishedCheckpoint(name) || isSpoolName(name));
   const leftovers = [...recovered.orphanedFiles, ...temporary.map((name) => `${directory}/${name}`)];
   const tail = { end, corruptBodies, truncateTo, lastBatch };

@@ -156,10 +156,6 @@ export function isValidBlock(block: Buffer, salt: Buffer): boolean {
   return block.readUInt32BE(0) === crc32(block.subarray(4), crc32(salt));
 }
 
-export function formatCheckpointName(position: number): string {
-  return `${position.toString().padStart(16, '0')}.ckpt`;
-}
-
 /** Returns the log position in a checkpoint file name, or null for any other name. */
 export function parseCheckpointName(name: string): number | null {
   const match = /^(\d{16})\.ckpt$/.exec(name);

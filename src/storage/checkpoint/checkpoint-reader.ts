@@ -9,12 +9,14 @@ import type { MonotonicMs } from '../../common/domain/instant.ts';
 import { assertNever } from '../../common/domain/errors/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { Disk } from '../../common/ports/disk.ts';
+import type { DebtSnapshot } from '../log/compaction-debt.ts';
 import {
   BLOCK_HEADER_BYTES,
   CHECKPOINT_HEADER_BYTES,
   isValidBlock,
   parseBlockHeader,
   parseCheckpointHeader,
+  parseCheckpointName,
   type BlockKind,
 } from './checkpoint-format.ts';
 import { WindowedReader } from '../log/windowed-reader.ts';
@@ -38,8 +40,8 @@ export interface LoadedCheckpoint extends Checkpoint, LogBoundary {
   readonly kind: 'valid';
   /** Sorted by position; never empty. */
   readonly segments: readonly SegmentExtent[];
-  /** False up to release 0.5.0. */
-  readonly hasDebtCounters: boolean;
+  /** Null up to release 0.5.0. */
+  readonly debt: DebtSnapshot | null;
 }
 
 export type CheckpointOutcome =
@@ -59,6 +61,14 @@ export interface LoadTarget {
   readonly pace: Pace;
 }
 
+interface FileDeps {
+  readonly disk: Disk;
+  readonly retryDelay: () => Promise<void>;
+}
+
+/** May throw a DecodeError. */
+type VisitBlock = (kind: Exclude<BlockKind, 'segments'>, block: BinaryReader) => void | Promise<void>;
+
 const NO_LOCATION = { recordAt: 0, recordBytes: 0, bodyAt: 0 };
 
 /** Loads the checkpoint that was stored with the state's tables. */
@@ -69,26 +79,81 @@ export function loadCheckpoint(
 ): Promise<CheckpointOutcome> {
   const read = (offset: number, length: number): Promise<Buffer> =>
     Promise.resolve(bytes.subarray(offset, offset + length));
-  return new CheckpointLoader(options, target).load({ read, size: bytes.length });
+  return new CheckpointLoader(options, target).load((visit) =>
+    readBlocks({ read, size: bytes.length }, options, visit),
+  );
 }
 
-/**
- * Loads a checkpoint file of release 0.5.0 or older. Unreadable sectors count as corruption. Other disk errors
- * propagate.
- */
-export async function loadLegacyCheckpoint(
-  { disk, retryDelay }: { readonly disk: Disk; readonly retryDelay: () => Promise<void> },
+/** Returns the paths of the checkpoint files of release 0.5.0 or older, newest first. */
+export async function listLegacyCheckpoints(disk: Disk, logDirectory: string): Promise<string[]> {
+  const names = (await disk.list(logDirectory)).filter((name) => parseCheckpointName(name) !== null);
+  return names
+    .sort()
+    .reverse()
+    .map((name) => `${logDirectory}/${name}`);
+}
+
+export function loadLegacyCheckpoint(
+  deps: FileDeps,
   path: string,
   options: CheckpointReaderOptions,
   target: LoadTarget,
 ): Promise<CheckpointOutcome> {
+  return new CheckpointLoader(options, target).load((visit) => readLegacyCheckpoint(deps, path, options, visit));
+}
+
+/** Unreadable sectors count as corruption. Other disk errors propagate. */
+export async function readLegacyCheckpoint(
+  { disk, retryDelay }: FileDeps,
+  path: string,
+  options: CheckpointReaderOptions,
+  visit: VisitBlock,
+): Promise<CheckpointOutcome> {
   const file = await readWithRetry(() => disk.open(path, 'read'), retryDelay);
   if (file === null) return toCorruption(0, 'the file cannot be opened');
   try {
-    return await new CheckpointLoader(options, target).load(new WindowedReader(file, await file.size(), retryDelay));
+    return await readBlocks(new WindowedReader(file, await file.size(), retryDelay), options, visit);
   } finally {
     await file.close();
   }
+}
+
+async function readBlocks(
+  source: Pick<WindowedReader, 'read' | 'size'>,
+  { keyBits, salt }: CheckpointReaderOptions,
+  visit: VisitBlock,
+): Promise<CheckpointOutcome> {
+  const parsed = parseCheckpointHeader(await source.read(0, CHECKPOINT_HEADER_BYTES), salt);
+  if (parsed.kind === 'unsupported-version') return parsed;
+  if (parsed.kind === 'invalid') return toCorruption(0, 'invalid header');
+  const { position, sequence, debt } = parsed.header;
+  if (parsed.header.keyBits !== keyBits) return toCorruption(0, 'the checkpoint belongs to another store');
+  const segments: SegmentExtent[] = [];
+  const decode = async (kind: BlockKind, reader: BinaryReader, count: number): Promise<void> => {
+    if (kind === 'end' && (reader.u32() !== count || segments.length === 0))
+      throw new DecodeError('blocks are missing');
+    if (kind !== 'segments') return await visit(kind, reader);
+    while (reader.remaining > 0) segments.push({ number: reader.u32(), position: reader.u64(), end: reader.u64() });
+  };
+  let offset = CHECKPOINT_HEADER_BYTES;
+  for (let isLast = false, count = 0; !isLast; count++) {
+    const header = parseBlockHeader(await source.read(offset, BLOCK_HEADER_BYTES));
+    if (header === null) return toCorruption(offset, 'the checkpoint is truncated');
+    const blockBytes = BLOCK_HEADER_BYTES + header.payloadBytes;
+    const block = await source.read(offset, blockBytes);
+    if (block.length !== blockBytes || !isValidBlock(block, salt))
+      return toCorruption(offset, 'block checksum mismatch');
+    try {
+      await decode(header.kind, new BinaryReader(block, BLOCK_HEADER_BYTES), count);
+    } catch (error) {
+      if (!(error instanceof DecodeError)) throw error;
+      return toCorruption(offset, error.message);
+    }
+    offset += blockBytes;
+    isLast = header.kind === 'end';
+  }
+  if (offset !== source.size) return toCorruption(offset, 'data follows the last block');
+  return { kind: 'valid', position, sequence, bytes: source.size, measuredPosition: 0, segments, debt };
 }
 
 function toCorruption(offset: number, detail: string): CheckpointOutcome {
@@ -96,50 +161,23 @@ function toCorruption(offset: number, detail: string): CheckpointOutcome {
 }
 
 class CheckpointLoader {
-  readonly #options: CheckpointReaderOptions;
   readonly #target: LoadTarget;
   readonly #legacyIndex: LegacyIndex;
-  readonly #segments: SegmentExtent[] = [];
-  #blockCount = 0;
   #measuredPosition = 0;
 
   constructor(options: CheckpointReaderOptions, target: LoadTarget) {
-    this.#options = options;
     this.#target = target;
     this.#legacyIndex = new LegacyIndex(target.state.index, options.keyBits, target.pace);
   }
 
-  async load(source: Pick<WindowedReader, 'read' | 'size'>): Promise<CheckpointOutcome> {
-    const { keyBits, salt } = this.#options;
-    const parsed = parseCheckpointHeader(await source.read(0, CHECKPOINT_HEADER_BYTES), salt);
-    if (parsed.kind === 'unsupported-version') return parsed;
-    if (parsed.kind === 'invalid') return toCorruption(0, 'invalid header');
-    const { position, sequence, debt } = parsed.header;
-    if (parsed.header.keyBits !== keyBits) return toCorruption(0, 'the checkpoint belongs to another store');
-    if (debt !== null) this.#target.state.debt.load(debt);
-    let offset = CHECKPOINT_HEADER_BYTES;
-    for (let isLast = false; !isLast; this.#blockCount++) {
-      const header = parseBlockHeader(await source.read(offset, BLOCK_HEADER_BYTES));
-      if (header === null) return toCorruption(offset, 'the checkpoint is truncated');
-      const blockBytes = BLOCK_HEADER_BYTES + header.payloadBytes;
-      const block = await source.read(offset, blockBytes);
-      if (block.length !== blockBytes || !isValidBlock(block, salt))
-        return toCorruption(offset, 'block checksum mismatch');
-      try {
-        await this.#loadBlock(header.kind, new BinaryReader(block, BLOCK_HEADER_BYTES));
-      } catch (error) {
-        if (!(error instanceof DecodeError)) throw error;
-        return toCorruption(offset, error.message);
-      }
-      offset += blockBytes;
-      isLast = header.kind === 'end';
-    }
-    if (offset !== source.size) return toCorruption(offset, 'data follows the last block');
-    const checkpoint = { position, sequence, bytes: source.size, measuredPosition: this.#measuredPosition };
-    return { kind: 'valid', ...checkpoint, segments: this.#segments, hasDebtCounters: debt !== null };
+  async load(read: (visit: VisitBlock) => Promise<CheckpointOutcome>): Promise<CheckpointOutcome> {
+    const outcome = await read((kind, block) => this.#loadBlock(kind, block));
+    if (outcome.kind !== 'valid') return outcome;
+    if (outcome.debt !== null) this.#target.state.debt.load(outcome.debt);
+    return { ...outcome, measuredPosition: this.#measuredPosition };
   }
 
-  async #loadBlock(kind: BlockKind, reader: BinaryReader): Promise<void> {
+  async #loadBlock(kind: Exclude<BlockKind, 'segments'>, reader: BinaryReader): Promise<void> {
     const { state, now } = this.#target;
     const { index } = state;
     switch (kind) {
@@ -158,11 +196,6 @@ class CheckpointLoader {
         while (reader.remaining > 0)
           state.loadStaged(reader.hex(16) as BodyId, { ...decodeBodyPosition(reader.u64()), size: reader.u64() }, now);
         return;
-      case 'segments':
-        this.#segments.push(
-          ...readAll(reader, () => ({ number: reader.u32(), position: reader.u64(), end: reader.u64() })),
-        );
-        return;
       case 'buckets':
       case 'entries':
         return this.#legacyIndex.addEntries(kind, reader);
@@ -173,8 +206,7 @@ class CheckpointLoader {
         return;
       case 'end':
         await this.#legacyIndex.finish();
-        if (reader.u32() !== this.#blockCount || reader.u64() !== index.totals.registers || this.#segments.length === 0)
-          throw new DecodeError('blocks are missing');
+        if (reader.u64() !== index.totals.registers) throw new DecodeError('blocks are missing');
         return this.#loadRecords(reader);
       default:
         assertNever(kind);

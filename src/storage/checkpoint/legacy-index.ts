@@ -11,7 +11,7 @@
  *   buckets     = (bucket 2 | length 4 | full item*)*
  *   names       = (length 2 | name | key 20)*
  *
- * The entries stay in memory until their names have been read. That takes less than half of what 0.5.0 needed.
+ * The entries stay in memory until their names have been read. Release 0.5.0 kept both there.
  */
 import { computeObjectKey } from '../../common/domain/cluster/hasher.ts';
 import { KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
@@ -121,6 +121,21 @@ export class LegacyIndex {
     bytes[at + SUFFIX_BYTES + format.kind] = COPIED;
     index.runOnMemtables(() => index.put(key, entry, entry.kind === 'none' ? '' : name));
   }
+}
+
+/** Returns the number and the uncompressed size of the names. */
+export function measureNameBlocks(block: BinaryReader): { readonly count: number; readonly nameBytes: number } {
+  let count = 0;
+  let nameBytes = 0;
+  while (block.remaining > 0) {
+    for (const reader = new BinaryReader(block.bytes(block.remaining)); reader.remaining > 0; count++) {
+      const shared = readVarint(reader);
+      const header = readVarint(reader);
+      nameBytes += shared + (header >>> 1);
+      reader.raw((header >>> 1) + (header & 1) * KEY_BYTES);
+    }
+  }
+  return { count, nameBytes };
 }
 
 function isCopied({ format, bytes }: ItemGroup, at: number): boolean {

@@ -41,7 +41,7 @@ import { readMinLogEnd } from './log-end-file.ts';
 import { keepTornWrite } from '../salvage/salvage-writer.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
 import { BALLAST_NAME, getBallastPath, retryWithBallast } from './space-guard.ts';
-import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
+import { listLegacyCheckpoints } from '../checkpoint/checkpoint-reader.ts';
 import type { IndexTuning } from '../index/index-tables.ts';
 import type { TableSet } from '../tables/table-set.ts';
 import { closeRecovered, recoverStore, type RecoveredStore, type StoreRecoveryOptions } from '../store-recovery.ts';
@@ -192,50 +192,47 @@ async function openLocked(
   // A salvage may have reconstructed the identity file without its format.
   const format = raiseFormat(previousIdentity, recovered.state.node.layout);
   let identity: Identity = { ...previousIdentity, ...format, bootCount: previousIdentity.bootCount + 1, hasLog };
+  let opened = recovered;
   try {
     if (recovered.truncateTo !== null && recovered.state.node.layout?.members.length === 1)
       identity = { ...identity, ...(await keepTornTail(deps, options, previousIdentity, recovered)) };
     await writeReclaimingBallast(deps, directory, () => repairTail(deps, logDirectory, recovered));
-    const { segments, end } = recovered;
-    const builder = recovered.builder?.needsCommit === true && end.position > 0 ? recovered.builder : null;
-    const commit = async (): Promise<void> => await builder?.commit(segments, end, { ...recoveryOptions, nodeId });
-    if (builder !== null)
-      await retryWithBallast(deps, directory, commit).catch((error: unknown) => builder.fail(error));
+    opened = await commitBuild(deps, recoveryOptions, recovered, nodeId);
     identity = { ...identity, hasIndexTables: true };
     await writeReclaimingBallast(deps, directory, () => writeIdentity(disk, directory, identity));
-    const opened = builder === null ? recovered : await reopenBuilt(deps, recoveryOptions, recovered);
-    await removeLegacyCheckpoints(disk, logDirectory);
+    if (opened !== recovered)
+      deps.log.info('Built the index; release 0.5.0 can no longer open this directory', {
+        directory,
+        keys: opened.state.index.totals.registers,
+      });
+    for (const path of await listLegacyCheckpoints(disk, logDirectory)) await disk.remove(path);
     return { kind: 'opened', opened: { identity, logDirectory, recovered: opened, lock } };
   } catch (error) {
-    await closeRecovered(recovered);
+    await closeRecovered(opened);
     throw error;
   }
 }
 
-/** Opens the committed tables with their whole cache. */
-async function reopenBuilt(
+/**
+ * Commits the tables if they must be, and reopens them with their whole cache. It leaves the ballast alone, which
+ * either release needs in order to delete objects from a full volume.
+ */
+async function commitBuild(
   deps: StoreDirectoryDeps,
   options: StoreRecoveryOptions,
   built: RecoveredStore,
+  nodeId: NodeId,
 ): Promise<RecoveredStore> {
   const { directory } = options;
-  const { state, lostBodies, corruptBodies } = built;
+  const { state, builder, segments, end, lostBodies, corruptBodies } = built;
+  if (builder?.needsCommit !== true || end.position === 0) return built;
+  await builder.commit(segments, end, { ...options, nodeId }).catch((error: unknown) => builder.fail(error));
   await closeRecovered(built);
   const reopened = await recoverStore(deps, { ...options, hasIndexTables: true });
   if (reopened.kind !== 'recovered' || reopened.builder !== null)
     throw new Error(`failed to read the new index in ${directory}`);
   reopened.state.node.lastBatchMs = state.node.lastBatchMs;
-  if (!options.hasIndexTables)
-    deps.log.info('Built the index; release 0.5.0 can no longer open this directory', {
-      directory,
-      keys: state.index.totals.registers,
-    });
   return { ...reopened, lostBodies, corruptBodies };
-}
-
-async function removeLegacyCheckpoints(disk: Disk, logDirectory: string): Promise<void> {
-  for (const name of await disk.list(logDirectory))
-    if (parseCheckpointName(name) !== null) await disk.remove(`${logDirectory}/${name}`);
 }
 
 /**

@@ -10,7 +10,7 @@ import type { Position } from '../../../src/common/domain/cluster/ring-position.
 import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import { NameBlockBuilder } from '../../../src/storage/index/name-block.ts';
+import { SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
 import {
   readLogRecord,
   getRecordTypeNumber,
@@ -18,7 +18,7 @@ import {
   type LogRecord,
 } from '../../../src/storage/log/log-record.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
-import { eraseDebtCounters } from '../storage/checkpoint/legacy-header.ts';
+import { restoreFiles } from '../storage/legacy-directory.ts';
 import { dumpStore } from '../storage/store-dump.ts';
 import {
   tokenRange,
@@ -39,19 +39,18 @@ import { convertToCurrentVersion } from './directory-version.ts';
 interface GoldenFixture {
   /** Maps relative file paths to hex contents, without trailing zeros. */
   readonly files: Readonly<Record<string, string>>;
-  /** An encoded block of prefix-compressed object keys. Only the version 2 fixture has it. */
-  readonly names?: string;
-  /** Encoded compaction records. Only the version 1 fixture has them, because their format has not changed. */
+  /** The encoded log records that this version has added. Only versions 1 and 4 have any. */
   readonly records: Readonly<Record<string, string>>;
 }
 const loadGolden = (version: number): GoldenFixture =>
   JSON.parse(readFileSync(path.join(import.meta.dirname, `checkpoint-v${version}.json`), 'utf8')) as GoldenFixture;
-const VERSION = 3;
+const VERSION = 4;
 /** The checkpoint interval is so large that a checkpoint is written only at shutdown. */
 const OPTIONS: Partial<LocalStoreOptions> = {
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
   maintenance: { checkpointBytes: 16_000, minLiveFraction: 0.5, bytesPerSecond: Infinity, settleMs: 2 ** 30 },
+  tables: { blockBytes: 512, fileBytes: 65_536, mergeWidth: 8 },
 };
 
 const layout = makeSingleNodeLayout(3, 2, 'z1');
@@ -89,25 +88,19 @@ const COMPACTION_RECORDS: readonly LogRecord[] = [
   { kind: 'move-body', key: null, bodyId: bodyId(3), from: 2 ** 40 },
 ];
 
+const INDEX_RECORDS: readonly LogRecord[] = [
+  { kind: 'base-entry', key: buildKeyAt(1), value: Buffer.from('a row') },
+  { kind: 'drop-discarded', keys: [buildKeyAt(1), buildKeyAt(2)] },
+];
+
 function encodeRecord(record: LogRecord): string {
   const writer = new BinaryWriter();
   writeLogRecord(writer, record);
   return writer.finish().toString('hex');
 }
 
-async function createGoldenDisk(files = loadGolden(VERSION).files): Promise<SimDisk> {
-  const disk = createTestDisk('golden checkpoint');
-  const mountedDisk = disk.boot();
-  await mountedDisk.makeDirectory(`${DIRECTORY}/log`);
-  for (const [name, hex] of Object.entries(files)) {
-    const file = await mountedDisk.open(`${DIRECTORY}/${name}`, 'create');
-    await file.write(0, [Buffer.from(hex, 'hex')]);
-    await file.sync();
-  }
-  await mountedDisk.syncDirectory(DIRECTORY);
-  await mountedDisk.syncDirectory(`${DIRECTORY}/log`);
-  return disk;
-}
+const createGoldenDisk = (files: GoldenFixture['files']): SimDisk =>
+  restoreFiles(createTestDisk('golden checkpoint'), files);
 
 const findCheckpoint = (disk: SimDisk): string =>
   [...disk.snapshot().keys()].find((file) => file.endsWith('.ckpt')) ?? '';
@@ -122,10 +115,13 @@ async function createPopulatedDisk(version = VERSION): Promise<{ disk: SimDisk; 
 }
 
 describe('checkpoint format', () => {
-  test.each([1, 2, 3])('loads a version %i checkpoint with no log left to replay', async (version) => {
+  test.each([1, 2, 3, 4])('loads a version %i checkpoint with no log left to replay', async (version) => {
     const { dump } = await createPopulatedDisk(version);
     // A migrated directory keeps its older checkpoints until it has written new ones.
-    const disk = await createGoldenDisk(convertToCurrentVersion(loadGolden(version).files));
+    const { files } = loadGolden(version);
+    const disk = createGoldenDisk(version < 3 ? convertToCurrentVersion(files) : files);
+    // With its first batch damaged, the log cannot stand in for the checkpoint.
+    disk.flipBit(`${DIRECTORY}/log/000001.seg`, SEGMENT_HEADER_BYTES + 10, 0);
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect(await dumpStore(store, [{ key: buildKeyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
     expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
@@ -136,7 +132,7 @@ describe('checkpoint format', () => {
     { title: 'version 2', files: loadGolden(2).files },
     { title: 'half-migrated', files: convertToCurrentVersion(loadGolden(2).files, { legacyFormat: 2 }) },
   ])('refuses a $title directory and leaves it unchanged', async ({ files }) => {
-    const disk = await createGoldenDisk(files);
+    const disk = createGoldenDisk(files);
     const before = disk.snapshot();
     expect(await openStore(disk.boot(), OPTIONS)).toEqual({ kind: 'unmigrated' });
     expect(disk.snapshot()).toEqual(before);
@@ -144,7 +140,6 @@ describe('checkpoint format', () => {
 
   test('writes bytes identical to the golden files', async () => {
     const { disk } = await createPopulatedDisk();
-    expect(await eraseDebtCounters(disk)).toEqual(['000000000001000000000000']);
     const files = Object.fromEntries(
       [...disk.snapshot()]
         .filter(([file]) => !file.endsWith('.tmp'))
@@ -153,36 +148,26 @@ describe('checkpoint format', () => {
           file.endsWith('.seg') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );
-    const logEnd = (await openStoreOrThrow(disk.boot(), OPTIONS)).recoveredPosition;
-    expect(files).toEqual({
-      ...convertToCurrentVersion(loadGolden(VERSION).files, { members: ['a.example:7001'], logEnd }),
-      // Optional, and ignored by earlier releases of this format.
-      'durable-position': '00000000000008244a13aeab',
-    });
-    expect(Object.keys(files).some((name) => name.endsWith('.ckpt'))).toBe(true);
+    expect(files).toEqual(loadGolden(VERSION).files);
   });
 
-  test('encodes prefix-compressed names as in the golden file', () => {
-    const builder = new NameBlockBuilder(1000);
-    for (const name of ['a', 'a/1', 'a/2', 'a/2'.padEnd(200, 'x'), 'a/2'.padEnd(201, 'x'), 'b'])
-      builder.add(Buffer.from(name), name === 'a/2' ? Buffer.alloc(20, 7) : null);
-    expect(builder.take().toString('hex')).toBe(loadGolden(2).names);
-  });
-
-  test('encodes compaction records as in the golden file and decodes them', () => {
+  test.each([
+    [1, COMPACTION_RECORDS],
+    [4, INDEX_RECORDS],
+  ])('encodes the records of version %i as in the golden file and decodes them', (version, records) => {
     expect(
       Object.fromEntries(
-        COMPACTION_RECORDS.map((record, i) => [`${i} ${getRecordTypeNumber(record.kind)}`, encodeRecord(record)]),
+        records.map((record, i) => [`${i} ${getRecordTypeNumber(record.kind)}`, encodeRecord(record)]),
       ),
-    ).toEqual(loadGolden(1).records);
-    for (const record of COMPACTION_RECORDS)
+    ).toEqual(loadGolden(version).records);
+    for (const record of records)
       expect(
         readLogRecord(getRecordTypeNumber(record.kind), new BinaryReader(Buffer.from(encodeRecord(record), 'hex'))),
       ).toEqual(record);
   });
 
   test('rejects a newer version even if the log alone could be replayed', async () => {
-    const disk = await createGoldenDisk();
+    const disk = createGoldenDisk(loadGolden(3).files);
     const mountedDisk = disk.boot();
     const salt = Buffer.from(
       (
