@@ -37,7 +37,6 @@ export interface IndexBuilderOptions extends LogRecoveryOptions {
 }
 
 const PROGRESS_INTERVAL_MS = 5_000;
-const STEPS_PER_CLOCK_CHECK = 32;
 /** What is asked for, relative to the free space, if that should have sufficed but did not. */
 const RETRY_SPACE_FACTOR = 1.5;
 
@@ -48,7 +47,6 @@ export class IndexBuilder {
   #hasRuns = false;
   #freeBytes = Infinity;
   #isAnnounced = false;
-  #steps = 0;
   #reportedAt: MonotonicMs;
   #failure: { readonly error: unknown } | null = null;
 
@@ -76,7 +74,6 @@ export class IndexBuilder {
     const { clock, log } = this.#deps;
     const { tables, totals } = this.#state.index;
     if (tables.memtableBytes >= this.#options.memtableBytesMax) return this.#flush();
-    if (++this.#steps % STEPS_PER_CLOCK_CHECK !== 0) return null;
     if (elapsedMs(this.#reportedAt, clock.monotonicNow()) >= PROGRESS_INTERVAL_MS) {
       this.#reportedAt = clock.monotonicNow();
       const progress = fraction === undefined ? {} : { percent: Math.floor(100 * fraction) };
