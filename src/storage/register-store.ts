@@ -4,7 +4,7 @@
  * a watermark: a ballot that counts as promised for all of its keys. A record is an object's metadata, and a body is
  * its data.
  *
- * Every change is applied to the in-memory index *immediately*, so a handler can check and update in one synchronous
+ * A change to a held key is applied to the index *immediately*, so a handler can check and update in one synchronous
  * step. The method resolves once the change is fsynced, and a handler must reply only after that (R1). Reads use
  * `whenDurable` to wait for earlier changes to the key.
  *
@@ -28,7 +28,7 @@ export type GapHandling = 'reject' | 'skip';
 
 export type { TokenRange };
 
-/** Immutable snapshot of a register's in-memory index entry. */
+/** Immutable snapshot of a register's index entry. */
 export interface RegisterSummary {
   readonly promised: Ballot;
   /** ZERO_BALLOT if nothing has been accepted. */

@@ -107,7 +107,7 @@ export class ListSource {
     );
   }
 
-  /** The listing has just read these blocks of the name index, whereas each key would take a random read. */
+  /** The listing has just read these blocks of the name table, whereas each key would take a random read. */
   async #findEntries(sortedNames: readonly string[]): Promise<ReadonlyMap<string, NamedEntry>> {
     const found = new Map<string, NamedEntry>();
     const visit = (entry: NamedEntry): 'continue' => {

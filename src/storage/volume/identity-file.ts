@@ -32,7 +32,7 @@ import { parseSegmentName } from '../log/log-format.ts';
  * migrate the objects of an older directory. It writes version 3 at once, with `legacyFormat` until it has finished.
  */
 export const IDENTITY_FORMAT_VERSION = 3;
-/** Adds coded layouts, shard files and their pins. A directory gets it only when needed, because it ends rollback. */
+/** Adds coded layouts, shard files and their pins. */
 const CODED_FORMAT_VERSION = 4;
 /** From here on, the format version is the layout's minimum protocol version, so an older release refuses to start. */
 const FIRST_GATED_FORMAT_VERSION = 11;
