@@ -97,6 +97,8 @@ export interface ReplayBase {
 const READ_RETRY_MS = 1000;
 /** The rest of the cache's memory holds the entries of the checkpoint file. */
 const CONVERSION_CACHE_FRACTION = 1 / 4;
+/** Flushed memtables await garbage collection, so a conversion shrinks them too, down to this size. */
+const MIN_CONVERSION_MEMTABLE_BYTES = 2 * 1024 * 1024;
 
 /**
  * Recovers the store. Unreadable sectors are treated as corruption; other disk errors propagate.
@@ -208,7 +210,9 @@ export function createTables(
   const buildDeps = { ...deps, disk: scratch?.disk ?? deps.disk };
   const location = scratch?.directory ?? tableOptions.directory;
   const state = deps.newState(TableSet.create(buildDeps, { ...tableOptions, directory: location, cacheBytes }));
-  const memtableBytesMax = scratch === null ? Infinity : getMemtableLimit(options);
+  const limit = getMemtableLimit(options);
+  const minLimit = Math.min(limit, MIN_CONVERSION_MEMTABLE_BYTES);
+  const memtableBytesMax = scratch === null ? Infinity : Math.max(minLimit, limit * cacheFraction);
   const target = scratch ? { volume: scratch.parent, needsCommit: true } : { volume: directory, needsCommit };
   return { state, builder: new IndexBuilder(buildDeps, { ...options, ...target, memtableBytesMax }, state) };
 }
