@@ -174,6 +174,16 @@ function throwReadError(error: unknown): never {
     : new DhtError('DHT_ERR_DISK_FAILED', 'failed to read from disk', { cause: error });
 }
 
+/** The tables and each later checkpoint fail with the same error. */
+function reportOnce(onFailure: LocalStoreDeps['onFailure']): LocalStoreDeps['onFailure'] {
+  let hasFailed = false;
+  return (error) => {
+    if (hasFailed) return;
+    hasFailed = true;
+    onFailure(error);
+  };
+}
+
 function listAddresses(layout: Layout | null | undefined): readonly string[] | undefined {
   return layout?.members.map(({ advertise }) => advertise);
 }
@@ -238,7 +248,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         { ...deps, random: deps.random.fork('ballast') },
         { ...options.space, directory: options.directory },
       );
-      return { kind: 'opened', store: new LocalStore(deps, options, outcome.opened, listing, corruptInline, space) };
+      const storeDeps = { ...deps, onFailure: reportOnce(deps.onFailure) };
+      return {
+        kind: 'opened',
+        store: new LocalStore(storeDeps, options, outcome.opened, listing, corruptInline, space),
+      };
     } catch (error) {
       await closeRecovered(recovered);
       await lock.release();
@@ -361,7 +375,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   #startIndex(): void {
     const { index } = this.#state;
-    index.logBaseEntry = (key, value) => void this.#log.append({ kind: 'base-entry', key, value }, null, 'none');
+    index.logBaseEntry = (key, value) => {
+      this.#log.append({ kind: 'base-entry', key, value }, null, 'none');
+      // No commit follows the loss of a body, and only a commit leads to a flush.
+      this.#log.deferCommit();
+    };
     index.tables.start({
       verifyOwnership: () => this.#ownership.verifyOwnership(),
       getFreeBytes: () => this.#spaceGuard.freeBytes,

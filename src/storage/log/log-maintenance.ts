@@ -132,7 +132,7 @@ export class LogMaintenance {
   /** The segments that the last shrink round had to keep for their pins (C9). */
   #pinnedSegments: readonly Segment[] = [];
   #isStopping = false;
-  #pendingDelay: { readonly timer: Timer; readonly stop: () => void } | null = null;
+  #pendingDelay: { readonly timer?: Timer; readonly stop: () => void } | null = null;
   #accruedDelayMs = 0;
   #usage: SegmentUsage;
   /** Segments that must be kept because they contain an unreadable record. */
@@ -224,7 +224,7 @@ export class LogMaintenance {
   async close(): Promise<void> {
     this.#isStopping = true;
     this.#shrinkTimer?.cancel();
-    this.#pendingDelay?.timer.cancel();
+    this.#pendingDelay?.timer?.cancel();
     this.#pendingDelay?.stop();
     await this.#task;
     await this.checkpointer.close();
@@ -513,7 +513,18 @@ export class LogMaintenance {
     return log.bytes > OVERSIZE_FACTOR * (state.index.totals.logBytes + 2 * this.#options.checkpointBytes);
   }
 
+  /** Moves fill the memtables like any other change. Shutdown does not wait for a merge. */
+  async #waitForIndex(): Promise<void> {
+    const backpressure = this.checkpointer.getBackpressure();
+    if (backpressure === null || this.#isStopping) return;
+    await new Promise<void>((resolve) => {
+      this.#pendingDelay = { stop: resolve };
+      void backpressure.then(resolve);
+    });
+  }
+
   async #throttle(bytes: number): Promise<void> {
+    await this.#waitForIndex();
     if (this.#isStopping) throw new AbortedError();
     this.#accruedDelayMs += (bytes / this.#options.bytesPerSecond) * 1000;
     if (this.#accruedDelayMs < MIN_DELAY_MS) return;
