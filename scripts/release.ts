@@ -79,7 +79,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'observability/rules.slow', 'node-loss.slow', 'memory-attacks.slow', 'full-cluster.slow'],
       [...JEST, 'cluster/security/authentication.slow', 'histories/real-processes.release', 'slot-map.slow'],
       [...JEST, 'must-fail/domain-rules.slow', 'swarm/s3.slow', 'checkpoint/checkpoint.slow'],
-      [...JEST, 'salvage/salvage.slow'],
+      [...JEST, 'salvage/salvage.slow', 'crash/index-model.slow'],
       [...JEST, 'swarm/damage.slow', 'swarm/regression-seeds.slow', 'swarm/restore.slow', 'chaos/oracle.slow'],
       [...JEST, 'layout/many-drives.slow'],
       [...JEST, 'minio-conversion.slow', 'minio-deletion.slow', 'deletion-crashes.slow'],

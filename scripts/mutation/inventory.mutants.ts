@@ -24,7 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a failed pass finds nothing', 'throw error;', ''],
   ]),
   ...createMutants('src/storage/volume/identity-file.ts', STORE, [
-    ['release 0.5.0 starts after a torn write', 'Math.max(format, INVENTORY_VERSION)', 'format'],
+    ['release 0.5.0 starts after a torn write', 'Math.max(format, INDEX_TABLES_VERSION)', 'format'],
   ]),
   ...createMutants(
     'src/migration/minio-files.ts',

@@ -1,7 +1,6 @@
 /** Mutants for object and version listings. Each entry is [the injected bug, the original code, its replacement]. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const WALK_TESTS = ['test/unit/storage/index/name-walk.test.ts'];
 const VERSION_TESTS = ['test/unit/model/objects/list-versions.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -32,19 +31,6 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
-  ...createMutants('src/storage/index/name-block.ts', WALK_TESTS, [
-    ['a walk deletes a block that is partly stale', 'this.#staleBytes === this.block.length', 'this.#staleBytes > 0'],
-  ]),
-  ...createMutants('src/storage/index/name-index.ts', WALK_TESTS, [
-    ['eviction drops a key that differs from the hash', 'needsTrailer ? trailer : null', 'null'],
-  ]),
-  ...createMutants('src/storage/store-state.ts', WALK_TESTS, [
-    ['a rewritten key keeps its trailer', 'replaced.wasAccepted && !isDeleted(previous)', 'replaced.wasAccepted'],
-  ]),
-  ...createMutants('src/storage/index/key-index.ts', WALK_TESTS, [
-    ['a purged key keeps its trailer', '<= this.#newestPurgedSeconds', '< this.#newestPurgedSeconds'],
-    ['a dropped key keeps its trailer', 'this.#generation++', 'return'],
-  ]),
   ...createMutants('src/model/objects/listings.ts', VERSION_TESTS, [
     [
       'rows that were read before a page of heads are reused',

@@ -12,7 +12,7 @@ export const MUTANTS: readonly Mutant[] = [
     [['a corrupt last batch is truncated', '!(await isTornWrite(source, offset, salt))', 'false']],
   ),
   ...createMutants('src/storage/store-recovery.ts', TESTS, [
-    ['a shortened log is accepted', 'end.position < options.minEnd', 'false'],
+    ['a shortened log is accepted', 'end.position < minEnd', 'false'],
   ]),
   ...createMutants('src/storage/volume/log-end-file.ts', TESTS, [
     ['a log that was shortened after a crash is accepted', 'isValid ? getU64(bytes, 0) : 0', '0'],

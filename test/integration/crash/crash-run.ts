@@ -20,6 +20,7 @@ import {
   buildLiveRecord,
   openStore,
   tombstone,
+  TINY_INDEX,
   makeSingleNodeLayout,
 } from '../../unit/storage/store-fixture.ts';
 import { createTestClock, createTestRandom, createTestDisk, tick } from '../../unit/storage/test-disk.ts';
@@ -29,6 +30,7 @@ const KEY_COUNT = 8;
 const CHUNK_BYTES = 300;
 const TICK_MS = 20;
 const OPTIONS: Partial<LocalStoreOptions> = {
+  ...TINY_INDEX,
   segmentBytes: 2048,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
@@ -43,8 +45,8 @@ export interface CrashRunOptions {
   readonly fault: { readonly operation: SimDiskOperation; readonly code: string; readonly skip: number } | null;
   /** Wraps the disk that the store uses. */
   readonly wrapDisk: (disk: Disk) => Disk;
-  /** Fault applied to the newest checkpoint after the crash, if an older one exists. */
-  readonly newestCheckpoint: 'intact' | 'corrupt' | 'missing';
+  /** Fault applied to one copy of each index file after the crash, if both manifests exist. */
+  readonly indexCopy: 'intact' | 'corrupt' | 'missing';
 }
 
 export interface CrashRunOutcome {
@@ -56,8 +58,8 @@ export interface CrashRunOutcome {
   readonly checkpoints: number;
   readonly compactedSegments: number;
   readonly removedSegments: number;
-  /** Whether recovery had to use the older checkpoint. */
-  readonly usedOlderCheckpoint: boolean;
+  /** Whether recovery had to use the twins. */
+  readonly usedTwins: boolean;
 }
 
 /** The Paxos state of one key. */
@@ -287,7 +289,7 @@ export class CrashRun {
       crashAt: Infinity,
       fault: null,
       wrapDisk: (disk) => disk,
-      newestCheckpoint: 'intact',
+      indexCopy: 'intact',
       ...options,
     };
     this.#crashAt = this.#options.crashAt;
@@ -305,7 +307,7 @@ export class CrashRun {
     const counts = new Map(this.#counts);
     this.#disk.clearFaults();
     this.#isFirstLifetime = false;
-    const usedOlderCheckpoint = await this.#corruptCheckpoint();
+    const usedTwins = this.#damageIndex();
     if (failure === null && (this.#crashAt !== Infinity || this.#options.fault !== null)) {
       // Crash again at a varying point during recovery, then recover fully.
       this.#crashAt = this.#operationCount + 1 + ((operations * 7) % 25);
@@ -316,23 +318,16 @@ export class CrashRun {
           return violation ?? this.#runWorkload(store, lifetime, 5);
         }));
     }
-    return { operations, failure, counts, usedOlderCheckpoint, ...this.#maintenance };
+    return { operations, failure, counts, usedTwins, ...this.#maintenance };
   }
 
-  async #corruptCheckpoint(): Promise<boolean> {
-    const { newestCheckpoint } = this.#options;
-    const checkpoints = this.#disk
-      .files()
-      .map(([path]) => path)
-      .filter((path) => path.endsWith('.ckpt'));
-    const newest = checkpoints.at(-1);
-    if (newestCheckpoint === 'intact' || newest === undefined || checkpoints.length === 1) return false;
-    if (newestCheckpoint === 'corrupt') this.#disk.flipBit(newest, 80, 1);
-    else {
-      const disk = this.#disk.boot();
-      await disk.remove(newest);
-      await disk.syncDirectory(newest.slice(0, newest.lastIndexOf('/')));
-    }
+  #damageIndex(): boolean {
+    const { indexCopy, crashAt } = this.#options;
+    const paths = this.#disk.files().map(([path]) => path);
+    if (indexCopy === 'intact' || paths.filter((path) => /manifest\.[ab]$/.test(path)).length < 2) return false;
+    for (const path of paths.filter((name) => name.endsWith(crashAt % 2 === 0 ? '.a' : '.b')))
+      if (indexCopy === 'corrupt') this.#disk.flipBit(path, 20, 1);
+      else this.#disk.loseFile(path);
     return true;
   }
 
@@ -350,7 +345,7 @@ export class CrashRun {
           if (!lifetime.hasEnded) this.#crash();
         },
         onCorruption: (detail) => {
-          outcome ??= detail;
+          if (this.#options.indexCopy === 'intact') outcome ??= detail;
         },
       });
       if (opened.kind !== 'opened') return `failed to open the store: ${JSON.stringify(opened)}`;

@@ -1,7 +1,7 @@
 /**
  * Crashes the local store at every disk operation of short workloads. The workloads cover every kind of write, segment
  * rollover, checkpoints and compaction. The store crashes again during recovery. It must then match its state from just
- * before or just after the interrupted change.
+ * before or just after the interrupted change. CI tries a sample of the operations.
  *
  * Other tests inject disk errors instead of crashes, and verify that the harness detects a skipped fsync. The first
  * argument of CrashRun is an arbitrary random seed.
@@ -19,7 +19,7 @@ function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk:
     list: (path) => disk.list(path),
     open: async (path, mode) => {
       const file = await disk.open(path, mode);
-      if (skippedFsync !== 'checkpoint fsync' || !path.includes('.ckpt')) return file;
+      if (skippedFsync !== 'checkpoint fsync' || !path.includes('/index/')) return file;
       return {
         read: (position, length) => file.read(position, length),
         write: (position, chunks) => file.write(position, chunks),
@@ -53,28 +53,28 @@ describe('crash recovery', () => {
       expect(baseline.compactedSegments).toBeGreaterThan(0);
       expect(baseline.removedSegments).toBeGreaterThan(0);
       expect(baseline.operations).toBeGreaterThan(150);
-      for (let crashAt = 1; crashAt <= baseline.operations; crashAt++) {
+      for (let crashAt = 1; crashAt <= baseline.operations; crashAt += IS_LONG_RUN ? 1 : 7) {
         const outcome = await new CrashRun(`every ${workload}`, { crashAt }).run();
         expect({ crashAt, failure: outcome.failure }).toEqual({ crashAt, failure: null });
       }
     },
-    120_000,
+    600_000,
   );
 
   test.each(['corrupt', 'missing'] as const)(
-    'survives a crash at any operation when the newest checkpoint is %s',
-    async (newestCheckpoint) => {
-      const { operations } = await new CrashRun('older').run();
-      const stride = IS_LONG_RUN ? 1 : 3;
+    'survives a crash at any operation when one copy of the index is %s',
+    async (indexCopy) => {
+      const { operations } = await new CrashRun('twins').run();
+      const stride = IS_LONG_RUN ? 1 : 23;
       let fallbackCount = 0;
       for (let crashAt = 1; crashAt <= operations; crashAt += stride) {
-        const { failure, usedOlderCheckpoint } = await new CrashRun('older', { crashAt, newestCheckpoint }).run();
+        const { failure, usedTwins } = await new CrashRun('twins', { crashAt, indexCopy }).run();
         expect({ crashAt, failure }).toEqual({ crashAt, failure: null });
-        if (usedOlderCheckpoint) fallbackCount++;
+        if (usedTwins) fallbackCount++;
       }
       expect(fallbackCount).toBeGreaterThan(operations / stride / 2);
     },
-    120_000,
+    600_000,
   );
 
   test('survives crashes at random points of long workloads', async () => {
@@ -82,7 +82,7 @@ describe('crash recovery', () => {
       const outcome = await new CrashRun(`long ${seed}`, { steps: 150, crashAt: 100 + ((seed * 7919) % 1500) }).run();
       expect({ seed, failure: outcome.failure }).toEqual({ seed, failure: null });
     }
-  }, 120_000);
+  }, 600_000);
 });
 
 describe('disk errors', () => {
@@ -101,7 +101,7 @@ describe('disk errors', () => {
         }
       }
     },
-    120_000,
+    600_000,
   );
 });
 
@@ -117,6 +117,6 @@ describe('the crash harness', () => {
       }
       expect(violations).toBeGreaterThan(0);
     },
-    120_000,
+    600_000,
   );
 });

@@ -15,6 +15,7 @@ export function openCrashTestStore(directory: string): Promise<LocalStore> {
     new NodeDisk(),
     {
       directory,
+      indexBytesMax: 256 * 1024,
       segmentBytes: 64 * 1024,
       maintenance: { checkpointBytes: 100_000, minLiveFraction: 0.5, bytesPerSecond: 2 ** 30, settleMs: 10 },
       recordCacheBytes: 0,

@@ -10,7 +10,6 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { buildKeyAt } from '../../unit/storage/store-fixture.ts';
 import { createCrashTestBody, openCrashTestStore } from './kill-store.ts';
-import { peek } from '../../support/peek.ts';
 
 const ROUNDS = Number(process.env['KILL_ROUNDS'] ?? 8);
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-kill-'));
@@ -51,7 +50,7 @@ test(
       const store = await openCrashTestStore(directory);
       if (store.maintenanceStats().checkpointBytes > 0) checkpoints++;
       for (const [keyIndex, writeNumber] of lastAckedWriteByKey) {
-        const summary = peek(store).getSummary(buildKeyAt(keyIndex));
+        const summary = await store.readSummary(buildKeyAt(keyIndex));
         // The workload stores its write number in the ballot's `hlc` (hybrid logical clock) field.
         expect(summary?.accepted.hlc ?? 0).toBeGreaterThanOrEqual(writeNumber);
         if (summary?.bodyId === undefined || summary.bodyId === null) throw new Error('no body');

@@ -132,24 +132,22 @@ describe('unreadable sectors', () => {
     await store.close();
   });
 
-  test.each(['read', 'open'])(
-    'a failed %s of the newest checkpoint causes a fallback to the older one',
-    async (operation) => {
-      const disk = createTestDisk('bad');
-      const sectors = new BadSectors();
-      const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-      for (let n = 1; n <= 100; n++) await put(store, n);
-      await waitTicks(20);
-      await store.close();
-      const checkpoints = [...disk.snapshot().keys()].filter((path) => path.endsWith('.ckpt')).sort();
-      expect(checkpoints).toHaveLength(2);
-      if (operation === 'read') sectors.markBad(checkpoints.at(-1) ?? '', 2000);
-      else for (let i = 0; i < 2; i++) disk.failNext('open', 'EIO', 0, checkpoints.at(-1));
-      const reopened = await openWithClock(sectors.wrap(disk.boot()));
-      expect(reopened.totals().objects).toBe(100);
-      await reopened.close();
-    },
-  );
+  test.each(['read', 'open'])('a failed %s of an index file causes a fallback to its twin', async (operation) => {
+    const disk = createTestDisk('bad');
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    for (let n = 1; n <= 100; n++) await put(store, n);
+    await waitTicks(20);
+    await store.close();
+    const copies = [...disk.snapshot('/index/').keys()].filter((path) => path.endsWith('.a'));
+    expect(copies.length).toBeGreaterThan(3);
+    for (const path of copies)
+      if (operation === 'read') disk.addBadSector(path, 0);
+      else for (let i = 0; i < 2; i++) disk.failNext('open', 'EIO', 0, path);
+    const reopened = await openWithClock(disk.boot());
+    expect(reopened.totals().objects).toBe(100);
+    expect((await reopened.scanNames('', null, Infinity)).entries).toHaveLength(100);
+    await reopened.close();
+  });
 
   test.each([
     ['a transient read error during replay loses nothing', 1, [true, true, true]],

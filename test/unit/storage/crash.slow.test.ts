@@ -30,12 +30,13 @@ import {
   openStoreOrThrow,
   openStore,
   tombstone,
+  TINY_INDEX,
 } from './store-fixture.ts';
 import { createTestDisk, createTestRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { peek } from '../../support/peek.ts';
 
-const SMALL_LOG_OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(5000);
+const SMALL_LOG_OPTIONS: Partial<LocalStoreOptions> = { ...createSmallLogOptions(20_000), ...TINY_INDEX };
 
 interface RegisterModel {
   promised: Ballot;

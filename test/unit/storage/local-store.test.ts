@@ -538,7 +538,7 @@ describe('opening a store', () => {
   });
 
   const readFormat = (): string | undefined =>
-    /"format":(\d+)/.exec(String(disk.snapshot('node.json').get(`${DIRECTORY}/node.json`)))?.[1];
+    /"layoutFormat":(\d+)/.exec(String(disk.snapshot('node.json').get(`${DIRECTORY}/node.json`)))?.[1];
 
   test('raises the format before it logs a coded layout, and keeps the order of the changes', async () => {
     const store = await openStoreOrThrow(disk.boot());

@@ -2,7 +2,7 @@ import { describe, expect, jest, test } from '@jest/globals';
 import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
-import { KeyIndex } from '../../../src/storage/index/key-index.ts';
+import { EntryView } from '../../../src/storage/index/row-format.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { isBodyStored } from '../../../src/storage/register-store.ts';
 import { dumpStore } from './store-dump.ts';
@@ -59,7 +59,9 @@ describe('scanWork', () => {
     await store.dropRegisters([{ key: toKey('dropped'), accepted: ballot(1) }]);
     expect(await listWork(store)).toEqual(['kept']);
     await store.adoptLayout(makeSingleNodeLayout(1), [tokenRange(0, 0)]);
-    expect([await listWork(store), store.totals().registersWithWork]).toEqual([[], 0]);
+    expect(await listWork(store)).toEqual([]);
+    await tick();
+    expect(store.totals().registersWithWork).toBe(0);
   });
 
   test('does not pay for other registers or for finished work', async () => {
@@ -67,10 +69,10 @@ describe('scanWork', () => {
     const names = Array.from({ length: 3000 }, (_, n) => `name ${n}`);
     await Promise.all(names.map((name) => put(store, name, 1, { hasWork: true })));
     await Promise.all(names.slice(3).map((name) => put(store, name, 2)));
-    const hasWork = jest.spyOn(KeyIndex.prototype, 'hasWork');
+    const visit = jest.spyOn(EntryView.prototype, 'moveTo');
     expect(await listWork(store)).toEqual(names.slice(0, 3));
-    expect(hasWork.mock.calls.length).toBeLessThan(150);
-    hasWork.mockRestore();
+    expect(visit).toHaveBeenCalledTimes(3);
+    visit.mockRestore();
   });
 
   test('agrees with the accepted records across crashes, checkpoints and compaction', async () => {
@@ -102,7 +104,7 @@ describe('scanWork', () => {
       disk.failNext('write', 'ENOSPC', 0, '.seg');
       for (const name of names) void put(store, name, 2);
     };
-    disk.watchNext({ operation: 'write', pathFilter: '.ckpt', run: clearWork });
+    disk.watchNext({ operation: 'write', pathFilter: '/index/', run: clearWork });
     store.requestCheckpoint();
     await tick();
     expect(await listWork(store)).toEqual([]);

@@ -18,7 +18,10 @@ import {
   type LocalStoreOptions,
   type OpenOutcome,
 } from '../../../src/storage/local-store.ts';
-import { createTestClock, createTestRandom } from './test-disk.ts';
+import { buildTableOptions } from '../../../src/storage/index/index-tables.ts';
+import { StoreState } from '../../../src/storage/store-state.ts';
+import { TableSet } from '../../../src/storage/tables/table-set.ts';
+import { createTestClock, createTestDisk, createTestRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { buildLayout, buildMember } from '../../support/builders.ts';
 import { registerDisk } from '../../support/peek.ts';
@@ -83,6 +86,16 @@ export async function openStoreOrThrow(
   await outcome.store.whenInventoryEnds;
   return outcome.store;
 }
+
+/** Returns an empty state, whose index stays in its memtables. */
+export function createMemoryState(keyBits = storeOptions.keyBits): StoreState {
+  const options = buildTableOptions(DIRECTORY, Buffer.alloc(16), { indexBytesMax: 0 });
+  const tables = TableSet.create(createStoreDeps(createTestDisk('state').boot()), options);
+  return new StoreState({ ...storeOptions, keyBits }, tables);
+}
+
+/** Makes a store with a few dozen keys flush, merge and evict. */
+export const TINY_INDEX = { indexBytesMax: 16 * 1024, tables: { blockBytes: 256, fileBytes: 1024, mergeWidth: 2 } };
 
 const toHex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0');
 

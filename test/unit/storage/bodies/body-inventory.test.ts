@@ -290,12 +290,12 @@ describe('after a torn write, orphans are set aside', () => {
     return f;
   }
 
-  test('by the inventory, however often it is interrupted, and release 0.5.0 cannot start until then', async () => {
+  test('by the inventory, however often it is interrupted, and release 0.5.0 cannot start', async () => {
     const f = await tearWrite();
     for (let i = 0; i < 2; i++) await f.restart();
     expect(readFormat(f)).toBe(12);
     await f.step();
-    expect([readFormat(f), ...f.disk.list(`${DIRECTORY}/salvaged/files`)]).toEqual([11, id(2)]);
+    expect(f.disk.list(`${DIRECTORY}/salvaged/files`)).toEqual([id(2)]);
   });
 
   test('even if the first start fails to write the identity file', async () => {

@@ -77,7 +77,7 @@ async function restart(disk: SimDisk, store: LocalStore, from: 'log' | 'checkpoi
   if (from === 'checkpoint') {
     store.requestCheckpoint();
     await waitTicks(20);
-    expect(disk.files().some(([path]) => path.endsWith('.ckpt'))).toBe(true);
+    expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
   }
   disk.crash();
   return await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);

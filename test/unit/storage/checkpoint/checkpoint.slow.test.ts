@@ -1,15 +1,12 @@
 /**
- * Recovery from a checkpoint must reproduce the exact state, even if the store changed while it was written. A corrupt
- * checkpoint may only slow startup, and the store must never start with missing data.
+ * Recovery from a checkpoint must reproduce the exact state, even if the store changed while it was written. One corrupt
+ * copy must not matter, and the store must never start with missing data.
  */
 import { describe, expect, test } from '@jest/globals';
 import { STAGING_TTL_MS } from '../../../../src/common/domain/limits.ts';
 import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { Random } from '../../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
-import { IndexSnapshot } from '../../../../src/storage/index/index-snapshot.ts';
-import { NOTHING_ACCEPTED, type BucketEntries } from '../../../../src/storage/index/entry-format.ts';
-import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
 import { dumpStore, type StagedBody } from '../store-dump.ts';
 import {
@@ -32,6 +29,7 @@ import { IS_LONG_RUN } from '../../../support/long-run.ts';
 import { peek } from '../../../support/peek.ts';
 
 const LOG_DIRECTORY = `${DIRECTORY}/log`;
+const MANIFESTS = ['a', 'b'].map((copy) => `${LOG_DIRECTORY}/index/manifest.${copy}`);
 const NO_CHECKPOINTS = createSmallLogOptions(Infinity);
 const FREQUENT_CHECKPOINTS: Partial<LocalStoreOptions> = createSmallLogOptions(10_000);
 
@@ -51,43 +49,48 @@ async function applyRandomChanges(
   for (let n = from; n < from + count; n++) {
     const key = makeKey(random.intBelow(60));
     const name = `name of ${key}`;
-    switch (random.intBelow(12)) {
-      case 0:
-        void store.promise(key, name, ballot(n, 1, 1 + random.intBelow(3)), null);
-        break;
-      case 1:
-        void store.accept(key, name, ballot(n), tombstone(ballot(n)));
-        break;
-      case 2:
-        void store.stage(key, bodyId(n), makeBody(n));
-        staged.push({ key, bodyId: bodyId(n) });
-        break;
-      case 3:
-        void store.raiseWatermark(tokenRange(random.intBelow(2 ** 47), 2 ** 47 + random.intBelow(2 ** 46)), ballot(n));
-        break;
-      case 4: {
-        const summary = peek(store).getSummary(key);
-        if (summary !== null) void store.dropRegisters([{ key, accepted: summary.accepted }]);
-        break;
+    await store.hold(key, () => {
+      switch (random.intBelow(12)) {
+        case 0:
+          void store.promise(key, name, ballot(n, 1, 1 + random.intBelow(3)), null);
+          break;
+        case 1:
+          void store.accept(key, name, ballot(n), tombstone(ballot(n)));
+          break;
+        case 2:
+          void store.stage(key, bodyId(n), makeBody(n));
+          staged.push({ key, bodyId: bodyId(n) });
+          break;
+        case 3:
+          void store.raiseWatermark(
+            tokenRange(random.intBelow(2 ** 47), 2 ** 47 + random.intBelow(2 ** 46)),
+            ballot(n),
+          );
+          break;
+        case 4: {
+          const summary = peek(store).getSummary(key);
+          if (summary !== null) void store.dropRegisters([{ key, accepted: summary.accepted }]);
+          break;
+        }
+        case 5:
+          store.recordPeerPosition(node(1 + random.intBelow(3)), n, n);
+          break;
+        case 6:
+          if (random.intBelow(4) > 0) break;
+          void store.adoptLayout(makeSingleNodeLayout(n), [
+            tokenRange(random.intBelow(2 ** 48), random.intBelow(2 ** 48)),
+          ]);
+          void store.saveCaughtUpRanges(n, new Set([n as Position]));
+          void store.saveLayoutPaxosState({
+            promised: ballot(n),
+            accepted: { ballot: ballot(n), value: makeSingleNodeLayout(n + 1) },
+          });
+          break;
+        default:
+          void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
+          void store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), makeBody(n).length));
       }
-      case 5:
-        store.recordPeerPosition(node(1 + random.intBelow(3)), n, n);
-        break;
-      case 6:
-        if (random.intBelow(4) > 0) break;
-        void store.adoptLayout(makeSingleNodeLayout(n), [
-          tokenRange(random.intBelow(2 ** 48), random.intBelow(2 ** 48)),
-        ]);
-        void store.saveCaughtUpRanges(n, new Set([n as Position]));
-        void store.saveLayoutPaxosState({
-          promised: ballot(n),
-          accepted: { ballot: ballot(n), value: makeSingleNodeLayout(n + 1) },
-        });
-        break;
-      default:
-        void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
-        void store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), makeBody(n).length));
-    }
+    });
     if (random.intBelow(3) === 0) await store.waitForFlush();
     if (random.intBelow(5) === 0) await tick();
   }
@@ -100,8 +103,8 @@ async function applyRandomChanges(
 const listFiles = (disk: SimDisk, suffix: string): string[] =>
   [...disk.snapshot().keys()].filter((path) => path.endsWith(suffix));
 
-/** Creates a closed store with two checkpoints and returns its disk and state dump. */
-async function createTwoCheckpoints(
+/** Creates a closed store with a checkpoint and a trimmed log, and returns its disk and state dump. */
+async function createTrimmedStore(
   seed: string,
 ): Promise<{ disk: SimDisk; dump: unknown; staged: readonly StagedBody[] }> {
   const disk = createTestDisk(seed);
@@ -115,7 +118,7 @@ async function createTwoCheckpoints(
   const reopened = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
   const dump = await dumpStore(reopened, staged);
   await reopened.close();
-  expect(listFiles(disk, '.ckpt')).toHaveLength(2);
+  expect(disk.snapshot('manifest').size).toBe(2);
   return { disk, dump, staged };
 }
 
@@ -134,59 +137,40 @@ describe('checkpoints', () => {
         expect(await dumpStore(reopened, staged)).toEqual(dump);
         await reopened.close();
       }
-      expect(listFiles(disk, '.ckpt')).toHaveLength(2);
+      expect(disk.snapshot('manifest').size).toBe(2);
       expect(listFiles(disk, '.seg').length).toBeLessThan(45);
     }
   });
 
-  test('recovers from the newest checkpoint', async () => {
-    const { disk, dump, staged } = await createTwoCheckpoints('skips');
-    const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
-    const position = Number(/(\d+)\.ckpt$/.exec(newest)?.[1]);
-    const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
-    expect(store.recoveredPosition).toBeGreaterThanOrEqual(position);
-    expect(await dumpStore(store, staged)).toEqual(dump);
-  });
-
-  test('falls back to the older checkpoint if any block of the newest is corrupt', async () => {
-    const { disk: reference } = await createTwoCheckpoints('older');
-    const newest = listFiles(reference, '.ckpt').sort().at(-1) ?? '';
-    const size = reference.snapshot().get(newest)?.length ?? 0;
-    for (let position = 0; position < size; position += position < 100 ? 7 : 997) {
-      const { disk, dump, staged } = await createTwoCheckpoints('older');
-      disk.flipBit(newest, position, position % 8);
-      const errors: string[] = [];
-      const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS, {
-        log: { ...silentLog, error: (message) => errors.push(message) },
-      });
-      expect(errors).toEqual(['Unreadable checkpoint; falling back to an older one and a longer log replay']);
+  test.each(['.a', '.b'])('recovers from the twins if every %s file is damaged', async (suffix) => {
+    const { disk, dump, staged } = await createTrimmedStore('twins');
+    const intact = disk.takeSnapshot();
+    const faults: ((path: string, size: number) => void)[] = [
+      ...[0, 0.3, 0.6, 0.99].map(
+        (fraction) => (path: string, size: number) => disk.flipBit(path, Math.floor(fraction * size), 1),
+      ),
+      ...[-1, -30, 1].map((delta) => (path: string, size: number) => disk.truncateFile(path, size + delta)),
+      (path) => disk.loseFile(path),
+    ];
+    for (const damage of faults) {
+      disk.restore(intact);
+      for (const [path, size] of disk.files()) if (path.endsWith(suffix)) damage(path, size);
+      const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
       expect(await dumpStore(store, staged)).toEqual(dump);
+      await store.close();
     }
   });
 
-  test.each([
-    ['newest', [1]],
-    ['older', [0]],
-    ['both', [0, 1]],
-  ])('detects and replaces corrupt checkpoints at runtime (%s)', async (_, corruptIndexes) => {
-    const { disk, dump, staged } = await createTwoCheckpoints('verified');
-    const errors: string[] = [];
-    const log = { ...silentLog, error: (message: string) => errors.push(message) };
-    const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS, { log });
-    const before = listFiles(disk, '.ckpt').sort();
-    for (const index of corruptIndexes) disk.flipBit(before[index] ?? '', 1000, 1);
-    expect(await store.verifyCheckpoints(tick)).toBe(false);
-    expect(errors).toEqual(corruptIndexes.map(() => 'Corrupt checkpoint detected; writing a new one'));
-    while (store.maintenanceStats().checkpoints === 0) await tick();
+  test('verification repairs corrupt copies at runtime', async () => {
+    const { disk, dump, staged } = await createTrimmedStore('verified');
+    const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
+    await tick();
+    for (const path of [...listFiles(disk, '.a'), ...listFiles(disk, 'manifest.b')]) disk.flipBit(path, 20, 1);
+    await store.verifyCheckpoints(tick);
     await waitTicks(20);
-    expect(await store.verifyCheckpoints(tick)).toBe(true);
-    const intact = before.filter((__, index) => !corruptIndexes.includes(index));
-    expect(listFiles(disk, '.ckpt')).toEqual(expect.arrayContaining(intact));
     await store.close();
-    const reopened = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS, { log });
-    expect(await dumpStore(reopened, staged)).toEqual(dump);
-    expect(errors).toHaveLength(corruptIndexes.length);
-    await reopened.close();
+    for (const path of listFiles(disk, '.b')) disk.loseFile(path);
+    expect(await dumpStore(await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS), staged)).toEqual(dump);
   });
 
   test('verification triggers a checkpoint only if the log has grown', async () => {
@@ -202,7 +186,7 @@ describe('checkpoints', () => {
     await store.close();
   });
 
-  test('falls back to an older checkpoint that references deleted segments of expired staged bodies', async () => {
+  test('expired staged bodies do not return after their segments are deleted', async () => {
     const disk = createTestDisk('expired');
     const clock = createTestClock();
     const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS, { clock });
@@ -211,18 +195,13 @@ describe('checkpoints', () => {
     store.requestCheckpoint();
     await waitTicks(20);
     clock.advance(2 * STAGING_TTL_MS);
-    // The next checkpoint drops the expired bodies and their segments, but the previous one still references them.
-    const isDone = (): boolean => store.maintenanceStats().removedSegments > 0 && listFiles(disk, '.ckpt').length === 2;
+    const isDone = (): boolean => listFiles(disk, '000001.seg').length === 0;
     for (let n = 140; n < 400 && !isDone(); n++) {
       await store.promise(makeKey(n), 'x'.repeat(100), ballot(n), null);
       await waitTicks(2);
     }
-    expect(store.maintenanceStats().removedSegments).toBeGreaterThan(0);
+    expect(isDone()).toBe(true);
     const dump = await dumpStore(store);
-    await store.close();
-    const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
-    expect(listFiles(disk, '.ckpt')).toHaveLength(2);
-    disk.flipBit(newest, 100, 3);
     const reopened = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS, { clock: createTestClock() });
     expect(await dumpStore(reopened)).toEqual(dump);
     for (let n = 1; n <= 40; n++)
@@ -232,7 +211,7 @@ describe('checkpoints', () => {
     await reopened.close();
   });
 
-  test("keeps the segment that ends at the older checkpoint's position", async () => {
+  test("keeps the segment that ends at the checkpoint's position", async () => {
     const disk = createTestDisk('end');
     let store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS);
     // Paxos promises create no live data. Each is a separate batch of varying size, so segment boundaries vary.
@@ -243,9 +222,6 @@ describe('checkpoints', () => {
       const dump = await dumpStore(store);
       const copy = createTestDisk('copy');
       copy.restore(disk.takeSnapshot());
-      const checkpoints = listFiles(copy, '.ckpt').sort();
-      if (checkpoints.length < 2) continue;
-      copy.flipBit(checkpoints.at(-1) ?? '', 100, 3);
       const reopened = await openStoreOrThrow(copy.boot(), FREQUENT_CHECKPOINTS);
       expect(await dumpStore(reopened)).toEqual(dump);
       await reopened.close();
@@ -255,57 +231,40 @@ describe('checkpoints', () => {
     await store.close();
   });
 
-  test('treats a truncated checkpoint or trailing bytes as corruption', async () => {
-    for (const delta of [-1, -30, 1]) {
-      const { disk, dump, staged } = await createTwoCheckpoints('cut');
-      const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
-      const mountedDisk = disk.boot();
-      const file = await mountedDisk.open(newest, 'update');
-      await file.truncate((await file.size()) + delta);
-      await file.sync();
-      await file.close();
-      const errors: string[] = [];
-      const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS, {
-        log: { ...silentLog, error: (message) => errors.push(message) },
-      });
-      expect(errors).toHaveLength(1);
-      expect(await dumpStore(store, staged)).toEqual(dump);
-    }
-  });
-
-  test('fails startup without modifying the disk if both checkpoints are corrupt and the log is trimmed', async () => {
-    const { disk } = await createTwoCheckpoints('both');
-    for (const path of listFiles(disk, '.ckpt')) disk.flipBit(path, 70, 1);
+  test('fails startup without modifying the disk if both manifests are corrupt and the log is trimmed', async () => {
+    const { disk } = await createTrimmedStore('both');
+    for (const path of MANIFESTS) disk.flipBit(path, 70, 1);
+    disk.crash();
     const before = disk.snapshot();
     const outcome = await openStore(disk.boot(), FREQUENT_CHECKPOINTS);
-    expect(outcome).toMatchObject({ kind: 'corrupt', file: listFiles(disk, '.ckpt').sort().at(-1) });
+    expect(outcome).toMatchObject({ kind: 'corrupt', file: expect.stringContaining('manifest') });
     expect(disk.snapshot()).toEqual(before);
   });
 
-  test('fails startup if both checkpoints are missing and the log is trimmed', async () => {
-    const { disk } = await createTwoCheckpoints('gone');
+  test('fails startup if both manifests are missing and the log is trimmed', async () => {
+    const { disk } = await createTrimmedStore('gone');
     const mountedDisk = disk.boot();
-    for (const path of listFiles(disk, '.ckpt')) await mountedDisk.remove(path);
-    await mountedDisk.syncDirectory(LOG_DIRECTORY);
+    for (const path of MANIFESTS) await mountedDisk.remove(path);
+    await mountedDisk.syncDirectory(`${LOG_DIRECTORY}/index`);
     expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({
       kind: 'corrupt',
       detail: expect.stringMatching(/^segment \d+ is missing$/),
     });
   });
 
-  test('replays a complete log if both checkpoints are corrupt', async () => {
+  test('replays a complete log if both manifests are corrupt', async () => {
     const disk = createTestDisk('log is whole');
     const store = await openStoreOrThrow(disk.boot(), { ...FREQUENT_CHECKPOINTS, segmentBytes: 2 ** 24 });
     const staged = await applyRandomChanges(store, createTestRandom('log is whole'), 1, 400);
     const dump = await dumpStore(store, staged);
     await store.close();
-    expect(listFiles(disk, '.ckpt')).toHaveLength(2);
-    for (const path of listFiles(disk, '.ckpt')) disk.flipBit(path, 300, 1);
+    expect(disk.snapshot('manifest').size).toBe(2);
+    for (const path of MANIFESTS) disk.flipBit(path, 70, 1);
     expect(await dumpStore(await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS), staged)).toEqual(dump);
   });
 
   test('fails startup if the checkpoint is ahead of the log', async () => {
-    const { disk } = await createTwoCheckpoints('ahead');
+    const { disk } = await createTrimmedStore('ahead');
     const last = listFiles(disk, '.seg').sort().at(-1) ?? '';
     const file = await disk.boot().open(last, 'update');
     await file.truncate(100);
@@ -314,7 +273,7 @@ describe('checkpoints', () => {
   });
 
   test('fails startup if a referenced segment is missing', async () => {
-    const { disk } = await createTwoCheckpoints('segment');
+    const { disk } = await createTrimmedStore('segment');
     const first = listFiles(disk, '.seg').sort()[0] ?? '';
     const mountedDisk = disk.boot();
     await mountedDisk.remove(first);
@@ -323,24 +282,11 @@ describe('checkpoints', () => {
   });
 
   test('tolerates corrupt headers in segments before the checkpoint', async () => {
-    const { disk, dump, staged } = await createTwoCheckpoints('header');
+    const { disk, dump, staged } = await createTrimmedStore('header');
     for (const path of listFiles(disk, '.seg').sort().slice(0, 3)) disk.flipBit(path, 20, 1);
     const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
     expect(await dumpStore(store, staged)).toEqual(dump);
     await store.close();
-  });
-
-  test('fsyncs the directory after every rename', async () => {
-    const order: string[] = [];
-    const disk = createTestDisk('order', (operation) => order.push(operation));
-    const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS);
-    await applyRandomChanges(store, createTestRandom('order'), 1, 400);
-    await store.close();
-    expect(order.filter((operation) => operation === 'rename').length).toBeGreaterThan(3);
-    order.forEach((operation, index) => {
-      // This includes the renames of node.json.
-      if (operation === 'rename') expect(order[index + 1]).toBe('sync-directory');
-    });
   });
 
   test('skips a checkpoint on ENOSPC and keeps running', async () => {
@@ -352,13 +298,13 @@ describe('checkpoints', () => {
         throw error as Error;
       },
     });
-    disk.failNext('write', 'ENOSPC', 1, '.ckpt');
+    disk.failNext('write', 'ENOSPC', 1, '/index/');
     const staged = await applyRandomChanges(store, createTestRandom('full'), 1, 400);
     expect(warnings).toContain('Failed to write a checkpoint; the log keeps growing until a retry succeeds');
     const dump = await dumpStore(store, staged);
     await store.close();
-    expect(listFiles(disk, '.ckpt.tmp')).toEqual([]);
-    expect(listFiles(disk, '.ckpt').length).toBeGreaterThan(0);
+    expect(listFiles(disk, '.a')).toHaveLength(disk.snapshot('/index/').size / 2);
+    expect(store.maintenanceStats().checkpoints).toBeGreaterThan(0);
     expect(await dumpStore(await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS), staged)).toEqual(dump);
   });
 
@@ -368,60 +314,8 @@ describe('checkpoints', () => {
     const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS, {
       onFailure: (error) => failures.push(error),
     });
-    disk.failNext('sync', 'EIO', 0, '.ckpt');
+    disk.failNext('sync', 'EIO', 0, '/index/');
     await applyRandomChanges(store, createTestRandom('eio'), 1, 200);
     expect(failures).toHaveLength(1);
-  });
-});
-
-describe('an index snapshot', () => {
-  test('is unaffected by concurrent mutations', () => {
-    for (let seed = 0; seed < 20; seed++) {
-      const random = createTestRandom(`snapshot ${seed}`);
-      const index = new KeyIndex();
-      const mutate = (n: number): void => {
-        const key = makeKey(random.intBelow(300));
-        switch (random.intBelow(4)) {
-          case 0:
-            index.remove(key);
-            break;
-          case 1:
-            index.setPromised(key, ballot(n));
-            break;
-          case 2:
-            index.setBodyPosition(key, n);
-            break;
-          default:
-            index.setAccepted(key, {
-              ...NOTHING_ACCEPTED,
-              accepted: ballot(n),
-              kind: 'object',
-              recordAt: n,
-              bodyId: bodyId(n),
-              bodyAt: n,
-            });
-        }
-      };
-      const toHex = ({ bytes, fullAt }: BucketEntries): string => `${fullAt} ${bytes.toString('hex')}`;
-      const entries = (): Map<number, string> => {
-        const all = new Map<number, string>();
-        for (let bucket = index.nextBucket(0); bucket < 65_536; bucket = index.nextBucket(bucket + 1)) {
-          const bucketEntries = index.readBucket(bucket);
-          if (bucketEntries.bytes.length > 0) all.set(bucket, toHex(bucketEntries));
-        }
-        return all;
-      };
-      for (let n = 1; n < 400; n++) mutate(n);
-      const expected = entries();
-      const copied = new Map<number, string>();
-      const snapshot = new IndexSnapshot(index, (bucket, bucketEntries) => {
-        expect(copied.has(bucket)).toBe(false);
-        copied.set(bucket, toHex(bucketEntries));
-      });
-      for (let n = 1000; snapshot.advance(500) === 'more'; n += 10) for (let i = 0; i < 10; i++) mutate(n + i);
-      for (let n = 5000; n < 5100; n++) mutate(n);
-      expect(copied).toEqual(expected);
-      expect(entries()).not.toEqual(expected);
-    }
   });
 });

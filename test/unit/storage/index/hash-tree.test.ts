@@ -1,7 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import { equalBallots, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
-import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import {
   isInTokenRange,
@@ -17,8 +16,16 @@ import {
   BUCKETS_PER_PAGE,
   PAGE_COUNT,
 } from '../../../../src/storage/index/hash-tree.ts';
-import { StoreState } from '../../../../src/storage/store-state.ts';
-import { tokenRange, ballot, bodyId, buildKeyAt, buildLiveRecord, tombstone } from '../store-fixture.ts';
+import type { StoreState } from '../../../../src/storage/store-state.ts';
+import {
+  tokenRange,
+  ballot,
+  bodyId,
+  buildKeyAt,
+  buildLiveRecord,
+  createMemoryState,
+  tombstone,
+} from '../store-fixture.ts';
 
 const NOW = 0 as MonotonicMs;
 const LOCATION = { recordAt: 100, recordBytes: 10, bodyAt: 200 };
@@ -66,15 +73,15 @@ function buildState(
   keyBits: number,
   changes: readonly { key: ObjectKey; value: AcceptedValue | null }[],
 ): { state: StoreState; model: Map<ObjectKey, AcceptedValue> } {
-  const state = new StoreState({ keyBits, stagedBodiesMax: 100, bodies: BODY_LIMITS });
+  const state = createMemoryState(keyBits);
   const model = new Map<ObjectKey, AcceptedValue>();
   for (const { key, value } of changes) {
     if (value === null) {
-      state.apply({ kind: 'drop-registers', keys: [key] }, LOCATION, 0, NOW);
+      state.replay({ kind: 'drop-registers', keys: [key] }, LOCATION, 0, NOW);
       model.delete(key);
     } else {
       const record = value.isObject ? buildLiveRecord(value.accepted, bodyId(1), 5) : tombstone(value.accepted);
-      state.apply(
+      state.replay(
         { kind: 'accept', key, name: `name ${key}`, ballot: value.accepted, bodyAt: 0, record },
         LOCATION,
         0,
@@ -82,7 +89,7 @@ function buildState(
       );
       model.set(key, value);
     }
-    state.apply(
+    state.replay(
       { kind: 'promise', key: buildKeyAt(3, 9, keyBits), name: 'promised only', ballot: ballot(9), staged: null },
       LOCATION,
       0,
@@ -108,28 +115,28 @@ function computeExpectedDigests(
 }
 
 describe('the hash tree', () => {
-  test('matches digests computed from scratch, for any changes, token range and number of key bits', () => {
-    fc.assert(
-      fc.property(arbitraryCase, ({ keyBits, changes, range }) => {
+  test('matches digests computed from scratch, for any changes, token range and number of key bits', async () => {
+    await fc.assert(
+      fc.asyncProperty(arbitraryCase, async ({ keyBits, changes, range }) => {
         const { state, model } = buildState(keyBits, changes);
-        expect(state.digests([range], null)).toEqual(computeExpectedDigests(model, keyBits, range, null));
+        expect(await state.digests([range], null)).toEqual(computeExpectedDigests(model, keyBits, range, null));
         for (const page of [0, 1, PAGE_COUNT - 1])
-          expect(state.digests([range], page)).toEqual(computeExpectedDigests(model, keyBits, range, page));
+          expect(await state.digests([range], page)).toEqual(computeExpectedDigests(model, keyBits, range, page));
         const inside = [...model].filter(
           ([key, { isObject }]) => isObject && isInTokenRange(getKeyPosition(key, keyBits), range.from, range.to),
         );
-        expect(state.countObjects([range])).toBe(inside.length);
+        expect(await state.countObjects([range])).toBe(inside.length);
       }),
     );
   });
 
-  test('differs between two replicas exactly when their accepted ballots differ', () => {
+  test('differs between two replicas exactly when their accepted ballots differ', async () => {
     const fullRing = tokenRange(0, 0);
-    fc.assert(
-      fc.property(
+    await fc.assert(
+      fc.asyncProperty(
         fc.array(arbitraryChange(16), { maxLength: 8 }),
         fc.array(arbitraryChange(16), { maxLength: 8 }),
-        (firstChanges, secondChanges) => {
+        async (firstChanges, secondChanges) => {
           const a = buildState(16, firstChanges);
           const b = buildState(16, secondChanges);
           const isEqual =
@@ -138,14 +145,16 @@ describe('the hash tree', () => {
               equalBallots(accepted, b.model.get(key)?.accepted ?? ZERO_BALLOT),
             );
           expect(
-            Buffer.from(a.state.digests([fullRing], null)).equals(Buffer.from(b.state.digests([fullRing], null))),
+            Buffer.from(await a.state.digests([fullRing], null)).equals(
+              Buffer.from(await b.state.digests([fullRing], null)),
+            ),
           ).toBe(isEqual);
         },
       ),
     );
   });
 
-  test('has a zero digest for an empty range, and gives adjacent ranges the same digest as their union', () => {
+  test('has a zero digest for an empty range, and gives adjacent ranges the same digest as their union', async () => {
     const { state } = buildState(
       48,
       [1, 5, 2 ** 40].map((position) => ({
@@ -153,9 +162,9 @@ describe('the hash tree', () => {
         value: { accepted: ballot(7), isObject: true },
       })),
     );
-    expect(state.digests([tokenRange(10, 20)], null).every((word) => word === 0)).toBe(true);
-    expect(state.digests([tokenRange(0, 4), tokenRange(4, 2 ** 41)], null)).toEqual(
-      state.digests([tokenRange(0, 2 ** 41)], null),
+    expect((await state.digests([tokenRange(10, 20)], null)).every((word) => word === 0)).toBe(true);
+    expect(await state.digests([tokenRange(0, 4), tokenRange(4, 2 ** 41)], null)).toEqual(
+      await state.digests([tokenRange(0, 2 ** 41)], null),
     );
   });
 

@@ -9,10 +9,8 @@ import {
 } from '../../../../src/storage/index/bucket-table.ts';
 import { BODY_IN_FILE } from '../../../../src/storage/log/log-format.ts';
 import { NOTHING_ACCEPTED, type AcceptedEntry, type IndexEntry } from '../../../../src/storage/index/entry-format.ts';
-import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
-import { tokenRange, ballot, bodyId, buildKeyAt } from '../store-fixture.ts';
-
-const FULL_SPAN = { first: 0, last: 2 ** 48 - 1 };
+import { ALL_POSITIONS, type KeyIndex } from '../../../../src/storage/index/key-index.ts';
+import { tokenRange, ballot, bodyId, buildKeyAt, createMemoryState } from '../store-fixture.ts';
 
 /** Generates keys from only a few hash buckets and hash prefixes, so that collisions are frequent. */
 const arbitraryKey = fc
@@ -53,100 +51,55 @@ const arbitraryChange = fc.oneof(
   fc.record({ kind: fc.constant('remove' as const), key: arbitraryKey }),
 );
 
-function scanAll(index: KeyIndex, after: ObjectKey | null): (readonly [ObjectKey, IndexEntry])[] {
+async function scanAll(index: KeyIndex, after: ObjectKey | null): Promise<(readonly [ObjectKey, IndexEntry])[]> {
   const entries: (readonly [ObjectKey, IndexEntry])[] = [];
-  index.scan(FULL_SPAN, after, (key, entry) => {
-    entries.push([key, entry]);
+  await index.walk(ALL_POSITIONS, after, (entry) => {
+    entries.push([entry.key, entry.decode()]);
     return 'continue';
   });
   return entries;
 }
 
 describe('the key index', () => {
-  test('matches a Map model after any sequence of changes', () => {
-    fc.assert(
-      fc.property(fc.array(arbitraryChange, { maxLength: 200, size: 'max' }), (changes) => {
-        const index = new KeyIndex();
+  test('matches a Map model after any sequence of changes', async () => {
+    await fc.assert(
+      fc.asyncProperty(fc.array(arbitraryChange, { maxLength: 200, size: 'max' }), async (changes) => {
+        const { index } = createMemoryState();
         const model = new Map<ObjectKey, IndexEntry>();
-        for (const change of changes) {
-          const before = model.get(change.key) ?? { ...NOTHING_ACCEPTED, promised: ZERO_BALLOT };
-          if (change.kind === 'promise') {
-            index.setPromised(change.key, ballot(change.hlc));
-            model.set(change.key, { ...before, promised: ballot(change.hlc) });
-          } else if (change.kind === 'accept') {
-            index.setAccepted(change.key, change.entry);
-            model.set(change.key, { ...change.entry, promised: change.entry.accepted });
-          } else if (change.kind === 'body') {
-            index.setBodyPosition(change.key, change.bodyAt);
-            if (model.has(change.key)) model.set(change.key, { ...before, bodyAt: change.bodyAt });
-          } else {
-            index.remove(change.key);
-            model.delete(change.key);
-          }
-        }
+        for (const change of changes)
+          await index.hold(change.key, () => {
+            const before = model.get(change.key) ?? { ...NOTHING_ACCEPTED, promised: ZERO_BALLOT };
+            if (change.kind === 'promise') {
+              index.setPromised(change.key, ballot(change.hlc));
+              model.set(change.key, { ...before, promised: ballot(change.hlc) });
+            } else if (change.kind === 'accept') {
+              index.setAccepted(change.key, `name ${change.key}`, change.entry);
+              model.set(change.key, { ...change.entry, promised: change.entry.accepted });
+            } else if (change.kind === 'body') {
+              index.setBodyPosition(change.key, change.bodyAt);
+              if (model.has(change.key)) model.set(change.key, { ...before, bodyAt: change.bodyAt });
+            } else {
+              index.remove(change.key);
+              model.delete(change.key);
+            }
+          });
         const sorted = [...model].sort(([a], [b]) => (a < b ? -1 : 1));
-        expect(scanAll(index, null)).toEqual(sorted);
-        for (const [key, entry] of model) expect(index.find(key)).toEqual(entry);
+        expect(await scanAll(index, null)).toEqual(sorted);
+        for (const [key, entry] of model) expect(await index.hold(key, () => index.find(key))).toEqual(entry);
         const [middle] = sorted[sorted.length >> 1] ?? [];
-        if (middle !== undefined) expect(scanAll(index, middle)).toEqual(sorted.filter(([key]) => key > middle));
+        if (middle !== undefined) expect(await scanAll(index, middle)).toEqual(sorted.filter(([key]) => key > middle));
         const objects = sorted.filter(([, entry]) => entry.kind === 'object');
-        expect([index.registers, index.objects, index.registersWithWork]).toEqual([
+        expect([index.totals.registers, index.totals.objects, index.totals.registersWithWork]).toEqual([
           sorted.length,
           objects.filter(([, entry]) => !entry.isHidden).length,
           objects.filter(([, entry]) => entry.hasWork).length,
         ]);
-        expect(index.bodyBytes).toBe(objects.reduce((sum, [, entry]) => sum + entry.size, 0));
-        expect(index.fileBytes).toBe(
+        expect(index.totals.bodyBytes).toBe(objects.reduce((sum, [, entry]) => sum + entry.size, 0));
+        expect(index.totals.fileBytes).toBe(
           objects.reduce((sum, [, entry]) => sum + (entry.bodyAt === BODY_IN_FILE ? entry.size : 0), 0),
         );
       }),
     );
-  });
-
-  test('uses under 70 bytes per key with 100 keys per bucket, even after overwrites', () => {
-    const index = new KeyIndex();
-    const count = 10_000;
-    const makeKey = (n: number): ObjectKey => buildKeyAt((n % 100) * 2 ** 32 + n, n);
-    for (let n = 0; n < 2 * count; n++) {
-      index.setPromised(makeKey(n % count), ballot(n + 1));
-      const accepted = ballot(n + 1);
-      index.setAccepted(makeKey(n % count), { ...NOTHING_ACCEPTED, accepted, version: accepted, kind: 'object' });
-    }
-    expect(index.registers).toBe(count);
-    expect(index.allocatedBytes / count).toBeLessThan(70);
-  });
-
-  test('is restored exactly from its serialized buckets, in both the compact and the full entry format', () => {
-    fc.assert(
-      fc.property(
-        fc.array(fc.tuple(arbitraryKey, fc.oneof(compactEntry, arbitraryEntry)), { maxLength: 200, size: 'max' }),
-        (entries) => {
-          const index = new KeyIndex();
-          const loaded = new KeyIndex();
-          for (const [key, entry] of entries) index.setAccepted(key, entry);
-          loaded.loadNodeIds(index.nodeIds());
-          for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1))
-            loaded.loadBucket(bucket, index.readBucket(bucket));
-          expect(scanAll(loaded, null)).toEqual(scanAll(index, null));
-          expect(loaded.allocatedBytes).toBe(index.allocatedBytes);
-          expect([loaded.registers, loaded.objects, loaded.tombstones, loaded.bodyBytes, loaded.fileBytes]).toEqual([
-            index.registers,
-            index.objects,
-            index.tombstones,
-            index.bodyBytes,
-            index.fileBytes,
-          ]);
-          expect(loaded.tree).toEqual(index.tree);
-        },
-      ),
-    );
-  });
-
-  test('frees the pages of empty buckets', () => {
-    const index = new KeyIndex();
-    for (let n = 0; n < 100; n++) index.setPromised(buildKeyAt(n), ballot(1));
-    for (let n = 0; n < 100; n++) index.remove(buildKeyAt(n));
-    expect([index.allocatedBytes, index.registers]).toEqual([0, 0]);
   });
 });
 

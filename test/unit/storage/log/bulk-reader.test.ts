@@ -12,7 +12,7 @@ const NAMES = Array.from({ length: 300 }, (_, i) => `é${hash('sha1', String(i))
 const SORTED = NAMES.toSorted();
 /** Gives both spools several groups of files. */
 const OPTIONS: Partial<LocalStoreOptions> = {
-  ...createSmallLogOptions(2 ** 30, 16_384),
+  ...createSmallLogOptions(2 ** 18, 16_384),
   bulkRead: { batchBytes: 4096, extentBytes: 8192, memoryBytes: 2048, partitionsPerGroup: 4 },
 };
 
@@ -79,7 +79,6 @@ test('follows the records of segments that are removed during the pass', async (
   const replaceAll = async (): Promise<void> => {
     for (let hlc = 2; listFiles().includes(firstSegment); hlc++) {
       await write(store, hlc);
-      store.requestCheckpoint();
       await tick();
     }
   };
@@ -96,7 +95,6 @@ test('loadListed looks up a key only if its listed segment has been removed', as
   expect([await loadNames(), lookups.mock.calls]).toEqual([SORTED, []]);
   for (let hlc = 2; listFiles().includes(firstSegment); hlc++) {
     await write(store, hlc);
-    store.requestCheckpoint();
     await tick();
   }
   expect(await loadNames()).toEqual(SORTED);

@@ -5,7 +5,6 @@
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
-import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
 import { compactSegments, type CompactionResult } from '../../../../src/storage/log/log-compaction.ts';
 import { WriteAheadLog } from '../../../../src/storage/log/write-ahead-log.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
@@ -53,6 +52,8 @@ describe('compaction', () => {
       let peakBytes = 0;
       for (let n = 0; n < OVERWRITES * KEY_COUNT; n++) {
         await put(store, makeKey(order === 'random order' ? random.intBelow(KEY_COUNT) : n % KEY_COUNT), n + 1);
+        // The bound excludes what is written during a round, whose fixed cost exceeds this tiny interval.
+        if (n % 15 === 0) await tick();
         if (n % KEY_COUNT === 0) peakBytes = Math.max(peakBytes, getLogBytes(disk));
       }
       await waitTicks(20);
@@ -95,21 +96,24 @@ describe('compaction', () => {
       for (let n = 1; n < 1500; n++) {
         const key = makeKey(random.intBelow(KEY_COUNT));
         const roll = random.intBelow(10);
-        if (roll < 2) {
-          void store.promise(key, `name of ${key}`, ballot(n), null);
-          promised.set(key, n);
-        } else if (roll === 2) {
-          void store.dropRegisters([{ key, accepted: ballot(accepted.get(key) ?? 0) }]);
-          const isRemoved = peek(store).getSummary(key) === null;
-          if (isRemoved) {
-            promised.delete(key);
-            accepted.delete(key);
+        // A change to a held key applies at once.
+        await store.hold(key, () => {
+          if (roll < 2) {
+            void store.promise(key, `name of ${key}`, ballot(n), null);
+            promised.set(key, n);
+          } else if (roll === 2) {
+            void store.dropRegisters([{ key, accepted: ballot(accepted.get(key) ?? 0) }]);
+            const isRemoved = peek(store).getSummary(key) === null;
+            if (isRemoved) {
+              promised.delete(key);
+              accepted.delete(key);
+            }
+          } else {
+            void put(store, key, n);
+            promised.set(key, n);
+            accepted.set(key, n);
           }
-        } else {
-          void put(store, key, n);
-          promised.set(key, n);
-          accepted.set(key, n);
-        }
+        });
         if (random.intBelow(8) === 0) await tick();
       }
       await store.waitForFlush();
@@ -185,7 +189,7 @@ describe('compaction of one segment of a large index', () => {
     await store.stage(makeKey(3), bodyId(3), makeBody(3));
     const log = append.mock.contexts[0] as WriteAheadLog;
     const { state } = store;
-    jest.spyOn(KeyIndex.prototype, 'registers', 'get').mockReturnValue(10_000);
+    state.index.totals.registers = 10_000;
     const walk = jest.spyOn(state.index, 'walk');
     const deps = { log, state, now: createTestClock().monotonicNow, throttle: tick, isBehind: () => false };
     let version = 10;

@@ -1,0 +1,38 @@
+import { expect, test } from '@jest/globals';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { createTestRandom } from '../../unit/storage/test-disk.ts';
+import { IndexRun, type Fault } from './index-run.ts';
+
+const FAULTS: readonly Fault[] = ['crash', 'kill', 'ENOSPC'];
+const STEPS = 80;
+const TIMEOUT_MS = 600_000;
+
+test.each(FAULTS)(
+  'the index matches the model after a fault at any write (%s)',
+  async (fault) => {
+    const baseline = new IndexRun(fault);
+    await baseline.runLifetime(STEPS);
+    expect(baseline.store?.state.index.tables.stats().merges).toBeGreaterThan(0);
+    expect(baseline.store?.maintenanceStats().compactedSegments).toBeGreaterThan(0);
+    for (let faultAt = 1; faultAt <= baseline.writes; faultAt += IS_LONG_RUN ? 1 : 7) {
+      const run = new IndexRun(fault);
+      await run.runLifetime(STEPS, fault, faultAt);
+      await run.runLifetime(10, 'crash', 1 + (faultAt % 40));
+      await run.runLifetime(0);
+    }
+  },
+  TIMEOUT_MS,
+);
+
+test.each(Array.from({ length: IS_LONG_RUN ? 20 : 2 }, (_, seed) => seed))(
+  'the index matches the model after repeated faults (seed %i)',
+  async (seed) => {
+    const run = new IndexRun(`repeated ${seed}`);
+    const random = createTestRandom(`faults ${seed}`);
+    for (let i = 0; i < 30; i++)
+      await run.runLifetime(50, FAULTS[random.intBelow(FAULTS.length)], random.intBelow(200));
+    await run.runLifetime(2 * STEPS);
+    expect(run.store?.maintenanceStats().removedSegments).toBeGreaterThan(0);
+  },
+  TIMEOUT_MS,
+);
