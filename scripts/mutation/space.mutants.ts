@@ -108,7 +108,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/checkpoint/checkpoint-reader.ts',
     [SHRINK],
-    [['a restart forgets the deleted bytes', 'if (debt !== null) this.#target.state.debt.load(debt);', '']],
+    [['a restart forgets the deleted bytes', 'this.#target.state.debt.load(outcome.debt)', '']],
   ),
   ...createMutants(
     'src/storage/volume/space-guard.ts',
