@@ -332,7 +332,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         nodeId: identity.nodeId,
         keyBits: identity.keyBits,
         salt,
-        memtableBytesMax: getMemtableLimit(options),
+        memtableBytesMax: space.fitSegmentBytes(getMemtableLimit(options)),
       },
       recovered.checkpoint,
     );
@@ -366,6 +366,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       },
     );
     this.#startIndex();
+    this.#maintenance.checkpointer.deleteLeftovers();
     this.whenInventoryEnds = this.#bodies.start(listing, corruptInline);
     space.setReclaimer(this.#maintenance);
     const { lostBodies } = recovered;

@@ -114,7 +114,10 @@ export class StoreState {
 
   /** Must be called just before the record is appended to the log, because it may append base entries. */
   prepare(record: LogRecord): void {
-    for (const key of listRecordKeys(record)) this.index.prepareChange(key);
+    const isMove = record.kind === 'move-record' || record.kind === 'move-body';
+    for (const key of listRecordKeys(record))
+      if (isMove) this.index.prepareMove(key);
+      else this.index.prepareChange(key);
   }
 
   /** Like `apply`, without holds or reads. Every record since the checkpoint must pass through it, in order. */

@@ -60,7 +60,7 @@ export async function writeCheckpoint(
   const obsolete = new Set(request.obsoleteSegments.map(({ number }) => number));
   const encoder = new CheckpointEncoder(state, options, request);
   let bytes = 0;
-  state.index.tables.freeze();
+  state.index.freeze();
   await state.index.tables.flush(async () => {
     // A batch before the boundary may still create a segment.
     await waitForLog();

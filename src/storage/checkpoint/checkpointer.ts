@@ -110,6 +110,17 @@ export class Checkpointer {
     return done;
   }
 
+  /** Deletes the segments that the loaded checkpoint has given up. A full volume may have no room for another one. */
+  deleteLeftovers(): void {
+    if (this.#newest.position === 0) return;
+    const run = async (): Promise<void> => {
+      if ((await this.#listLeftovers()).length === 0) return;
+      await this.#deps.state.index.tables.whenDurable();
+      await this.#deleteSegments([]);
+    };
+    this.#queue = this.#queue.then(run).catch((error: unknown) => this.handleError(error));
+  }
+
   /** A failed write is fatal, unless space or descriptors ran out. Damage to the index only keeps the segments. */
   async handleError(error: unknown): Promise<void> {
     const { log, operatorLog, space, onFailure } = this.#deps;
@@ -172,12 +183,17 @@ export class Checkpointer {
       await log.segments.remove(number);
       state.debt.onSegmentRemoved((end ?? position) - position);
     }
+    for (const name of await this.#listLeftovers()) await disk.remove(`${directory}/${name}`);
+    await disk.syncDirectory(directory);
+  }
+
+  async #listLeftovers(): Promise<string[]> {
+    const { disk, log } = this.#deps;
     const kept = new Set(log.segments.all().map(({ number }) => number));
     const lastNumber = log.segments.last()?.number ?? 0;
-    for (const name of await disk.list(directory)) {
+    return (await disk.list(this.#options.directory)).filter((name) => {
       const number = parseSegmentName(name);
-      if (number !== null && number < lastNumber && !kept.has(number)) await disk.remove(`${directory}/${name}`);
-    }
-    await disk.syncDirectory(directory);
+      return number !== null && number < lastNumber && !kept.has(number);
+    });
   }
 }

@@ -5,6 +5,8 @@
  *
  * A change needs the previous entry, for the totals and for pins. So that replay reads no tables, the first change to
  * an existing key after a flush logs its row, the *base entry*. To replay, a key without one did not exist.
+ * Compaction logs none, because they would stay in the compacted log. Replay therefore skips such moves, which is safe:
+ * their sources are deleted only after a checkpoint.
  *
  * Source: protocol#index.
  */
@@ -58,6 +60,8 @@ export class KeyIndex {
   readonly #byKey: Table;
   readonly #byName: Table;
   readonly #held = new HeldEntries((key) => this.#load(key));
+  /** The keys that are in the active memtable without a base entry. */
+  readonly #movedKeys = new Set<ObjectKey>();
   /** The first 48 bits of a key at the system position are below this value. */
   readonly #systemKeyEnd: number;
 
@@ -109,9 +113,31 @@ export class KeyIndex {
   /** Must precede each log record that reads the key's entry, and each change that has no log record. */
   prepareChange(key: ObjectKey): void {
     const { stored } = this.#held.get(key);
-    if (stored === null || this.#byKey.isModified(encodeKey(key), KEY_BYTES)) return;
+    if (stored === null) return;
+    const isOnlyMoved = this.#movedKeys.size > 0 && this.#movedKeys.delete(key);
+    if (this.#byKey.isModified(encodeKey(key), KEY_BYTES) && !isOnlyMoved) return;
     const valueBytes = this.#putByKey(stored);
     this.logBaseEntry?.(key, VALUE.subarray(0, valueBytes));
+  }
+
+  /** Replaces `prepareChange` for a record that changes nothing but a log position. */
+  prepareMove(key: ObjectKey): void {
+    // Any record removes a discarded entry.
+    if (this.find(key) === null) this.prepareChange(key);
+    else if (!this.#byKey.isModified(encodeKey(key), KEY_BYTES)) this.#movedKeys.add(key);
+  }
+
+  /** Starts new memtables for a checkpoint. */
+  freeze(): void {
+    this.tables.freeze();
+    this.#movedKeys.clear();
+  }
+
+  /** Rewrites the tables in the background if their obsolete rows exceed this fraction of the live ones. */
+  requestMerge(obsoleteFraction: number): void {
+    const { registers, emptyRegisters, registersWithWork } = this.totals;
+    const liveRows = [registers, registers - emptyRegisters + registersWithWork];
+    this.tables.requestFullMerge(liveRows.map((rows) => rows * (1 + obsoleteFraction)));
   }
 
   /** Replays a `base-entry` record. It is redundant if it follows a flush that did not complete. */

@@ -94,6 +94,10 @@ export class EntryView {
     return this.#entryAt + this.#format.bytes;
   }
 
+  get rowBytes(): number {
+    return this.#row.keyBytes + this.#row.valueBytes;
+  }
+
   get key(): ObjectKey {
     const at = this.#isByKey ? 0 : this.#entryEnd;
     return (this.#isByKey ? this.#row.key : this.#row.bytes).toString('hex', at, at + KEY_BYTES) as ObjectKey;

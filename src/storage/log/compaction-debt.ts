@@ -61,6 +61,11 @@ export class CompactionDebt {
     this.#replace(entry?.kind === 'tombstone' ? entry.recordBytes : getObjectBytes(entry), 0);
   }
 
+  /** Drops the allowance that a shrink round could not use, apart from `keptBytes` and that for later deletes. */
+  expireAllowance(keptBytes: number): void {
+    this.#allowanceBytes = Math.min(this.#allowanceBytes, keptBytes + ALLOWANCE_FACTOR * this.recentBytes);
+  }
+
   onCopied(bytes: number): void {
     this.#garbageBytes += bytes;
     this.#allowanceBytes += bytes;

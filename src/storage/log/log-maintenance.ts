@@ -90,9 +90,11 @@ const RETRY_FRACTION = 1 / 16;
 const OVERSIZE_FACTOR = 3;
 /** Shorter delays are accumulated instead of scheduling a timer. */
 const MIN_DELAY_MS = 5;
-/** Under pressure, the pause between rounds is at least this long, and this many times as long as a checkpoint. */
+/** Under pressure, the pause between rounds is at least this long, and this many times as long as a pass. */
 const RECLAIM_PAUSE_MS = 5_000;
 const RECLAIM_PAUSE_FACTOR = 10;
+/** The factor instead while the new garbage is below this fraction of what a pass reads. */
+const LOW_YIELD = { pauseFactor: 200, fraction: 1 / 256 };
 /** The pause ends early once the log has grown by this fraction of the free space. */
 const RECLAIM_GROWTH_FRACTION = 1 / 4;
 /** Compaction frees nothing until the next checkpoint, so its copies may take only this fraction of the free space. */
@@ -101,8 +103,12 @@ const MAX_COPY_FRACTION = 1 / 2;
 const MAX_RECLAIM_FRACTION = 7 / 8;
 /** Deleting a version logs several records, and copies an inline body if another version becomes current. */
 const DELETION_LOG_FACTOR = 4;
-/** Merges of the index need about this many segments' worth of space. */
-const MERGE_SEGMENTS = 4;
+/** Both copies of full memtables take at most about as much as this many segments. */
+const FLUSH_SEGMENTS = 2;
+/** A delete adds index rows and log records at once. They pile up to about this fraction of the index. */
+const BACKLOG_FRACTION = 1 / 2;
+/** After deletes and under pressure, the index is merged if this fraction of it is obsolete. */
+const OBSOLETE_ROW_FRACTION = 1 / 32;
 /** Under pressure, segments with at most this live fraction are compacted. */
 const RECLAIM_LIVE_FRACTION = 0.97;
 /** A checkpoint frees the compacted segments once the copies are this many times its cost. */
@@ -139,6 +145,9 @@ export class LogMaintenance {
   readonly #corruptSegments = new Set<number>();
   /** The duration of the last pass and its checkpoint. */
   #collectionMs = 0;
+  /** The log's garbage that the last pass has seen and kept. */
+  #measuredGarbageBytes = 0;
+  #isReleasingBallast = false;
   #compactedSegments = 0;
   #copiedBytes = 0;
   #removedSegments = 0;
@@ -150,6 +159,9 @@ export class LogMaintenance {
     this.#usage = new SegmentUsage(deps.log.segments);
     this.#nextRoundPosition = (checkpoint?.measuredPosition ?? 0) + this.#intervalBytes;
     deps.state.debt.recentBytes = deps.state.debt.bytes;
+    // The last process may have ended between a shrink round and its merge.
+    if (checkpoint !== null && checkpoint.measuredPosition === checkpoint.position)
+      deps.state.index.requestMerge(OBSOLETE_ROW_FRACTION);
     this.#scheduleShrink();
   }
 
@@ -173,8 +185,14 @@ export class LogMaintenance {
 
   /** Returns the free bytes that the index needs before compaction can free anything. */
   estimateHeadroomBytes(): number {
-    const { log, state } = this.#deps;
-    return this.#checkpointBytes + Math.min(state.index.tables.diskBytes, MERGE_SEGMENTS * log.segmentBytes);
+    // The deletes that make something reclaimable enlarge the checkpoint.
+    return this.#checkpointBytes + Math.min(this.#indexBytes, FLUSH_SEGMENTS * this.#deps.log.segmentBytes);
+  }
+
+  estimateBacklogBytes(): number {
+    const { tables, totals } = this.#deps.state.index;
+    const deletableFraction = 1 - totals.tombstones / Math.max(1, totals.registers);
+    return BACKLOG_FRACTION * deletableFraction * this.#indexBytes + tables.estimateMergeBytes();
   }
 
   estimateDeletionBytes(): number {
@@ -185,7 +203,19 @@ export class LogMaintenance {
   onBatchDurable(): void {
     this.#scheduleShrink();
     if (this.#deps.log.durablePosition >= this.#nextRoundPosition) this.#startRound(() => this.#runRound());
-    if (this.checkpointer.isDue && this.#canCheckpoint(this.#deps.space.freeBytes)) this.checkpointer.request();
+    if (this.checkpointer.isDue) this.#startCheckpoint();
+  }
+
+  /** Uses the ballast if necessary, because larger memtables would never fit, and then nothing could be freed. */
+  #startCheckpoint(): void {
+    const { freeBytes, ballastBytes } = this.#deps.space;
+    if (this.#canCheckpoint(freeBytes)) return this.checkpointer.request();
+    if (this.#isReleasingBallast || this.#isStopping || !this.#canCheckpoint(freeBytes + ballastBytes)) return;
+    this.#isReleasingBallast = true;
+    void this.#releaseBallastUntil((bytes) => this.#isStopping || this.#canCheckpoint(bytes)).then(() => {
+      this.#isReleasingBallast = false;
+      this.checkpointer.request();
+    });
   }
 
   /** Starts a round if it may free space. Called periodically while the volume is short of space. */
@@ -267,6 +297,16 @@ export class LogMaintenance {
     return this.#deps.state.index.totals.registers * INDEX_ROW_BYTES;
   }
 
+  /** On disk, after the next checkpoint. */
+  get #indexBytes(): number {
+    const { tables } = this.#deps.state.index;
+    return tables.diskBytes + tables.estimateFlushBytes();
+  }
+
+  get #garbageBytes(): number {
+    return this.#deps.log.bytes - this.#deps.state.index.totals.logBytes;
+  }
+
   get #intervalBytes(): number {
     return Math.max(this.#options.checkpointBytes, this.#collectionBytes);
   }
@@ -326,6 +366,11 @@ export class LogMaintenance {
       if (passesWithoutRemoval > MAX_PASSES_WITHOUT_REMOVAL || !(await this.#runShrinkPass(segments))) break;
     }
     this.#isShrinkUnfinished = false;
+    state.index.requestMerge(OBSOLETE_ROW_FRACTION);
+    if (state.debt.bytes < this.#shrinkThreshold || this.#planShrink(Infinity).length > 0) return;
+    // Otherwise every start would pass over the index, only to find the garbage too scattered.
+    state.debt.expireAllowance(this.#shrinkThreshold / 2);
+    await this.checkpointer.write();
   }
 
   /** Returns the segments to give up, among those that start before the position. May include the active one. */
@@ -382,11 +427,13 @@ export class LogMaintenance {
     // Only a log that is about to need the ballast anyway justifies releasing it for a checkpoint.
     if (log.durablePosition - this.#lastReclaim.position > space.freeBytes * RECLAIM_GROWTH_FRACTION)
       return this.#canCheckpoint(space.freeBytes + space.ballastBytes);
-    const pauseMs = Math.max(RECLAIM_PAUSE_MS, RECLAIM_PAUSE_FACTOR * this.#collectionMs);
+    const canCompact = this.#planReclaim(space.freeBytes + space.ballastBytes).length > 0;
+    const hasGarbage = this.#garbageBytes - this.#measuredGarbageBytes >= LOW_YIELD.fraction * this.#collectionBytes;
+    const pauseFactor = canCompact || hasGarbage ? RECLAIM_PAUSE_FACTOR : LOW_YIELD.pauseFactor;
+    const pauseMs = Math.max(RECLAIM_PAUSE_MS, pauseFactor * this.#collectionMs);
     if (elapsedMs(this.#lastReclaim.at, clock.monotonicNow()) < pauseMs || !this.#canCheckpoint(space.freeBytes))
       return false;
-    const hasGrown = log.durablePosition > this.#usage.position;
-    return hasGrown || this.#planReclaim(space.freeBytes + space.ballastBytes).length > 0;
+    return canCompact || log.durablePosition > this.#usage.position;
   }
 
   /** Alternates checkpoints and compaction for as long as the log shrinks and the pressure lasts. */
@@ -421,7 +468,7 @@ export class LogMaintenance {
   /** Stops early if other writers take the free space that the plan was based on. */
   async #compactWithinHeadroom(segments: readonly Segment[], freeBytes: number): Promise<void> {
     const { space } = this.#deps;
-    const copyBytes = segments.reduce((sum, { number }) => sum + this.#usage.copyBytes(number), 0);
+    const copyBytes = segments.reduce((sum, { number }) => sum + this.#usage.requiredBytes(number), 0);
     // Other nodes on this volume plan with the same free space. A log that runs out of it cannot free any.
     const minFreeBytes = (freeBytes - copyBytes + this.#checkpointBytes) / 2;
     const throttle = async (bytes: number): Promise<void> => {
@@ -453,18 +500,21 @@ export class LogMaintenance {
     const fitting = this.#fitSegments(segments, Math.min(this.#passBytes, maxBytes, budgetBytes));
     if (fitting.length > 0) return fitting;
     // Earlier releases wrote large segments on any volume.
-    return segments.filter(({ number }) => this.#usage.copyBytes(number) <= maxBytes).slice(0, 1);
+    return segments.filter(({ number }) => this.#usage.requiredBytes(number) <= maxBytes).slice(0, 1);
   }
 
   /** Measures segment usage, and deletes what a checkpoint then no longer needs. Returns false if the log has failed. */
   async #collectSegments(): Promise<boolean> {
-    const { log, state, clock, waitUnlessStalled } = this.#deps;
+    const { log, state, clock, space, waitUnlessStalled } = this.#deps;
     const start = clock.monotonicNow();
     await waitUnlessStalled(log.commit());
+    const garbageBytes = this.#garbageBytes;
     const usage = await measureSegmentUsage(state, log.segments, log.durablePosition, (bytes) => this.#throttle(bytes));
     const obsoleteSegments = usage.listUnreferenced();
     if (!(await this.checkpointer.write({ obsoleteSegments, measuredPosition: usage.position }))) return false;
     this.#usage = usage;
+    this.#measuredGarbageBytes = garbageBytes - sumSegmentBytes(obsoleteSegments);
+    if (space.isUnderPressure) state.index.requestMerge(OBSOLETE_ROW_FRACTION);
     this.#removedSegments += obsoleteSegments.length;
     this.#nextRoundPosition = usage.position + this.#intervalBytes;
     this.#collectionMs = elapsedMs(start, clock.monotonicNow());
@@ -482,10 +532,7 @@ export class LogMaintenance {
     this.#copiedBytes += copiedBytes;
     this.#compactedSegments += liveSegments.length;
     for (const number of corrupt) this.#corruptSegments.add(number);
-    let reclaimedBytes = -copiedBytes;
-    for (const { number, position, end } of segments)
-      if (!corrupt.has(number)) reclaimedBytes += (end ?? position) - position;
-    return reclaimedBytes;
+    return sumSegmentBytes(segments.filter(({ number }) => !corrupt.has(number))) - copiedBytes;
   }
 
   /** Returns the segments with at most this live fraction, sparsest first. */
@@ -505,7 +552,7 @@ export class LogMaintenance {
   /** Returns the leading segments whose copies fit in the budget. */
   #fitSegments(segments: readonly Segment[], budgetBytes: number): readonly Segment[] {
     let remainingBytes = budgetBytes;
-    return segments.filter(({ number }) => (remainingBytes -= this.#usage.copyBytes(number)) >= 0);
+    return segments.filter(({ number }) => (remainingBytes -= this.#usage.requiredBytes(number)) >= 0);
   }
 
   #isOversized(): boolean {
@@ -541,4 +588,8 @@ export class LogMaintenance {
     });
     this.#pendingDelay = null;
   }
+}
+
+function sumSegmentBytes(closedSegments: readonly Segment[]): number {
+  return closedSegments.reduce((sum, { position, end }) => sum + (end ?? position) - position, 0);
 }

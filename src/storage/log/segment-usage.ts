@@ -21,6 +21,8 @@ import type { LogSegments, Segment } from './log-segments.ts';
 const MOVE_RECORD_BYTES = 64;
 /** The typical size of a row in the key table. */
 export const INDEX_ROW_BYTES = 110;
+/** A changed entry is flushed to two tables with two copies each, whose blocks are not full. */
+const FLUSHED_BYTES_PER_ROW_BYTE = 5;
 const ROWS_PER_THROTTLE = 100_000;
 
 type LogPositions = Pick<IndexEntry, 'recordAt' | 'recordBytes' | 'bodyAt' | 'size'>;
@@ -29,6 +31,8 @@ interface SegmentTotals {
   readonly segment: Segment;
   liveBytes: number;
   overheadBytes: number;
+  /** Of the key table's rows for the live records. */
+  rowBytes: number;
 }
 
 export class SegmentUsage {
@@ -49,9 +53,9 @@ export class SegmentUsage {
     this.position = position;
   }
 
-  addEntry({ recordAt, recordBytes, bodyAt, size }: LogPositions): void {
+  addEntry({ recordAt, recordBytes, bodyAt, size }: LogPositions, rowBytes = INDEX_ROW_BYTES): void {
     if (recordAt === 0) return;
-    this.#add(recordAt, recordBytes, 0);
+    this.#add(recordAt, recordBytes, 0, rowBytes);
     if (bodyAt !== 0) this.addBody(bodyAt, size);
   }
 
@@ -100,6 +104,11 @@ export class SegmentUsage {
     return this.liveBytes(segment) + (this.#totals.get(segment)?.overheadBytes ?? 0);
   }
 
+  /** Returns the free space that compacting the segment needs: for the copies, and for their new index rows. */
+  requiredBytes(segment: number): number {
+    return this.copyBytes(segment) + FLUSHED_BYTES_PER_ROW_BYTE * (this.#totals.get(segment)?.rowBytes ?? 0);
+  }
+
   /** Live bytes across all segments. */
   get total(): number {
     return this.#totalLiveBytes;
@@ -110,7 +119,7 @@ export class SegmentUsage {
     return this.#firstDanglingPosition;
   }
 
-  #add(position: number, bytes: number, overheadBytes: number): void {
+  #add(position: number, bytes: number, overheadBytes: number, rowBytes = 0): void {
     const totals = this.#findTotals(position);
     if (totals === null) {
       this.#firstDanglingPosition ??= position;
@@ -118,6 +127,7 @@ export class SegmentUsage {
     }
     totals.liveBytes += bytes;
     totals.overheadBytes += overheadBytes;
+    totals.rowBytes += rowBytes;
     this.#totalLiveBytes += bytes;
   }
 
@@ -127,7 +137,8 @@ export class SegmentUsage {
     const segment = this.#segments.find(position);
     if (segment === null) return null;
     let totals = this.#totals.get(segment.number);
-    if (totals === undefined) this.#totals.set(segment.number, (totals = { segment, liveBytes: 0, overheadBytes: 0 }));
+    if (totals === undefined)
+      this.#totals.set(segment.number, (totals = { segment, liveBytes: 0, overheadBytes: 0, rowBytes: 0 }));
     return (this.#lastTotals = totals);
   }
 }
@@ -154,7 +165,7 @@ export async function measureSegmentUsage(
     for (let result = 'stopped'; result === 'stopped';) {
       let rows = 0;
       result = await index.walk(ALL_POSITIONS, after, (entry) => {
-        usage.addEntry(entry);
+        usage.addEntry(entry, entry.rowBytes);
         if (++rows < ROWS_PER_THROTTLE) return 'continue';
         after = entry.key;
         return 'stop';

@@ -14,7 +14,7 @@ const TIER_EXPONENT = 0.75;
 const MAX_UNFINISHED_MERGES = 4;
 /** A merge frees only whole files, so a run needs several, and they must be small on a full disk. */
 const FILES_PER_RUN = 8;
-const FILES_PER_SPARE_SPACE = 32;
+const FILES_PER_SPARE_SPACE = 128;
 const MIN_FILE_PAGES = 32;
 
 export interface Merge {
@@ -36,10 +36,13 @@ export function listUnfinishedMerges(runs: readonly Run[]): Merge[] {
   );
 }
 
-/** Returns the merges that could start, best first. They may overlap. */
-export function listDueMerges(runs: readonly Run[], mergeWidth: number): Merge[] {
+/** Returns the merges that could start, best first. They may overlap. More than `maxRows` force a full merge. */
+export function listDueMerges(runs: readonly Run[], mergeWidth: number, maxRows = Infinity): Merge[] {
   const tiers = listTiers(runs, mergeWidth).filter(({ length }) => length >= mergeWidth);
-  return (needsFullMerge(runs) ? [runs, ...tiers] : tiers).map((inputs) => ({ inputs, output: createEmptyRun() }));
+  return (needsFullMerge(runs, maxRows) ? [runs, ...tiers] : tiers).map((inputs) => ({
+    inputs,
+    output: createEmptyRun(),
+  }));
 }
 
 export function isFarBehind(runs: readonly Run[], mergeWidth: number): boolean {
@@ -75,11 +78,11 @@ function countKeys(runs: readonly Run[]): number {
   return estimateDistinctKeys(runs.map((run) => run.sketch));
 }
 
-function needsFullMerge(runs: readonly Run[]): boolean {
+function needsFullMerge(runs: readonly Run[], maxRows: number): boolean {
   const rowCount = countRows(runs);
   if (rowCount === 0 || runs.some((run) => run.mergeInputs > 0)) return false;
   if (sumBy(runs, (run) => run.markerCount) >= rowCount * MAX_MARKER_SHARE) return true;
-  return runs.length > 1 && rowCount >= countKeys(runs) * MAX_ROWS_PER_KEY;
+  return runs.length > 1 && (rowCount > maxRows || rowCount >= countKeys(runs) * MAX_ROWS_PER_KEY);
 }
 
 /** Groups the runs that are newer than every unfinished merge. Returns the oldest tier first. */

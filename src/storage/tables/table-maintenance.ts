@@ -16,7 +16,7 @@ import {
   type Merge,
 } from './merge-policy.ts';
 import { extendRun } from './run-writer.ts';
-import { countRunPages, type Run, sumBy } from './run.ts';
+import { countRunPages, createEmptyRun, type Run, sumBy } from './run.ts';
 import { SerialQueue } from './serial-queue.ts';
 import type { TableDirectory } from './table-directory.ts';
 import { repairCopy } from './twin-repair.ts';
@@ -37,6 +37,8 @@ export class TableMaintenance {
   #retryMs = MIN_RETRY_MS;
   /** The tables whose last round made no progress. Writers must not wait for them. */
   readonly #stalledTables = new Set<LsmTable>();
+  /** The row limits of the pending requests for a full merge. */
+  readonly #maxRows = new Map<LsmTable, number>();
   #backpressure: PromiseWithResolvers<void> | null = null;
 
   constructor(catalog: Catalog) {
@@ -51,6 +53,18 @@ export class TableMaintenance {
     this.#needsRound = true;
     this.#running ??= this.#run();
     this.#updateBackpressure();
+  }
+
+  requestFullMerge(maxRows: readonly number[]): void {
+    for (const [i, table] of this.#catalog.tables.entries()) this.#maxRows.set(table, maxRows[i] ?? Infinity);
+    this.wake();
+  }
+
+  /** Returns the free pages, per copy, that merging all runs of every table needs. */
+  estimateMergePages(): number {
+    return sumBy(this.#catalog.tables, ({ runs }) =>
+      estimateExtraPages({ inputs: runs, output: createEmptyRun() }, runs, 0),
+    );
   }
 
   whenCaughtUp(): Promise<void> | null {
@@ -123,7 +137,8 @@ export class TableMaintenance {
 
   async #mergeTable(table: LsmTable): Promise<void> {
     const unfinished = listUnfinishedMerges(table.runs);
-    const due = listDueMerges(table.runs, this.#directory.options.mergeWidth);
+    const due = listDueMerges(table.runs, this.#directory.options.mergeWidth, this.#maxRows.get(table));
+    if (due.length + unfinished.length === 0) this.#maxRows.delete(table);
     let hasProgressed = false;
     for (const merge of due)
       hasProgressed ||= this.#hasRoomToStart(table, merge) && (await this.#advance(table, merge));
@@ -153,6 +168,7 @@ export class TableMaintenance {
   async #advance(table: LsmTable, first: Merge): Promise<boolean> {
     const { fileBytes, blockBytes } = this.#directory.options;
     let pagesDone = 0;
+    if (first.inputs.length === table.runs.length) this.#maxRows.delete(table);
     await this.#attempt(async () => {
       for (let merge: Merge | null = first; merge !== null && pagesDone * blockBytes < fileBytes;) {
         const pages = this.#chooseStepPages(merge);

@@ -128,6 +128,16 @@ export class TableSet {
     return 2 * (sumBy(this.#catalog.tables, estimate) + (this.#catalog.manifestBytes?.length ?? 0) + blockBytes);
   }
 
+  /** Returns the disk space that full merges take before they free as much. */
+  estimateMergeBytes(): number {
+    return 2 * this.#maintenance.estimateMergePages() * this.#directory.options.blockBytes;
+  }
+
+  /** Merges all runs of each table that stores more rows than its limit, once, as soon as there is room. */
+  requestFullMerge(maxRows: readonly number[]): void {
+    this.#maintenance.requestFullMerge(maxRows);
+  }
+
   /** Starts new active memtables. The frozen ones stay readable until a flush succeeds. */
   freeze(): void {
     for (const table of this.#catalog.tables) table.freeze();

@@ -61,6 +61,8 @@ export interface SpaceReclaimer {
   onSpacePressure(): void;
   /** Returns the free bytes that it needs in order to free any. */
   estimateHeadroomBytes(): number;
+  /** Returns the further bytes that a mass deletion takes until merges and compaction catch up. */
+  estimateBacklogBytes(): number;
   /** Returns the bytes that deleting every key would write. */
   estimateDeletionBytes(): number;
 }
@@ -158,7 +160,7 @@ export class SpaceGuard {
   #isLogOutOfSpace = false;
   #lastRejection: { readonly detail: string; readonly at: MonotonicMs } | null = null;
   #ballastBytes = 0;
-  /** Free space that counts as used, because the ballast or checkpoints will need it. */
+  /** Free space that counts as used, because the ballast or the index will need it. */
   #committedBytes = 0;
   readonly #copyBudget = new CopyBudget();
   /** Sample intervals since the last write. */
@@ -231,7 +233,7 @@ export class SpaceGuard {
     return space.totalBytes === 0 ? Infinity : space.freeBytes;
   }
 
-  /** Limits the size of log segments, so that the space of the ballast suffices to compact some of them. */
+  /** Limits the size of log segments and memtables, so that the ballast suffices for a flush and some compaction. */
   fitSegmentBytes(maxBytes: number): number {
     const { totalBytes } = this.#space;
     const ballastBytes = Math.min(totalBytes / BALLAST_DIVISOR, this.#reserveBytes);
@@ -423,8 +425,10 @@ export class SpaceGuard {
     const previousLevel = this.level;
     const missingBallastBytes = Math.max(0, this.#getBallastTarget() - this.#ballastBytes);
     const reserveBytes = this.#reserveBytes;
-    // With many objects, checkpoints outgrow their half of the reserve.
-    this.#committedBytes = missingBallastBytes + Math.max(0, this.#estimateHeadroomBytes() - reserveBytes / 2);
+    const backlogBytes = (this.#options.directoryCount ?? 1) * (this.#reclaimer?.estimateBacklogBytes() ?? 0);
+    // With many objects, the index outgrows its half of the reserve.
+    this.#committedBytes =
+      missingBallastBytes + Math.max(0, this.#estimateHeadroomBytes() + backlogBytes - reserveBytes / 2);
     const freeBytes = Math.max(0, space.freeBytes - this.#committedBytes);
     this.#levels = {
       bytes: this.#computeByteLevel({ totalBytes: space.totalBytes, freeBytes, reserveBytes }),

@@ -14,7 +14,7 @@ const COUNTERS = [
 export function registerMaintenanceMetrics(meter: Meter, getStats: () => MaintenanceStats | null): void {
   const liveBytes = meter.gauge({
     name: 'dht_storage_log_live_bytes',
-    help: 'Live bytes in the log, as measured at startup and at each checkpoint.',
+    help: 'Log bytes that current records and their bodies take.',
   });
   const sinceCheckpointBytes = meter.gauge({
     name: 'dht_storage_log_since_checkpoint_bytes',
@@ -22,11 +22,11 @@ export function registerMaintenanceMetrics(meter: Meter, getStats: () => Mainten
   });
   const checkpointBytes = meter.gauge({
     name: 'dht_storage_checkpoint_bytes',
-    help: 'Size of the latest checkpoint; 0 if there is none.',
+    help: 'Disk space used by the index and its checkpoint.',
   });
   const checkpointSeconds = meter.gauge({
     name: 'dht_storage_checkpoint_duration_seconds',
-    help: 'Time taken to write the latest checkpoint, including throttling.',
+    help: 'Time taken to write the latest checkpoint.',
   });
   const counters = COUNTERS.map(([field, name, help]) => ({ field, counter: meter.counter({ name, help }), last: 0 }));
   meter.onScrape(() => {

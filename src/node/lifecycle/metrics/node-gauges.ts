@@ -191,7 +191,7 @@ const VOLUME_GAUGES: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_disk_used_bytes',
-    help: 'Disk space used by the log, checkpoints, large objects and the reserve file, excluding uploads in progress.',
+    help: 'Disk space used by the log, index, large objects and the reserve file, excluding uploads in progress.',
     value: ({ diskUsedBytes }) => diskUsedBytes,
   },
   {

@@ -10,6 +10,7 @@ import {
   bodyId,
   buildKeyAt,
   buildLiveRecord,
+  DIRECTORY,
   openStoreOrThrow,
   storeOptions,
   tombstone,
@@ -102,9 +103,8 @@ describe('the log shrinks', () => {
     await fixture.wait();
     expect(usedBytes - fixture.disk.usedBytes()).toBeGreaterThan((0.9 * bytes * KEYS.length) / step);
     await fixture.expectNoWrites();
-    const checkpoints = fixture.disk.files().flatMap(([path]) => (path.endsWith('.ckpt') ? path : []));
     fixture.disk.crash();
-    fixture.disk.loseFile(checkpoints.sort().at(-1) ?? '');
+    fixture.disk.loseFile(`${DIRECTORY}/log/index/manifest.a`);
     await fixture.open();
     expect(await dumpStore(fixture.store)).toEqual(dump);
   });
@@ -121,7 +121,7 @@ describe('the log shrinks', () => {
     expect(usedBytes - fixture.disk.usedBytes()).toBeGreaterThan((0.9 * BODY_BYTES * KEYS.length) / 6 - SEGMENT_BYTES);
   });
 
-  test('again after tombstones are purged, and so do both checkpoints', async () => {
+  test('again after tombstones are purged, and so does the index', async () => {
     const fixture = await Fixture.fill();
     await fixture.delete(KEYS);
     await fixture.wait();

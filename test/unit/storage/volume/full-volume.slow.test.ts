@@ -406,7 +406,9 @@ describe('a volume that is full of small objects', () => {
     const clock = createTestClock();
     const disk = createDisk(3 * MIB);
     const maintenance = { ...storeOptions.maintenance, checkpointBytes: 256 * MIB };
-    const store = await openStoreOrThrow(disk.boot(), { segmentBytes, maintenance }, { clock });
+    // Blocks are scaled down with the volume, whose reserve would hold only 30 pairs of real ones.
+    const tables = { blockBytes: 512, fileBytes: 8192, mergeWidth: 8 };
+    const store = await openStoreOrThrow(disk.boot(), { segmentBytes, maintenance, tables }, { clock });
     const pass = async (seconds: number): Promise<void> => {
       for (let i = 0; i < seconds; i++) {
         clock.advance(1000);

@@ -5,7 +5,6 @@ import { deriveLinkId } from '../../../../src/common/domain/ids.ts';
 import { MIN_RESERVE_BYTES } from '../../../../src/common/domain/drives/space-level.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { BodyFiles } from '../../../../src/storage/bodies/body-files.ts';
-import { StoreState } from '../../../../src/storage/store-state.ts';
 import { getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { ballot, bodyId, buildKeyAt, DIRECTORY, openStoreOrThrow, storeOptions, tombstone } from '../store-fixture.ts';
@@ -47,7 +46,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
       log: silentLog,
       onFailure: ignore,
       onOutOfSpace: ignore,
-      state: new StoreState({ keyBits: 48, stagedBodiesMax: 1, bodies: BODY_LIMITS }),
+      state: (await openStoreOrThrow(createTestDisk('2').boot())).state,
       dropExpired: () => [],
       mayHaveShards: () => false,
       mayBeUnknownOrphan: () => false,
@@ -79,7 +78,7 @@ test('a checkpoint gives up its space instead of waiting for a log that needs it
   const disk = override<Disk>(mounted, {
     open: async (path, mode) => {
       const file = await mounted.open(path, mode);
-      if (path.endsWith('.ckpt.tmp') && state.checkpoints++ === 0) {
+      if (path.includes('/index/') && state.checkpoints++ === 0) {
         state.isFull = true;
         void remove(2).then(() => (state.isWritten = true));
       }
@@ -89,7 +88,7 @@ test('a checkpoint gives up its space instead of waiting for a log that needs it
       });
     },
     remove: (path) => {
-      if (path.endsWith('.ckpt.tmp')) state.isFull = false;
+      if (path.includes('/index/')) state.isFull = false;
       return mounted.remove(path);
     },
   });
