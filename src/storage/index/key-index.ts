@@ -123,8 +123,9 @@ export class KeyIndex {
   /** Replaces `prepareChange` for a record that changes nothing but a log position. */
   prepareMove(key: ObjectKey): void {
     // Any record removes a discarded entry.
-    if (this.find(key) === null) this.prepareChange(key);
-    else if (!this.#byKey.isModified(encodeKey(key), KEY_BYTES)) this.#movedKeys.add(key);
+    if (this.find(key) === null) return this.prepareChange(key);
+    const isModified = this.#byKey.isModified(encodeKey(key), KEY_BYTES);
+    if (!isModified) this.#movedKeys.add(key);
   }
 
   /** Starts new memtables for a checkpoint. */

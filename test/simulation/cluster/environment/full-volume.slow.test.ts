@@ -24,7 +24,7 @@ describe('a cluster with nearly full volumes', () => {
   test('accepts writes and replicates to all nodes when one of three volumes is nearly full', async () => {
     await runOnThreeNodes(async (scenario, [a, b, c]) => {
       // Write enough data that index checkpoints are a negligible part of the disk usage.
-      for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
+      for (let i = 0; i < 100; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(120_000));
       c.fillVolume(0.93);
       await scenario.sleep(PROPAGATION_MS);
       expect(await scenario.put(a, 'file', 'content')).toBe('stored');
@@ -38,7 +38,7 @@ describe('a cluster with nearly full volumes', () => {
 
   test.each([0.86, 0.93])('repairs a previously partitioned node at volume usage %d', async (usage) => {
     await runOnThreeNodes(async (scenario, [a, b, c]) => {
-      for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
+      for (let i = 0; i < 100; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(120_000));
       c.fillVolume(usage);
       await scenario.sleep(PROPAGATION_MS);
       for (const other of [a, b]) scenario.partition(other, c);
