@@ -18,9 +18,11 @@ const COUNT = 48;
 const SCALE = 2 ** 12;
 /** Simulated transfers are so fast that they would fill a volume between two ordinary samples. */
 const space = { ...NODE_TUNING.store.space, sampleMs: 40, ballastBytes: 0 };
+/** Index blocks of the real size would take a large part of these scaled volumes. */
+const tables = { blockBytes: 256, fileBytes: 2 ** 16, mergeWidth: 8 };
 const TUNING = {
   ...FAST_RECODER,
-  store: { ...NODE_TUNING.store, ...SMALL_CACHES, segmentBytes: 2 ** 20, space },
+  store: { ...NODE_TUNING.store, ...SMALL_CACHES, segmentBytes: 2 ** 20, space, tables },
   membership: { ...NODE_TUNING.membership, abortAfterMs: 3_000, minObservedDownMs: 1_000 },
   scrub: NODE_TUNING.scrub,
   rangeConcurrency: 1,
