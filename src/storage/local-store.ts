@@ -385,7 +385,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       verifyOwnership: () => this.#ownership.verifyOwnership(),
       getFreeBytes: () => this.#spaceGuard.freeBytes,
       onFailure: this.#deps.onFailure,
-      onDamage: (detail) => this.#deps.onCorruption(detail, null),
+      onDamage: (detail, isLost) =>
+        this.#deps.onCorruption(isLost ? `${detail}; see docs/operations/salvage.md` : detail, null),
     });
   }
 

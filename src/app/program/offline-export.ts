@@ -23,6 +23,7 @@ import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/se
 import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/cli-files/export-directory.ts';
 import { isDirectoryLocked } from '../../platform/runtime/disk/directory-lock.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
+import { ScratchDisk } from '../../platform/runtime/disk/scratch-disk.ts';
 import { createGuardedDisk } from '../../host/guarded-disk.ts';
 import { findSecretCorrection, readLocalSecret, type SecretCorrection } from '../../host/secret-correction.ts';
 import { createServerFiles } from './server-files.ts';
@@ -67,7 +68,7 @@ async function* salvage(deps: OfflineExportDeps, path: string, options: SalvageO
 
 function allocateTemporary({ random }: OfflineExportDeps): ScratchSpace {
   const parent = resolve(tmpdir());
-  return { disk: new NodeDisk(), parent, directory: `${parent}/dht-index-${random.hex(16)}` };
+  return { disk: new ScratchDisk(), parent, directory: `${parent}/dht-index-${random.hex(16)}` };
 }
 
 /** Keeps no copy of the damaged file, which would reveal the secret. Returns whether there was a bit to correct. */

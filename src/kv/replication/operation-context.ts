@@ -13,7 +13,7 @@ import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import type { DescribeRequest } from '../../rpc/protocol/message.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { CallOutcome, PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { HybridClock } from '../register/hybrid-clock.ts';
@@ -191,6 +191,12 @@ export function createDeadline({ clock, options }: OperationContext): MonotonicM
 /** Returns the milliseconds until the deadline, or 0 if it has passed or the node is shutting down. */
 export function getRemainingMs(context: OperationContext, deadline: MonotonicMs): number {
   return context.timers.isStopped ? 0 : Math.max(0, elapsedMs(context.clock.monotonicNow(), deadline));
+}
+
+/** A replica that has lost the key's index entry counts as unreachable, because a retry is as unlikely to succeed. */
+export function isUnreachable(outcome: CallOutcome<'read' | 'prepare'>): boolean {
+  if (outcome.kind !== 'reply') return outcome.kind === 'not-sent';
+  return outcome.reply.kind === 'fault' && outcome.reply.code === 'DHT_ERR_DATA_DAMAGED';
 }
 
 /**

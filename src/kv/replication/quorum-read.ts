@@ -44,6 +44,7 @@ import {
   takeBackoffDelayMs,
   getBodySourceDeps,
   shortenDeadline,
+  isUnreachable,
   shortenDeadlineIfUnreachable,
   getRemainingMs,
   type OperationContext,
@@ -285,7 +286,7 @@ export class QuorumRead {
         });
         return;
       }
-      if (outcome.kind === 'not-sent') round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
+      if (isUnreachable(outcome)) round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
       if (id === round.bodyReplicaId) {
         round.isBodyPending = false;
         round.bodyReply = reply?.kind === 'read-reply' ? reply : null;

@@ -41,6 +41,7 @@ import {
   listWriteDomains,
   rankReplicas,
   takeBackoffDelayMs,
+  isUnreachable,
   shortenDeadlineIfUnreachable,
   isQuorumOutOfSpace,
   getRemainingMs,
@@ -293,7 +294,7 @@ export class QuorumWrite {
           () => undefined,
         );
       else {
-        if (outcome.kind === 'not-sent') round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
+        if (isUnreachable(outcome)) round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
         round.hasLateShard ||= isLarge && outcome.kind === 'no-reply';
         const rejection = parseOutOfSpace(reply);
         if (rejection !== null) round.outOfSpaceReplicas = [...(round.outOfSpaceReplicas ?? []), { id, rejection }];

@@ -45,6 +45,22 @@ test.each([
   });
 });
 
+test('requests for a key in a gap fail early, and never find it absent', async () => {
+  await runOnNodes(1, async (scenario, nodes) => {
+    const [node] = nodes as [SimNode];
+    await scenario.put(node, 'first', 'first');
+    await damageIndex(scenario, node, /\d\.[ab]$/);
+    await node.stop();
+    node.start();
+    await scenario.sleep(5_000);
+    const startedAt = scenario.sim.clock.monotonicNow();
+    const read = await scenario.getInstance(node).service.objects.get({ name: 'first', wantBody: true });
+    expect(read.kind).toBe('unavailable');
+    expect(await scenario.put(node, 'first', 'new')).not.toBe('stored');
+    expect(scenario.sim.clock.monotonicNow() - startedAt).toBeLessThan(25_000);
+  });
+});
+
 test('damage that a twin repairs leaves the node healthy', async () => {
   await runOnNodes(1, async (scenario, nodes) => {
     const [node] = nodes as [SimNode];
