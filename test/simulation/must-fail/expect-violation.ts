@@ -6,11 +6,11 @@ const MAX_SEEDS = 200;
 /** Where to start the search for the rules that few seeds detect. */
 const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
   acceptNeedsBody: 4,
-  unlinkAfterAccept: 177,
-  repairRespectsPromise: 12,
+  unlinkAfterAccept: 218,
+  repairRespectsPromise: 17,
   purgeRequiresAllReplicas: 53,
-  purgeRechecksTombstone: 35,
-  purgeReconcilesReplicas: 35,
+  purgeRechecksTombstone: 43,
+  purgeReconcilesReplicas: 71,
   emptyDiskGetsNewId: 10,
 };
 
