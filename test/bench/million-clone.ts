@@ -16,6 +16,7 @@ import type { LiveRecord } from '../../src/common/domain/registers/stored-object
 import { decodeRow } from '../../src/model/records/record-codec.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import type { LocalStore } from '../../src/storage/local-store.ts';
+import type { LoadedRecord } from '../../src/storage/register-store.ts';
 import { openStore } from './disk-store.ts';
 
 export interface CloneTask {
@@ -32,7 +33,7 @@ export interface CloneTask {
 
 const BATCH_SIZE = 2_000;
 const FILE_CONCURRENCY = 128;
-const REWRITES = 4;
+const REWRITES = 10;
 const MIN_FREE_BYTES = 8e9;
 const PROGRESS_INTERVAL = 500_000;
 /** Skips the passes that measure segment usage, because a load leaves no garbage. Full memtables are still flushed. */
@@ -67,12 +68,16 @@ export async function cloneObject(task: CloneTask): Promise<number> {
 /** Logs each record several times, which leaves sparse segments, and then writes a checkpoint. */
 export async function rewriteObjects(node: Pick<CloneTask, 'name' | 'directory'>, names: string[]): Promise<void> {
   const store = await openStore(node.directory, { name: node.name, maintenance: MAINTENANCE });
-  const rewrite = async (name: string): Promise<void> => {
-    const [key, record] = [computeObjectKey(name, MAX_KEY_BITS), await loadRecord(store, name)];
-    await Promise.all(Array.from({ length: REWRITES }, () => store.accept(key, name, record.version, record)));
-  };
+  const load = async (name: string): Promise<LoadedRecord> => ({ name, record: await loadRecord(store, name) });
   try {
-    await pMap(names, rewrite, { concurrency: BATCH_SIZE / REWRITES });
+    for (let first = 0; first < names.length; first += BATCH_SIZE) {
+      const objects = await pMap(names.slice(first, first + BATCH_SIZE), load, { concurrency: FILE_CONCURRENCY });
+      const writes = objects.flatMap(({ name, record }) => {
+        const key = computeObjectKey(name, MAX_KEY_BITS);
+        return Array.from({ length: REWRITES }, () => store.accept(key, name, record.version, record));
+      });
+      await Promise.all(writes);
+    }
     await writeCheckpoint(store);
   } finally {
     await store.close();

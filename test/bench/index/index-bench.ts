@@ -32,12 +32,12 @@ const TARGETS = { rssMiB: 600, turnMs: 50, writtenBytesPerKey: 2560, startMiB: 1
 /** A whole usage scan or fsck would take hours at the larger sizes. */
 const TIME_BOX_MS = 45_000;
 const QUIET_MS = 8000;
-const REWRITTEN_KEYS = 100_000;
+const REWRITTEN_KEYS = 30_000;
 const TAIL_WRITES = 10_000;
 const STARTS = 3;
 /** The warm-up of the GETs fills the index cache. */
 const WORKLOADS = [
-  { label: 'GET', send: getRandomKeys, warmUp: 40_000, count: 10_000, target: { budget: 1.2 } },
+  { label: 'GET', send: getRandomKeys, warmUp: 30_000, count: 10_000, target: { budget: 1.2 } },
   { label: 'PUT of a new key', send: putNewKeys, warmUp: 8000, count: 10_000, target: { budget: 0.05 } },
   { label: 'page of 1,000 keys', send: listRandomPages, warmUp: 10, count: 20, target: {} },
 ];
@@ -99,6 +99,9 @@ async function measureCompaction(server: LimitedNode, report: Report): Promise<v
   evictFromPageCache(directory);
   await server.start();
   await putNewKeys(dataset, 1);
+  // The first request and the first scrape load code.
+  await server.countIndexReads();
+  server.takeLongestTurnMs();
   await waitUntilQuiet(server);
   const readMetric = (name: string): Promise<number> => node.readMetric(`dht_storage_${name}`);
   report({ label: 'index cache, MiB', value: (await readMetric('index_max_bytes')) / MIB });

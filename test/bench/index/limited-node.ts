@@ -6,6 +6,8 @@ import type { Dataset } from '../million-dataset.ts';
 
 const LIMIT_BYTES = 2 ** 30;
 const CGROUP_ROOT = '/sys/fs/cgroup';
+/** Shorter turns are reported as this long. */
+const MIN_TURN_MS = 8;
 
 /**
  * Logs the main thread's CPU time between two ticks of a timer. That exceeds the longest turn of the event loop by at
@@ -18,7 +20,7 @@ const TURN_PROBE = `
     setInterval(() => {
       const { user, system } = process.threadCpuUsage();
       const ms = (user + system) / 1000;
-      if (ms - previousMs > 8) appendFileSync(__dirname + '/turns', ms - previousMs + ' ');
+      if (ms - previousMs > ${MIN_TURN_MS}) appendFileSync(__dirname + '/turns', ms - previousMs + ' ');
       previousMs = ms;
     }, 4).unref();
 `;
@@ -61,7 +63,7 @@ export class LimitedNode {
     const file = path.join(this.dataset.cluster.directory, 'turns');
     const turns = readFileSync(file, { encoding: 'utf8', flag: 'a+' }).split(' ');
     writeFileSync(file, '');
-    return turns.reduce((max, ms) => Math.max(max, Number(ms)), 0);
+    return turns.reduce((max, ms) => Math.max(max, Number(ms)), MIN_TURN_MS);
   }
 
   /** Includes the kernel's read-ahead. */
