@@ -32,6 +32,8 @@ const TARGETS = { rssMiB: 600, turnMs: 50, writtenBytesPerKey: 2560, startMiB: 1
 /** A whole usage scan or fsck would take hours at the larger sizes. */
 const TIME_BOX_MS = 45_000;
 const QUIET_MS = 8000;
+/** The scrub never stops reading. */
+const MAX_QUIET_READS = 20;
 const REWRITTEN_KEYS = 30_000;
 const TAIL_WRITES = 10_000;
 const STARTS = 3;
@@ -112,7 +114,7 @@ async function measureCompaction(server: LimitedNode, report: Report): Promise<v
 }
 
 async function waitUntilQuiet(server: LimitedNode): Promise<void> {
-  for (let previous = -1, progress = 0; progress !== previous;) {
+  for (let previous = -Infinity, progress = 0; Math.abs(progress - previous) > MAX_QUIET_READS; ) {
     await sleep(QUIET_MS);
     previous = progress;
     progress = (await server.countIndexReads()) + (await server.node.readMetric('dht_storage_log_bytes'));
