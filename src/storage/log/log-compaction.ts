@@ -55,6 +55,8 @@ const COPY_BATCH_ITEMS = 250;
 const COPY_BATCH_BYTES = 512 * 1024;
 /** Multiplier for both batch limits when compaction is behind. */
 const BACKLOG_BATCH_MULTIPLIER = 4;
+/** A batch can have tens of thousands of records, which would block the event loop. */
+const PARSE_SLICE_RECORDS = 1000;
 /** Bounds the index reads that a client's request can wait behind. */
 const HOLD_ITEMS = 64;
 /** A walk is sequential, so it is cheaper than lookups while the segments have this many bytes per index entry. */
@@ -123,21 +125,17 @@ class Compaction {
     const source = new WindowedReader(log.segments, getSegmentEnd(segment), () => Promise.resolve(), 0);
     let position = segment.position;
     let throttledPosition = position;
-    while (position < source.size) {
-      const batch = await readBatch(source, position, log.salt);
-      if (batch === null) break;
-      const { items, payload } = batch;
+    for await (const { items, payload, from } of parseSegment(source, segment.position, log.salt)) {
       if (
         items.some(
           ({ key, bodyId, position: at }) => key === null && bodyId !== null && !state.isBodyAt(null, bodyId, at),
         )
       )
         break;
-      position += BATCH_HEADER_BYTES;
       for (const item of items)
         if (item.bodyId === null || state.getPin(item.bodyId) === null)
-          await this.#enqueue({ ...item, segment, stored: sliceItem(payload, position, item) });
-      position += payload.length;
+          await this.#enqueue({ ...item, segment, stored: sliceItem(payload, from, item) });
+      position = from + payload.length;
       if (position - throttledPosition < COPY_BATCH_BYTES && position < source.size) continue;
       await throttle(position - throttledPosition);
       throttledPosition = position;
@@ -281,19 +279,27 @@ class Compaction {
   }
 }
 
-/** Returns null if the batch at the position is damaged. `source` is addressed by log position. */
-async function readBatch(
+/** Yields the records in slices, each with its bytes and their log position. Ends early at any damage. */
+async function* parseSegment(
   source: WindowedReader,
-  position: number,
+  start: number,
   salt: Buffer,
-): Promise<{ readonly items: readonly LiveItem[]; readonly payload: Buffer } | null> {
-  const header = parseBatchHeader(await source.read(position, BATCH_HEADER_BYTES), 0, salt);
-  if (header?.position !== position) return null;
-  const payloadAt = position + BATCH_HEADER_BYTES;
-  const payload = await source.read(payloadAt, header.payloadBytes);
-  const { records, firstDamage, unparsedFrom } = parseDamagedBatch(payload, header.count);
-  if (firstDamage !== null || unparsedFrom !== null) return null;
-  return { items: records.flatMap((record) => toItem(record, payloadAt) ?? []), payload };
+): AsyncGenerator<{ readonly items: readonly LiveItem[]; readonly payload: Buffer; readonly from: number }> {
+  for (let position = start; position < source.size;) {
+    const header = parseBatchHeader(await source.read(position, BATCH_HEADER_BYTES), 0, salt);
+    if (header?.position !== position) return;
+    position += BATCH_HEADER_BYTES;
+    let rest = await source.read(position, header.payloadBytes);
+    for (let remaining = header.count; remaining > 0; remaining -= PARSE_SLICE_RECORDS) {
+      const [from, count] = [position, Math.min(remaining, PARSE_SLICE_RECORDS)];
+      const { records, firstDamage, unparsedFrom } = parseDamagedBatch(rest, count);
+      if (firstDamage !== null || records.length < count || (unparsedFrom === null) !== (count === remaining)) return;
+      const payload = rest.subarray(0, unparsedFrom ?? rest.length);
+      yield { items: records.flatMap((record) => toItem(record, from) ?? []), payload, from };
+      position += payload.length;
+      rest = rest.subarray(payload.length);
+    }
+  }
 }
 
 function toItem({ record, start, end, bodyBytes }: ParsedRecord, payloadAt: number): LiveItem | null {

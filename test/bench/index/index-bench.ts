@@ -114,7 +114,7 @@ async function measureCompaction(server: LimitedNode, report: Report): Promise<v
 }
 
 async function waitUntilQuiet(server: LimitedNode): Promise<void> {
-  for (let previous = -Infinity, progress = 0; Math.abs(progress - previous) > MAX_QUIET_READS; ) {
+  for (let previous = -Infinity, progress = 0; Math.abs(progress - previous) > MAX_QUIET_READS;) {
     await sleep(QUIET_MS);
     previous = progress;
     progress = (await server.countIndexReads()) + (await server.node.readMetric('dht_storage_log_bytes'));

@@ -191,7 +191,8 @@ describe('compaction of one segment of a large index', () => {
     const { state } = store;
     state.index.totals.registers = 10_000;
     const walk = jest.spyOn(state.index, 'walk');
-    const deps = { log, state, now: createTestClock().monotonicNow, throttle: tick, isBehind: () => false };
+    const throttle = jest.fn((_bytes: number) => tick());
+    const deps = { log, state, now: createTestClock().monotonicNow, throttle, isBehind: () => false };
     let version = 10;
     const compact = async (index: number): Promise<CompactionResult & { walks: number; bodies: unknown[] }> => {
       log.requestRotation();
@@ -207,13 +208,25 @@ describe('compaction of one segment of a large index', () => {
     };
     const acceptStaged = (key: ObjectKey): Promise<void> =>
       store.accept(key, 'late', ballot(3), buildLiveRecord(ballot(3), bodyId(3), BODY_BYTES));
-    return { disk, store, compact, acceptStaged };
+    return { disk, store, log, throttle, compact, acceptStaged };
   }
 
   test('copies all live data without a walk', async () => {
     const { compact } = await createFixture();
     expect(await compact(0)).toMatchObject({ walks: 0, bodies: [2, 3] });
     expect(await compact(0)).toMatchObject({ walks: 1, copiedBytes: 0 });
+  });
+
+  test('parses a large batch in slices', async () => {
+    const { store, log, throttle, compact } = await createFixture();
+    store.state.index.totals.registers = 1e6;
+    log.requestRotation();
+    const accept = (n: number): Promise<void> =>
+      store.accept(makeKey(5), 'x'.repeat(400), ballot(n), buildLiveRecord(ballot(n), bodyId(n), 0));
+    const accepts = Array.from({ length: 3500 }, (_, i) => accept(100 + i));
+    await Promise.all([...accepts, store.stage(makeKey(6), bodyId(6), makeBody(6))]);
+    expect(await compact(log.segments.all().length - 1)).toMatchObject({ walks: 0, bodies: [6] });
+    expect(throttle.mock.calls.length).toBeGreaterThan(3);
   });
 
   test('walks after damage in dead data, and for a body that was moved without its key', async () => {
