@@ -7,10 +7,9 @@ import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readPeakRssMiB } from '../../support/process-memory.ts';
-import { waitUntil } from '../../support/real-cluster.ts';
 import { median } from '../median.ts';
 import { rewriteObjects } from '../million-clone.ts';
-import { ACCESS_KEY, Dataset, TIMEOUT_MS } from '../million-dataset.ts';
+import { ACCESS_KEY, Dataset } from '../million-dataset.ts';
 import { evictFromPageCache } from '../page-cache.ts';
 import type { Report } from '../report.ts';
 import { LimitedNode } from './limited-node.ts';
@@ -34,6 +33,7 @@ const TIME_BOX_MS = 45_000;
 const QUIET_MS = 8000;
 /** The scrub never stops reading. */
 const MAX_QUIET_READS = 20;
+const MIN_SCAN_READS = 100;
 const REWRITTEN_KEYS = 30_000;
 const TAIL_WRITES = 10_000;
 const STARTS = 3;
@@ -138,13 +138,16 @@ async function measureRequests(server: LimitedNode, report: Report): Promise<voi
   await server.stop();
 }
 
-/** Runs the usage scan and `dht fsck` together. */
+/** Runs the usage scan, and then `dht fsck` beside it. The scan counts no record until it has listed all names. */
 async function measureScans(server: LimitedNode, report: Report): Promise<void> {
   const { node } = server;
   await server.start('now');
-  const countScanned = (): Promise<number> => node.readMetric('dht_jobs_scanned_records_total');
-  await waitUntil(() => sleep(1000).then(countScanned).then(Boolean), TIMEOUT_MS, 'the scan has started');
+  await sleep(QUIET_MS);
   server.takeLongestTurnMs();
+  await sleep(TIME_BOX_MS);
+  const reads = await server.countIndexReads();
+  if (reads < MIN_SCAN_READS) throw new Error('The usage scan has not started');
+  report({ label: 'usage scan: index reads', value: reads });
   const env = { DHT_URL: node.url, DHT_ADMIN_URL: node.adminUrl, DHT_TOKEN: `${ACCESS_KEY.id}:${ACCESS_KEY.secret}` };
   const fsck = spawn(process.execPath, [PROGRAM, 'fsck'], { env, timeout: TIME_BOX_MS, killSignal: 'SIGKILL' });
   const output = (await Promise.all([text(fsck.stderr), text(fsck.stdout)])).join('');
@@ -153,7 +156,6 @@ async function measureScans(server: LimitedNode, report: Report): Promise<void> 
     throw new Error(`dht fsck failed: ${output}`);
   const box = `at most ${TIME_BOX_MS / 1000} s`;
   report({ label: `fsck: versions in ${box}`, value: Number(/\d+/.exec(totals.replaceAll(',', ''))?.[0]) });
-  report({ label: `usage scan: records in ${box}`, value: await countScanned() });
   await reportBounds(server, 'usage scan and fsck', report);
   await server.stop();
 }
