@@ -54,7 +54,7 @@ import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from 
 import { WriteAheadLog } from './log/write-ahead-log.ts';
 import { getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
 import { ALL_POSITIONS, SKIP_GAPS } from './index/key-index.ts';
-import type { RecordLocation } from './index/range-walk.ts';
+import { scanSuspectBodies, type RecordLocation } from './index/range-walk.ts';
 import { closeRecovered } from './store-recovery.ts';
 import type { TableSet } from './tables/table-set.ts';
 import { listRecordKeys, type LogRecord } from './log/log-record.ts';
@@ -401,11 +401,19 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     };
     const commit = (record: LogRecord): Promise<void> =>
       this.hold(listRecordKeys(record), () => this.#commitChange(record, null, 'none'));
-    this.#state.dropDiscarded(commit).then(repeat, (error: unknown) => {
-      if (this.#isClosing || this.#log.failure !== null) return;
-      log.warn('Failed to remove discarded registers from the index; retrying', { detail: String(error) });
-      this.#discardTimer = clock.after(DISCARD_RETRY_MS, repeat);
-    });
+    const retryLater = (): void => {
+      if (!this.#isClosing) this.#discardTimer = clock.after(DISCARD_RETRY_MS, repeat);
+    };
+    // The sweeper cannot delete the shard of a hidden row, and catch-up may need its space.
+    const mayDefer = this.spaceView().level === 'ample';
+    this.#state.dropDiscarded(commit, mayDefer).then(
+      (isComplete) => (isComplete ? repeat() : retryLater()),
+      (error: unknown) => {
+        if (this.#isClosing || this.#log.failure !== null) return;
+        log.warn('Failed to remove discarded registers from the index; retrying', { detail: String(error) });
+        retryLater();
+      },
+    );
   }
 
   /** The member addresses to contact if this node has discarded its data and taken a new ID. Otherwise empty. */
@@ -684,6 +692,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (areSlotsChecked) return this.#bodies.hasDamage();
     // Whether a shard counts as stored depends on the layout, so no counter covers it.
     return this.#bodies.hasDamage() || this.#state.index.totals.fileBodies.some(({ count }, k) => count > 0 && k > 1);
+  }
+
+  scanSuspectBodies(after: ObjectKey | null, maxScanned: number): ReturnType<RegisterStore['scanSuspectBodies']> {
+    return scanSuspectBodies(this.#state.index, after, maxScanned, (key, entry) => this.#bodies.isSuspect(key, entry));
   }
 
   /** Spares a healthy node the scan of an object's versions. */

@@ -375,6 +375,14 @@ export interface RegisterStore {
    * @param areSlotsChecked - The caller has checked every shard in the current layout. Otherwise any may be misplaced.
    */
   mayLackBodies(areSlotsChecked?: boolean): boolean;
+  /**
+   * Scans up to `maxScanned` registers for the keys that may fail `hasBody`, or whose body needs more shards than there
+   * are members. `next` is the cursor, or null at the end of the index. Like a `scan` that skips gaps.
+   */
+  scanSuspectBodies(
+    after: ObjectKey | null,
+    maxScanned: number,
+  ): Promise<{ readonly keys: readonly ObjectKey[]; readonly next: ObjectKey | null }>;
   /** Returns the numbers of the body's shards that this node has kept when it replaced their file (C8). */
   listDisplacedShards(bodyId: BodyId): readonly number[];
   /** Like `readBody`, for one of those shards. */

@@ -19,7 +19,12 @@ import { findLayoutRange } from '../common/domain/cluster/layout.ts';
 import { isLostRecord } from '../common/domain/registers/lost-record.ts';
 import { SYSTEM_PREFIX } from '../common/domain/registers/partition.ts';
 import { mayBeUndone } from '../common/domain/cluster/restore.ts';
-import { getKeyPosition, type ObjectKey, type TokenRange } from '../common/domain/cluster/ring-position.ts';
+import {
+  getKeyPosition,
+  MAX_KEY_BITS,
+  type ObjectKey,
+  type TokenRange,
+} from '../common/domain/cluster/ring-position.ts';
 import { ALL_RULES, type Rules } from '../common/domain/rules.ts';
 import type { RecordBody } from '../common/domain/registers/stored-object.ts';
 import {
@@ -27,8 +32,10 @@ import {
   findOverlappingBuckets,
   toSpans,
   findContainedBuckets,
+  spansOverlap,
   type InclusiveSpan,
 } from './index/bucket-table.ts';
+import type { DiscardedSpan } from './index/discards.ts';
 import { WatermarkMap } from './index/watermark-map.ts';
 import type { IndexEntry } from './index/entry-format.ts';
 import { KeyIndex } from './index/key-index.ts';
@@ -175,6 +182,7 @@ export class StoreState {
         return;
       case 'adopt-layout':
         this.#discard(record.discards);
+        this.index.partialBuckets.clear();
         this.node.adoptLayout(record.layout);
         return;
       case 'layout-paxos-state':
@@ -598,25 +606,52 @@ export class StoreState {
   }
 
   /**
-   * Removes the rows of the registers that are discarded by now.
+   * Removes the rows of the registers that are discarded by now. Returns false if it has deferred some.
+   *
+   * Each removal can retain a shard in memory, so at the limit it defers the ranges that are being streamed back, whose
+   * rows catch-up replaces. Other ranges cannot wait, because anti-entropy needs their digests.
    *
    * @param commit - Must hold the record's keys and apply it.
    * @throws DhtError if the index cannot be read. The remaining rows stay hidden.
    */
-  async dropDiscarded(commit: (record: LogRecord) => Promise<void>): Promise<void> {
-    const { index } = this;
-    for (const span of index.discards.spans) {
-      let after: ObjectKey | null = null;
-      do {
-        const keys: ObjectKey[] = [];
-        const result = await index.walk(span, after, (entry) =>
-          entry.generation < span.generation && keys.push(entry.key) === DISCARD_BATCH_SIZE ? 'stop' : 'continue',
-        );
-        if (keys.length > 0) await commit({ kind: 'drop-discarded', keys });
-        after = result === 'end' ? null : (keys.at(-1) ?? null);
-      } while (after !== null);
-      index.discards.finish(span);
+  async dropDiscarded(commit: (record: LogRecord) => Promise<void>, mayDefer = false): Promise<boolean> {
+    const settled = this.#listSettledSpans();
+    let isComplete = true;
+    for (const span of this.index.discards.spans) {
+      const isDeferrable = mayDefer && !settled.some((other) => spansOverlap(span, other));
+      if (!(await this.#dropSpan(span, commit, isDeferrable))) isComplete = false;
     }
+    return isComplete;
+  }
+
+  /** Returns the token ranges that gain no replica. */
+  #listSettledSpans(): readonly InclusiveSpan[] {
+    const ranges = this.node.layout?.ranges ?? [];
+    return ranges.flatMap(({ old, new: replicas, end }, i) =>
+      replicas.every((id) => old.includes(id)) ? this.toSpans([{ from: ranges.at(i - 1)?.end ?? end, to: end }]) : [],
+    );
+  }
+
+  async #dropSpan(
+    span: DiscardedSpan,
+    commit: (record: LogRecord) => Promise<void>,
+    mayDefer: boolean,
+  ): Promise<boolean> {
+    const { index } = this;
+    let rest = span;
+    let after: ObjectKey | null = null;
+    do {
+      if (mayDefer && !this.#stagedBodies.hasRoomToRetain) return false;
+      const keys: ObjectKey[] = [];
+      const result = await index.walk(rest, after, (entry) =>
+        entry.generation < span.generation && keys.push(entry.key) === DISCARD_BATCH_SIZE ? 'stop' : 'continue',
+      );
+      if (keys.length > 0) await commit({ kind: 'drop-discarded', keys });
+      after = result === 'end' ? null : (keys.at(-1) ?? null);
+      if (after !== null) rest = index.discards.advance(rest, getKeyPosition(after, MAX_KEY_BITS));
+    } while (after !== null);
+    index.discards.finish(rest);
+    return true;
   }
 }
 

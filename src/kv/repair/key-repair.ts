@@ -21,15 +21,14 @@ import {
   getRingSize,
   type ObjectKey,
   type Position,
-  type TokenRange,
 } from '../../common/domain/cluster/ring-position.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 import type { HintsReply, HintsRequest } from '../../rpc/protocol/message.ts';
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { findReplicaSets, findReplicasOf, toTarget } from '../../cluster/ring/placement.ts';
 import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { ScanEntry } from '../../storage/register-store.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
 import { getScanPauseMs } from './scan-pacing.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
@@ -41,6 +40,7 @@ export interface KeyRepairDeps extends RangeSyncDeps {
   readonly random: Random;
   readonly scope: TaskScope;
   readonly lostItems: LostItems;
+  readonly standby?: Standby | undefined;
   /** Returns false while the disk is too full to store repaired data. Keys then stay queued. */
   readonly hasSpaceForRepair: () => boolean;
   /** Called after each attempt. Failed attempts are retried. */
@@ -53,9 +53,8 @@ export interface KeyRepairOptions extends RangeSyncOptions, RetryQueueOptions {
   readonly scanEntries: number;
 }
 
-/** Limits a scan to 20,000 keys per second, because it looks up each of them. */
+/** Limits a scan to 20,000 keys per second. */
 const SCAN_DELAY_MS_PER_KEY = 0.05;
-const WHOLE_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 
 export class KeyRepair {
   readonly #deps: KeyRepairDeps;
@@ -151,23 +150,24 @@ export class KeyRepair {
 
   /** Returns the number of keys that need a repair. Stops when the queue is full. */
   async #scanIndex(): Promise<number> {
-    const { store, scope } = this.#deps;
+    const { store, scope, standby } = this.#deps;
     const { scanEntries } = this.#options;
     let foundCount = 0;
     for (let after: ObjectKey | null = null; !scope.isStopped;) {
-      const page = await store.scan(WHOLE_RING, after, scanEntries, 'skip');
-      const found = await this.#findBodiless(page.entries);
+      const page = await store.scanSuspectBodies(after, scanEntries);
+      const found = await this.#findBodiless(page.keys);
       foundCount += found.length;
-      if (!found.every((key) => this.add(key, 'body', 0)) || page.isLast) break;
-      after = page.entries.at(-1)?.key ?? after;
+      if (!found.every((key) => this.add(key, 'body', 0)) || page.next === null) break;
+      after = page.next;
       await scope.wait(Math.ceil(scanEntries * SCAN_DELAY_MS_PER_KEY));
+      // Only known damage is worth keeping the drive awake.
+      if (standby?.isActive() === true && !store.mayLackBodies(true)) await standby.waitUntilAwake();
     }
     return foundCount;
   }
 
-  #findBodiless(entries: readonly ScanEntry[]): Promise<ObjectKey[]> {
+  #findBodiless(keys: readonly ObjectKey[]): Promise<ObjectKey[]> {
     const { store, lostItems } = this.#deps;
-    const keys = entries.filter(({ kind }) => kind === 'object').map(({ key }) => key);
     return store.hold(keys, () => keys.filter((key) => this.#lacksBody(key) && lostItems.get(key) === null));
   }
 

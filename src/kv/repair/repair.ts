@@ -180,6 +180,7 @@ export class Repair {
         scope,
         lostItems,
         hasSpaceForRepair,
+        standby: deps.standby,
         random: random.fork('key repair'),
         onAttempt: metrics.recordKeyRepair,
       },

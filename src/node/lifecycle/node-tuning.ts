@@ -187,7 +187,7 @@ export const NODE_TUNING: NodeTuning = {
   shardSweeper: { intervalMs: 2_000, ageMinMs: 5_000, retentionMs: 480_000, retryMaxMs: 60_000 },
   pendingDownloads: { tasksMax: 1_024, waitMs: 1_000 },
   // The maximum backoff equals the anti-entropy interval, because anti-entropy would retry the repair by then.
-  keyRepair: { pendingMax: 100_000, workersMax: 8, delayMinMs: 1_000, delayMaxMs: 600_000, scanEntries: 512 },
+  keyRepair: { pendingMax: 100_000, workersMax: 8, delayMinMs: 1_000, delayMaxMs: 600_000, scanEntries: 4096 },
   recoder: { intervalMs: 5_000, intervalMaxMs: 600_000, concurrency: 4 },
   // Hints use at most 50 MiB. Beyond these limits, anti-entropy is cheaper than hinted handoff.
   hints: { entriesMax: 200_000, ageMaxMs: 3_600_000, intervalMs: 500 },

@@ -20,6 +20,7 @@ import { BodyHasher, computeBodyDigest, matchesDigest } from '../../common/encod
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
+import type { IndexEntry } from '../index/entry-format.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles, type BodyWriteRequest } from './body-files.ts';
 import { getWholeSize, listLinkIds } from './body-format.ts';
@@ -182,6 +183,15 @@ export class LocalBodies {
     return (
       location !== null && this.#marks.get(bodyId) === undefined && !state.isForeignShard(self, key, location.shard)
     );
+  }
+
+  /** See `RegisterStore.scanSuspectBodies`. Needs no hold. */
+  isSuspect(key: ObjectKey, { bodyId, bodyAt, size, shard }: IndexEntry): boolean {
+    const { state, self } = this.#deps;
+    if (bodyId === null || size === 0) return false;
+    if (bodyAt === 0 || this.#marks.get(bodyId) !== undefined || state.findStaged(bodyId) !== null) return true;
+    const memberCount = state.node.layout?.members.length ?? Infinity;
+    return shard !== undefined && (shard.dataShards > memberCount || state.isForeignShard(self, key, shard));
   }
 
   /** Returns whether any body is known to be corrupt or missing. */

@@ -64,6 +64,10 @@ export class StagedBodies {
     this.#options = options;
   }
 
+  get hasRoomToRetain(): boolean {
+    return this.#retained.size < this.#options.countMax;
+  }
+
   get(bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
     const body = this.#bodies.size === 0 ? undefined : this.#bodies.get(bodyId);
     if (body === undefined) return this.#getExempt(bodyId);

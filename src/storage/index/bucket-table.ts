@@ -35,6 +35,10 @@ export function toSpans(range: TokenRange, keyBits: number): readonly InclusiveS
     .map(([from, to]) => ({ first: alignPosition(from, keyBits), last: alignPosition(to + 1, keyBits) - 1 }));
 }
 
+export function spansOverlap(a: InclusiveSpan, b: InclusiveSpan): boolean {
+  return a.first <= b.last && a.last >= b.first;
+}
+
 export function positionToBucket(position: number): number {
   return Math.floor(position / 2 ** BUCKET_SHIFT);
 }

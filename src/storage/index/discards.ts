@@ -5,7 +5,7 @@
  */
 import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import type { InclusiveSpan } from './bucket-table.ts';
+import { spansOverlap, type InclusiveSpan } from './bucket-table.ts';
 
 export interface DiscardedSpan extends InclusiveSpan {
   readonly generation: number;
@@ -40,8 +40,15 @@ export class Discards {
     this.#spans = this.#spans.filter((other) => other !== span);
   }
 
-  overlaps({ first, last }: InclusiveSpan): boolean {
-    return this.#spans.some((span) => span.first <= last && span.last >= first);
+  /** Like `finish`, for the positions before `first`. Returns the rest of the span. */
+  advance(span: DiscardedSpan, first: number): DiscardedSpan {
+    const rest = { ...span, first };
+    this.#spans = this.#spans.map((other) => (other === span ? rest : other));
+    return rest;
+  }
+
+  overlaps(span: InclusiveSpan): boolean {
+    return this.#spans.some((other) => spansOverlap(span, other));
   }
 
   hides(row: RowOrigin): boolean {
@@ -49,8 +56,8 @@ export class Discards {
   }
 
   /** Like `hides`, for a scan that starts now. It may still visit a row after its span is finished. */
-  createFilter(): (row: RowOrigin) => boolean {
-    const spans = this.#spans;
+  createFilter(scanned: InclusiveSpan): (row: RowOrigin) => boolean {
+    const spans = this.#spans.filter((span) => spansOverlap(span, scanned));
     return (row) => isHiddenBy(spans, row);
   }
 

@@ -24,6 +24,7 @@ import { computeEntryDigest, DIGEST_WORDS, HashTree } from './hash-tree.ts';
 import { HeldEntries, type Lookup } from './held-entries.ts';
 import { IndexTotals } from './index-totals.ts';
 import { NodeIdTable } from './node-id-table.ts';
+import { PartialBuckets } from './partial-buckets.ts';
 import {
   EntryView,
   MAX_VALUE_BYTES,
@@ -51,6 +52,7 @@ export class KeyIndex {
   /** These two count a discarded entry until its rows are removed. */
   readonly totals: IndexTotals;
   readonly tree = new HashTree();
+  readonly partialBuckets = new PartialBuckets();
   readonly discards = new Discards();
   readonly nodeIds = new NodeIdTable();
   /** Must append a `base-entry` record. `value` is valid only during the call. */
@@ -227,7 +229,7 @@ export class KeyIndex {
     options?: ScanOptions,
   ): Promise<'end' | 'stopped'> {
     const view = new EntryView(this.nodeIds, 'names');
-    const isHidden = this.discards.createFilter();
+    const isHidden = this.discards.createFilter(ALL_POSITIONS);
     return this.#byName.scan(
       start,
       end,
@@ -258,6 +260,7 @@ export class KeyIndex {
     this.totals.update(entry, readU48(KEY, 0) < this.#systemKeyEnd, sign);
     if (kind === 'none') return;
     computeEntryDigest(DIGEST, KEY, accepted, this.nodeIds.getWords(accepted.nodeId));
+    this.partialBuckets.invalidate(getU16(KEY, 0));
     this.tree.toggle(getU16(KEY, 0), DIGEST, kind === 'object' && !isHidden ? sign : 0);
   }
 

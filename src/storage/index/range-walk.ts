@@ -9,11 +9,12 @@ import type {
   ScanEntry,
   TombstoneEntry,
 } from '../register-store.ts';
+import type { ScanOptions } from '../tables/table-set.ts';
 import { positionToBucket, type InclusiveSpan } from './bucket-table.ts';
 import type { IndexEntry } from './entry-format.ts';
 import { visitIntervals } from './hash-intervals.ts';
 import { addDigest, BUCKETS_PER_PAGE, computeRegisterDigest, DIGEST_WORDS, PAGE_COUNT } from './hash-tree.ts';
-import { SKIP_GAPS, type EntryVisitor, type KeyIndex } from './key-index.ts';
+import { ALL_POSITIONS, SKIP_GAPS, type EntryView, type EntryVisitor, type KeyIndex } from './key-index.ts';
 
 /** The concrete type of `RegisterSummary.recordLocation`. */
 export interface RecordLocation {
@@ -31,7 +32,7 @@ export async function scan(
   gaps: GapHandling = 'reject',
 ): ReturnType<RegisterStore['scan']> {
   const entries: ScanEntry[] = [];
-  const result = await walkSpans(index, spans, after, gaps, (entry) => {
+  const result = await walkSpans(index, spans, { after, ...(gaps === 'skip' ? SKIP_GAPS : {}) }, (entry) => {
     if (entries.length === limit) return 'stop';
     entries.push({ key: entry.key, ...toRegisterSummary(entry.decode()) });
     return 'continue';
@@ -47,38 +48,59 @@ export async function scanTombstones(
 ): ReturnType<RegisterStore['scanTombstones']> {
   const entries: TombstoneEntry[] = [];
   const promises: KeyBallot[] = [];
-  let remaining = maxScanned;
-  let last: ObjectKey | null = null;
-  const result = await walkSpans(index, spans, after, 'skip', (entry) => {
-    if (remaining-- === 0) return 'stop';
-    if (remaining === 0) last = entry.key;
-    if (entry.kind === 'object') return 'continue';
+  const next = await walkPage(index, spans, { after, maxScanned }, (entry) => {
+    if (entry.kind === 'object') return;
     const { kind, promised, accepted, version } = entry.decode();
     if (kind === 'tombstone') entries.push({ key: entry.key, accepted, version });
     else promises.push({ key: entry.key, ballot: promised });
+  });
+  return { entries, promises, next };
+}
+
+export async function scanSuspectBodies(
+  index: KeyIndex,
+  after: ObjectKey | null,
+  maxScanned: number,
+  isSuspect: (key: ObjectKey, entry: IndexEntry) => boolean,
+): ReturnType<RegisterStore['scanSuspectBodies']> {
+  const keys: ObjectKey[] = [];
+  const next = await walkPage(index, [ALL_POSITIONS], { after, maxScanned }, (entry) => {
+    if (entry.kind === 'object' && isSuspect(entry.key, entry.decode())) keys.push(entry.key);
+  });
+  return { keys, next };
+}
+
+/** For background scans, which must not evict what requests use. Returns the next cursor, or null at the end. */
+async function walkPage(
+  index: KeyIndex,
+  spans: Spans,
+  { after, maxScanned }: { readonly after: ObjectKey | null; readonly maxScanned: number },
+  visit: (entry: EntryView) => void,
+): Promise<ObjectKey | null> {
+  let remaining = maxScanned;
+  let last: ObjectKey | null = null;
+  const result = await walkSpans(index, spans, { after, ...SKIP_GAPS, bypassesCache: true }, (entry) => {
+    if (remaining-- === 0) return 'stop';
+    if (remaining === 0) last = entry.key;
+    visit(entry);
     return 'continue';
   });
-  return { entries, promises, next: result === 'end' ? null : last };
+  return result === 'end' ? null : last;
 }
 
 /** Visits the keys after the cursor, clockwise. Skips discarded entries. */
 async function walkSpans(
   index: KeyIndex,
   spans: Spans,
-  after: ObjectKey | null,
-  gaps: GapHandling,
+  { after, ...options }: ScanOptions & { readonly after: ObjectKey | null },
   visit: EntryVisitor,
 ): Promise<'end' | 'stopped'> {
   const position = after === null ? -1 : getKeyPosition(after, MAX_KEY_BITS);
   const firstIndex = spans.findIndex(({ first, last }) => position >= first && position <= last);
-  const isHidden = index.discards.createFilter();
   for (const [i, span] of spans.slice(Math.max(0, firstIndex)).entries()) {
-    const result = await index.walk(
-      span,
-      i === 0 ? after : null,
-      (entry) => (isHidden(entry) ? 'continue' : visit(entry)),
-      gaps === 'skip' ? SKIP_GAPS : {},
-    );
+    const isHidden = index.discards.createFilter(span);
+    const visitUnlessHidden: EntryVisitor = (entry) => (isHidden(entry) ? 'continue' : visit(entry));
+    const result = await index.walk(span, i === 0 ? after : null, visitUnlessHidden, options);
     if (result === 'stopped') return result;
   }
   return 'end';
@@ -99,13 +121,19 @@ export async function computeDigests(index: KeyIndex, spans: Spans, page: number
   for (const span of partials) {
     const bucket = positionToBucket(span.first);
     if (tree.isBucketEmpty(bucket)) continue;
-    await index.walk(span, null, (entry) => {
-      if (entry.kind !== 'none')
-        addDigest(computeRegisterDigest(entry.key, entry.decode().accepted), 0, digests, toChildIndex(bucket));
-      return 'continue';
-    });
+    const digest = (index.partialBuckets.get(span).digest ??= await readDigest(index, span));
+    addDigest(digest, 0, digests, toChildIndex(bucket));
   }
   return digests;
+}
+
+async function readDigest(index: KeyIndex, span: InclusiveSpan): Promise<Uint32Array> {
+  const digest = new Uint32Array(DIGEST_WORDS);
+  await index.walk(span, null, (entry) => {
+    if (entry.kind !== 'none') addDigest(computeRegisterDigest(entry.key, entry.decode().accepted), 0, digest, 0);
+    return 'continue';
+  });
+  return digest;
 }
 
 export async function countObjects(index: KeyIndex, spans: Spans): Promise<number> {
@@ -119,11 +147,18 @@ export async function countObjects(index: KeyIndex, spans: Spans): Promise<numbe
   });
   for (const { span, sign } of partials) {
     if (tree.countBucketObjects(positionToBucket(span.first)) === 0) continue;
-    await index.walk(span, null, ({ kind, isHidden }) => {
-      if (kind === 'object' && !isHidden) objects += sign;
-      return 'continue';
-    });
+    const count = (index.partialBuckets.get(span).objects ??= await readObjectCount(index, span));
+    objects += sign * count;
   }
+  return objects;
+}
+
+async function readObjectCount(index: KeyIndex, span: InclusiveSpan): Promise<number> {
+  let objects = 0;
+  await index.walk(span, null, ({ kind, isHidden }) => {
+    if (kind === 'object' && !isHidden) objects++;
+    return 'continue';
+  });
   return objects;
 }
 

@@ -38,7 +38,7 @@ import type {
 import type { VerifyResult } from '../../../../src/storage/scrub.ts';
 import type { BodyLocation } from '../../../../src/storage/bodies/staged-bodies.ts';
 import { PromiseCeiling } from '../../../../src/storage/promise-ceiling.ts';
-import type { RecordLocation } from '../../../../src/storage/index/range-walk.ts';
+import { scanSuspectBodies, type RecordLocation } from '../../../../src/storage/index/range-walk.ts';
 import { createMemoryState } from '../../../support/memory-state.ts';
 import type { StoreState, PinRules } from '../../../../src/storage/store-state.ts';
 import type { StoredShard } from '../checkers/shards.ts';
@@ -325,6 +325,10 @@ export class MemoryStore implements RepairStore {
 
   mayLackBodies(): boolean {
     return true;
+  }
+
+  scanSuspectBodies(after: ObjectKey | null, maxScanned: number): ReturnType<RegisterStore['scanSuspectBodies']> {
+    return this.#loads.scan(() => scanSuspectBodies(this.#state.index, after, maxScanned, () => true));
   }
 
   listDisplacedShards(): readonly number[] {

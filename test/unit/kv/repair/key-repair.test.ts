@@ -3,6 +3,7 @@ import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/register
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
+import type { Standby } from '../../../../src/common/ports/standby.ts';
 import { KeyRepair } from '../../../../src/kv/repair/key-repair.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
 import { flushMicrotasks, type ReplicaCluster } from '../../../support/replica-cluster.ts';
@@ -23,7 +24,7 @@ const BYTES = generateBytes(330);
 /**
  * Creates a KeyRepair on the third node. Its sync requests bypass the simulated network and call SyncSource directly.
  */
-function createKeyRepair(cluster: ReplicaCluster, delayMaxMs = 8_000): KeyRepair {
+function createKeyRepair(cluster: ReplicaCluster, delayMaxMs = 8_000, standby?: Standby): KeyRepair {
   const node = cluster.node(2);
   const sources = new Map(cluster.nodes.map((source) => [source.id, createSyncSource(source, 10)]));
   const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => {
@@ -46,6 +47,7 @@ function createKeyRepair(cluster: ReplicaCluster, delayMaxMs = 8_000): KeyRepair
       hasSpaceForRepair: () => hasSpace,
       random: new SimRandom('repair'),
       scope,
+      standby,
       onAttempt: () => undefined,
     },
     {
@@ -91,7 +93,7 @@ describe('key repair', () => {
   test.each([false, true])('scans the index only if a body may be missing: %s', async (mayLackBodies) => {
     const cluster = createLargeBodyCluster();
     jest.spyOn(cluster.node(2).store, 'mayLackBodies').mockReturnValue(mayLackBodies);
-    const scan = jest.spyOn(cluster.node(2).store, 'scan');
+    const scan = jest.spyOn(cluster.node(2).store, 'scanSuspectBodies');
     await createKeyRepair(cluster).scanBodies();
     expect(scan).toHaveBeenCalledTimes(Number(mayLackBodies));
   });
@@ -104,7 +106,7 @@ describe('key repair', () => {
       const totals = { ...store.totals(), registers: 50e6 };
       store.totals = () => totals;
       store.mayLackBodies = (areSlotsChecked = false) => isDamaged || !areSlotsChecked;
-      const scan = jest.spyOn(store, 'scan');
+      const scan = jest.spyOn(store, 'scanSuspectBodies');
       const repair = createKeyRepair(cluster);
       for (let hour = 0; hour < 24; hour++) {
         await repair.scanBodiesIfDue();
@@ -113,6 +115,22 @@ describe('key repair', () => {
       expect(scan).toHaveBeenCalledTimes(isDamaged ? 2 : 1);
     },
   );
+
+  test.each([false, true])('pauses a scan during standby, unless damage is known: %s', async (isDamaged) => {
+    const cluster = createLargeBodyCluster();
+    const { store } = cluster.node(2);
+    store.mayLackBodies = (areSlotsChecked = false) => isDamaged || !areSlotsChecked;
+    const scan = jest.spyOn(store, 'scanSuspectBodies').mockResolvedValueOnce({ keys: [], next: KEY });
+    const awake = Promise.withResolvers<void>();
+    const standby = { isActive: () => true, getIdleMs: () => 0, waitUntilAwake: () => awake.promise };
+    const scanning = createKeyRepair(cluster, 8_000, standby).scanBodies();
+    await flushMicrotasks();
+    await sleep(cluster, 1_000);
+    expect(scan).toHaveBeenCalledTimes(isDamaged ? 2 : 1);
+    awake.resolve();
+    await scanning;
+    expect(scan).toHaveBeenCalledTimes(2);
+  });
 
   test('retries with backoff until the other replicas are reachable', async () => {
     const cluster = await createClusterWithStaleReplica();
