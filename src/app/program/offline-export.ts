@@ -1,5 +1,4 @@
 /** Assembles the access to the data directories of stopped nodes, for `dht export` and `dht salvage`. */
-import { tmpdir } from 'node:os';
 import { resolve } from 'node:path';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -23,7 +22,7 @@ import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/se
 import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/cli-files/export-directory.ts';
 import { isDirectoryLocked } from '../../platform/runtime/disk/directory-lock.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
-import { ScratchDisk } from '../../platform/runtime/disk/scratch-disk.ts';
+import { getTempDirectory, ScratchDisk } from '../../platform/runtime/disk/scratch-disk.ts';
 import { createGuardedDisk } from '../../host/guarded-disk.ts';
 import { findSecretCorrection, readLocalSecret, type SecretCorrection } from '../../host/secret-correction.ts';
 import { createServerFiles } from './server-files.ts';
@@ -67,7 +66,7 @@ async function* salvage(deps: OfflineExportDeps, path: string, options: SalvageO
 }
 
 function allocateTemporary({ random }: OfflineExportDeps): ScratchSpace {
-  const parent = resolve(tmpdir());
+  const parent = getTempDirectory();
   return { disk: new ScratchDisk(), parent, directory: `${parent}/dht-index-${random.hex(16)}` };
 }
 

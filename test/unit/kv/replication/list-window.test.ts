@@ -13,7 +13,8 @@ const LIVE = NAMES.filter((_, i) => i % 170 === 169);
 const DELETED = NAMES.filter((name) => !LIVE.includes(name));
 
 function purge({ names, views }: ListingNode): void {
-  for (const name of DELETED) names.state.index.remove(objectKey(name, views.view.layout.keyBits));
+  const { index } = names.state;
+  for (const name of DELETED) index.runOnMemtables(() => index.remove(objectKey(name, views.view.layout.keyBits)));
 }
 
 async function list(cluster: ListingCluster, request: Partial<ListRequest> = {}): Promise<string[]> {
