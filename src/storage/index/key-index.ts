@@ -145,10 +145,12 @@ export class KeyIndex {
 
   /** Replays a `base-entry` record. It is redundant if it follows a flush that did not complete. */
   restoreBaseEntry(key: ObjectKey, value: Buffer): void {
-    if (!this.#byKey.isModified(encodeKey(key), KEY_BYTES)) this.#byKey.put(KEY, KEY_BYTES, value, value.length);
+    if (this.#byKey.isModified(encodeKey(key), KEY_BYTES)) return;
+    // The name table needs it too, because it may include a move that the replay has skipped.
+    this.restoreRows(key, parseStoredEntry(value, this.nodeIds));
   }
 
-  /** For salvage: writes the rows of a register that the totals already include. The key must not be held. */
+  /** Writes the rows of a register that the totals already include. The key must not be held. */
   restoreRows(key: ObjectKey, stored: StoredEntry): void {
     const { accepted } = stored.entry;
     computeEntryDigest(DIGEST, encodeKey(key), accepted, this.nodeIds.getWords(accepted.nodeId));

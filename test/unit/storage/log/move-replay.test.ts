@@ -32,4 +32,6 @@ test('a crash keeps moved keys, and the changes that followed their move', async
   const recovered = await openStoreOrThrow(disk.boot());
   expect(await dumpStore(recovered)).toEqual(dump);
   expect(recovered.maintenanceStats().liveBytes).toBe(liveBytes);
+  const [listed] = (await recovered.scanNames('1', null, 1)).entries;
+  expect((await recovered.readSummary(buildKeyAt(1)))?.recordLocation).toMatchObject({ position: listed?.recordAt });
 });
