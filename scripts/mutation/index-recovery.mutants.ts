@@ -6,11 +6,7 @@ const TESTS = ['test/unit/storage/index/index-recovery.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/index/key-index.ts', TESTS, [
     ['no base entry is logged', 'this.logBaseEntry?.(', 'void ('],
-    [
-      'a base entry replaces a replayed row',
-      'if (!this.#byKey.isModified(encodeKey(key), KEY_BYTES))',
-      'encodeKey(key);',
-    ],
+    ['a base entry replaces a replayed row', 'if (this.#byKey.isModified(encodeKey(key), KEY_BYTES)) return;', ''],
     ['a removed key keeps its name', 'if (!isKept)', 'if (false)'],
     ['finished work keeps its row', 'isKept && next.entry.hasWork', 'isKept'],
   ]),

@@ -503,7 +503,7 @@ export class LogMaintenance {
     return segments.filter(({ number }) => this.#usage.requiredBytes(number) <= maxBytes).slice(0, 1);
   }
 
-  /** Measures segment usage, and deletes what a checkpoint then no longer needs. Returns false if the log has failed. */
+  /** Measures segment usage, and deletes the unreferenced segments. Returns false if the log has failed. */
   async #collectSegments(): Promise<boolean> {
     const { log, state, clock, space, waitUnlessStalled } = this.#deps;
     const start = clock.monotonicNow();

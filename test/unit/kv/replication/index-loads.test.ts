@@ -66,12 +66,12 @@ test('an unreadable entry fails a download, and proves no loss', async () => {
 test('a failed load does not become overdue', async () => {
   jest.spyOn(node.store, 'hold').mockRejectedValueOnce(new DhtError('DHT_ERR_DISK_FAILED', 'too many open files'));
   await expect(read()).rejects.toThrow();
-  await stallReads([]);
+  void (await stallReads([]));
   expect(await read()).toMatchObject({ kind: 'read-reply' });
 });
 
 test('one overdue load sheds only the requests for its key', async () => {
-  await stallReads(['n']);
+  void (await stallReads(['n']));
   expect(await read()).toMatchObject(OVERLOADED);
   expect(await read('other')).toMatchObject({ kind: 'read-reply' });
 });

@@ -1,6 +1,6 @@
 /**
- * Recovery from a checkpoint must reproduce the exact state, even if the store changed while it was written. One corrupt
- * copy must not matter, and the store must never start with missing data.
+ * Recovery from a checkpoint must reproduce the exact state, even if the store changed while it was written. One
+ * corrupt copy must not matter, and the store must never start with missing data.
  */
 import { describe, expect, test } from '@jest/globals';
 import { STAGING_TTL_MS } from '../../../../src/common/domain/limits.ts';

@@ -203,7 +203,7 @@ describe('compaction of one segment of a large index', () => {
         { ...deps, onCorruption: jest.fn() },
         log.segments.all().slice(index, index + 1),
       );
-      const bodies = append.mock.calls.flatMap(([, body]) => body?.[0] ?? []).sort();
+      const bodies = append.mock.calls.flatMap(([, body]) => body?.[0] ?? []).sort((a, b) => a - b);
       return { ...result, walks: walk.mock.calls.length, bodies };
     };
     const acceptStaged = (key: ObjectKey): Promise<void> =>
