@@ -128,8 +128,8 @@ test('a hidden record is listed with its flag but is not counted as an object', 
 test('an empty body counts as stored without staging', async () => {
   const disk = createTestDisk('1');
   const first = await openStoreOrThrow(disk.boot());
-  expect(isBodyStored(first, toKey('a'), buildLiveRecord(ballot(1), bodyId(1), 0).body)).toBe(true);
-  expect(isBodyStored(first, toKey('a'), buildLiveRecord(ballot(1), bodyId(1), 1).body)).toBe(false);
+  expect(isBodyStored(peek(first), toKey('a'), buildLiveRecord(ballot(1), bodyId(1), 0).body)).toBe(true);
+  expect(isBodyStored(peek(first), toKey('a'), buildLiveRecord(ballot(1), bodyId(1), 1).body)).toBe(false);
   await put(first, 'a', 1);
   const store = await openStoreOrThrow(disk.boot());
   expect([peek(store).hasBody(toKey('a'), bodyId(1)), peek(store).hasBody(toKey('a'), bodyId(2))]).toEqual([
