@@ -41,6 +41,7 @@ export interface SystemRecordsDeps {
   readonly lostItems: LostItems;
   /** Queues a repair from the other replicas, which also establishes a loss. */
   readonly queueRepair: (key: ObjectKey) => void;
+  /** Called while the key is held. */
   readonly onRepaired: (key: ObjectKey, name: string) => void;
 }
 
@@ -223,7 +224,7 @@ export class SystemRecords {
         const name = await repairFromCopy(store, file, clusterId, key);
         if (name === null) return queueRepair(key);
         log.info('Repaired a system record from the local copy', { key });
-        onRepaired(key, name);
+        await store.hold(key, () => onRepaired(key, name));
       }
     } catch (error) {
       log.warn('Failed to repair a system record from the local copy', { key, detail: String(error) });
