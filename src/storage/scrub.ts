@@ -16,9 +16,8 @@
  *
  * Source: protocol#corruption.
  */
-import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
-import { KEY_BYTES, type ObjectKey } from '../common/domain/cluster/ring-position.ts';
+import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
 import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { MaintenanceWindow } from '../common/ports/standby.ts';
@@ -101,8 +100,6 @@ const EMPTY_POLL_MS = 60_000;
 const MAX_SLEEP_MS = 10 * 60_000;
 const MAX_PROGRESS_FILE_BYTES = 4096;
 const INDEX_RETRY_MS = 10_000;
-/** A lost part of the index is passed in steps of one hash bucket, whose keys share this many hex digits. */
-const BUCKET_DIGITS = 4;
 
 export class Scrub {
   readonly #deps: ScrubDeps;
@@ -173,18 +170,14 @@ export class Scrub {
     }
   }
 
-  /** Retries after a disk error, but skips lost index entries, which would otherwise block the rest of every pass. */
+  /** Retries after a disk error. The store skips lost index entries. */
   async #findNextKey(): Promise<ObjectKey | null> {
     while (!this.#isStopped) {
       try {
         return await this.#deps.store.findNextKey(this.#cursor);
-      } catch (error) {
+      } catch {
         this.#deps.onVerified('error');
-        const isLost = error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED';
-        const cursor = isLost ? findNextBucketEnd(this.#cursor) : this.#cursor;
-        if (isLost && cursor === null) return null;
-        this.#cursor = cursor;
-        await this.#sleep(isLost ? this.#options.chunkDelayMs : INDEX_RETRY_MS);
+        await this.#sleep(INDEX_RETRY_MS);
       }
     }
     return null;
@@ -327,10 +320,4 @@ export class Scrub {
       (await openIfExists(this.#deps.disk, this.#path, 'update')) ?? (await this.#deps.disk.open(this.#path, 'create'));
     await file.write(0, [Buffer.from(`${text}\n`)]).finally(() => file.close());
   }
-}
-
-/** Returns the first key after `after` that is the last of its hash bucket, or null if there is none. */
-function findNextBucketEnd(after: ObjectKey | null): ObjectKey | null {
-  const next = (after === null ? 0n : BigInt(`0x${after}`) + 1n).toString(16).padStart(2 * KEY_BYTES, '0');
-  return next.length > 2 * KEY_BYTES ? null : (next.slice(0, BUCKET_DIGITS).padEnd(next.length, 'f') as ObjectKey);
 }

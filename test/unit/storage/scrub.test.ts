@@ -111,20 +111,17 @@ describe('on a drive with three keys', () => {
     return { store, totals, verified, advance, start };
   }
 
-  test.each([
-    ['retries after a disk error', 'DHT_ERR_DISK_FAILED', [null, null]],
-    ['skips lost index entries', 'DHT_ERR_DATA_DAMAGED', ['0000'.padEnd(40, 'f'), '0001'.padEnd(40, 'f')]],
-  ] as const)('the scrub %s', async (_title, code, expected) => {
+  test('the scrub retries after a disk error', async () => {
     const { store, advance, start } = setUp();
     const cursors: unknown[] = [];
     store.findNextKey = (after) => {
       cursors.push(after);
-      return Promise.reject(new DhtError(code, 'injected'));
+      return Promise.reject(new DhtError('DHT_ERR_DISK_FAILED', 'injected'));
     };
     const scrub = await start();
     await advance(300_000);
     await scrub.stop();
-    expect(cursors.slice(1, 3)).toEqual(expected);
+    expect(cursors.slice(1, 3)).toEqual([null, null]);
   });
 
   test('hourly restarts do not keep the scrub at the first key', async () => {
