@@ -26,6 +26,9 @@ export const MUTANTS: readonly Mutant[] = [
       'entry === null',
     ],
   ]),
+  ...createMutants('src/storage/bodies/local-bodies.ts', TESTS, [
+    ['a discarded body loses its damage mark', 'if (state.index.discards.spans.length > 0) return;', ''],
+  ]),
   ...createMutants('src/storage/log/segment-usage.ts', TESTS, [
     ['the usage pass misses a concurrent accept', 'usage.keepEntry(entry)', 'entry'],
     ['the usage pass misses staged bodies', 'usage.addBody(at, size)', ''],

@@ -88,7 +88,7 @@ import type { ScrubThrottle, VerifyResult } from './scrub.ts';
 import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './volume/store-directory.ts';
 import { StoreState, type PinRules } from './store-state.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
-import { isUnreadable, readOrReport, readWithRetry } from './unreadable.ts';
+import { isUnreadable, readOrReport, readWithRetry, throwReadError } from './unreadable.ts';
 
 export interface LocalStoreDeps {
   readonly disk: Disk;
@@ -166,13 +166,6 @@ const DISCARD_RETRY_MS = 10_000;
 
 /** Stands in for an unknown key in a `discard-body` record. */
 const NO_KEY = '0'.repeat(40) as ObjectKey;
-
-/** A failed read does not imply corruption. The error is passed to the caller, which tries another replica. */
-function throwReadError(error: unknown): never {
-  throw error instanceof DhtError
-    ? error
-    : new DhtError('DHT_ERR_DISK_FAILED', 'failed to read from disk', { cause: error });
-}
 
 /** The tables and each later checkpoint fail with the same error. */
 function reportOnce(onFailure: LocalStoreDeps['onFailure']): LocalStoreDeps['onFailure'] {

@@ -598,7 +598,8 @@ export class StoreState {
   #dropIfDiscarded(key: ObjectKey, now: MonotonicMs): void {
     const entry = this.index.findStored(key);
     if (entry === null || this.index.find(key) !== null) return;
-    if (entry.bodyId !== null && entry.bodyAt !== 0) {
+    // An inline copy that was staged since the discard may be the repair of this one.
+    if (entry.bodyId !== null && entry.bodyAt !== 0 && (this.findStaged(entry.bodyId)?.at ?? 0) <= BODY_IN_FILE) {
       this.#stagedBodies.add(key, entry.bodyId, toBodyLocation(entry), now, this.#rules.keepPrevious);
       this.onBodyReference?.(key, entry.bodyId);
     }

@@ -3,6 +3,7 @@
  * controller fault. A read is therefore retried once after a delay, and a second EIO is treated as corruption.
  */
 import { getErrnoCode } from '../common/domain/errors/caught-errors.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
 
 /** ext4 and XFS report corrupt metadata as EBADMSG (74) or EUCLEAN (117), for which Node.js has no names. */
 const UNREADABLE_CODES: ReadonlySet<unknown> = new Set([
@@ -16,6 +17,13 @@ export function isUnreadable(error: unknown): boolean {
     UNREADABLE_CODES.has(getErrnoCode(error)) ||
     (error instanceof Error && UNREADABLE_CODES.has(getErrnoCode(error.cause)))
   );
+}
+
+/** A failed read does not imply corruption. The error is passed to the caller, which tries another replica. */
+export function throwReadError(error: unknown): never {
+  throw error instanceof DhtError
+    ? error
+    : new DhtError('DHT_ERR_DISK_FAILED', 'failed to read from disk', { cause: error });
 }
 
 /** Reads with one retry. Returns null if both attempts fail with EIO; other errors propagate. */

@@ -491,6 +491,8 @@ export class LocalBodies {
     if (marks.size === 0) return;
     const { state } = this.#deps;
     const deleteUnlessStaged = (bodyId: BodyId): void => {
+      // The search skips discarded registers, whose bodies have yet to become staged.
+      if (state.index.discards.spans.length > 0) return;
       const isUnchanged = this.#marks.get(bodyId) === marks.get(bodyId);
       if (isUnchanged && !state.isBodyAt(null, bodyId, BODY_IN_FILE)) this.#marks.delete(bodyId);
     };

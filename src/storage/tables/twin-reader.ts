@@ -1,5 +1,6 @@
 /** Reads verified pages from whichever copy has them, and records the damage that it finds. */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { throwReadError } from '../unreadable.ts';
 import { NO_BYTES } from './key-buffer.ts';
 import type { Extent } from './page-format.ts';
 import type { PageRequest, RunReader } from './run-reader.ts';
@@ -47,6 +48,9 @@ export class TwinReader {
       if (purpose === 'merge' && extent.mayRecover === true) this.#assertLastingLoss(file, extent);
       if (purpose === 'query' || !isData) this.#addToCache(file, extent, isData);
       reader.supply(extent);
+    } catch (error) {
+      if (purpose === 'merge') throw error;
+      throwReadError(error);
     } finally {
       this.#loads.delete(id);
     }

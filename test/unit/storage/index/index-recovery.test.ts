@@ -9,6 +9,7 @@ import { StoreState } from '../../../../src/storage/store-state.ts';
 import { LsmTable } from '../../../../src/storage/tables/lsm-table.ts';
 import { TableSet } from '../../../../src/storage/tables/table-set.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
+import { assignSlot, putShard, SHARD_OPTIONS, SLOT } from '../shard-fixture.ts';
 import { dumpStore } from '../store-dump.ts';
 import {
   ballot,
@@ -130,6 +131,48 @@ test.each(['log', 'checkpoint'])(
     expect((await recovered.readBody(makeKey(3), bodyId(3), 0, 10))?.bytes).toEqual(BODY);
   },
 );
+
+test('holds and scans reject with a DhtError after any disk error, which background jobs survive', async () => {
+  const { disk } = await createFlushed();
+  const store = await openStoreOrThrow(disk.boot());
+  for (const read of [() => store.readSummary(makeKey(1)), () => listNames(store)]) {
+    disk.failNext('read', 'ESTALE', 0, '/index/');
+    await expect(read()).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
+  }
+});
+
+describe('while a discarded register still has its row', () => {
+  const key = makeKey(1);
+  const blockRemoval = (): unknown =>
+    jest.spyOn(StoreState.prototype, 'dropDiscarded').mockReturnValue(new Promise(() => undefined));
+
+  test('its wrong shard does not count as stored after a restart', async () => {
+    const disk = createTestDisk('marks');
+    const store = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
+    await assignSlot(store);
+    await putShard(store, key, bodyId(1), 1);
+    await store.hold(key, () => store.markWrongShard(key, bodyId(1)));
+    await checkpoint(store);
+    blockRemoval();
+    await assignSlot(store, SLOT, [WHOLE_RING]);
+    await store.close();
+    disk.kill();
+    const restarted = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
+    await tick();
+    expect(await restarted.hold(key, () => restarted.hasBody(key, bodyId(1)))).toBe(false);
+  });
+
+  test('a new copy of its body replaces the old one, which may be corrupt', async () => {
+    const { disk, store } = await createFlushed();
+    blockRemoval();
+    await store.adoptLayout(makeSingleNodeLayout(1), [WHOLE_RING]);
+    await store.stage(key, bodyId(1), Buffer.from('good'));
+    await store.promise(key, '1', ballot(5), null);
+    expect(String((await store.readBody(key, bodyId(1), 0, 4))?.bytes)).toBe('good');
+    const restarted = await openStoreOrThrow(disk.boot());
+    expect(String((await restarted.readBody(key, bodyId(1), 0, 4))?.bytes)).toBe('good');
+  });
+});
 
 test.each(['staged', 'accepted', 'discarded'])(
   'the usage pass keeps the segment of a staged body that ends up %s',
