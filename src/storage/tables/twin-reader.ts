@@ -1,5 +1,6 @@
 /** Reads verified pages from whichever copy has them, and records the damage that it finds. */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { isResourceExhausted } from '../bodies/disk-errors.ts';
 import { throwReadError } from '../unreadable.ts';
 import { NO_BYTES } from './key-buffer.ts';
 import type { Extent } from './page-format.ts';
@@ -49,7 +50,7 @@ export class TwinReader {
       if (purpose === 'query' || !isData) this.#addToCache(file, extent, isData);
       reader.supply(extent);
     } catch (error) {
-      if (purpose === 'merge') throw error;
+      if (purpose === 'merge' || isResourceExhausted(error)) throw error;
       throwReadError(error);
     } finally {
       this.#loads.delete(id);
