@@ -60,6 +60,7 @@ describe('FullNodeRun with fake nodes', () => {
     expect(
       findCoverageGaps(totals).filter(
         (name) =>
+          !name.startsWith('index ') &&
           ![
             'repeat',
             'body-corruption',

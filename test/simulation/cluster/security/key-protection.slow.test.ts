@@ -58,7 +58,7 @@ class Server {
     const scope = (this.#scope = new TaskScope(clock, silentLog));
     const secret = parseClusterSecret(secrets?.join('\n') ?? decryptSecret(this.file, kmsKey ?? null));
     const settings = { ...DEFAULT_SETTINGS, rootAccessKey: password && 'admin', rootSecretKey: password };
-    const getNode = () => this.#scenario.getInstance(this.node).service as DhtNode;
+    const getNode = () => (this.node.instance()?.service as DhtNode | undefined) ?? null;
     const services = (this.services = createGatewayServices(settings, {
       ...{ scope, clock, log: silentLog, meter: SIM_METER, audit: null, kmsKey, mayReuseRootKey: password !== null },
       random: random.fork(`services ${random.hex(4)}`),

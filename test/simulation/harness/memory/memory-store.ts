@@ -113,8 +113,8 @@ export class MemoryStore implements RepairStore {
     this.#log = log;
     this.#clock = clock;
     this.#options = options;
-    this.#state = createMemoryState(clock, { ...options, stagedBodiesMax: 1000 });
     const { loads = { clock, drawMs: () => 0 } } = options;
+    this.#state = createMemoryState(loads.clock, { ...options, stagedBodiesMax: 1000 });
     this.#loads = new LoadDelays(this.#state.index, loads.clock, loads.drawMs);
     log.records.forEach((_, i) => {
       this.#state.index.runOnMemtables(() => {
