@@ -75,7 +75,7 @@ class Server {
     await services.externalKey.register();
     await services.keyring.rewrap();
     await provisionKeys(services, password === null, scope);
-    watchKeys(services, getNode(), scope);
+    watchKeys(services, this.#scenario.getInstance(this.node).service as DhtNode, scope);
   }
 
   stop(): void {
