@@ -28,7 +28,8 @@ const FIRST_SLOT = 2;
 export class PageCache {
   evictions = 0;
   readonly #pageBytes: number;
-  readonly #capacity: number;
+  /** In pages. */
+  readonly capacity: number;
   readonly #slabs: Buffer[] = [];
   #slots = new Uint32Array(FIRST_SLOT * SLOT_WORDS);
   #buckets = new Uint32Array(FIRST_SLOT);
@@ -39,7 +40,7 @@ export class PageCache {
 
   constructor(cacheBytes: number, pageBytes: number) {
     this.#pageBytes = pageBytes;
-    this.#capacity = Math.max(0, Math.floor(cacheBytes / (pageBytes + SLOT_OVERHEAD_BYTES)));
+    this.capacity = Math.max(0, Math.floor(cacheBytes / (pageBytes + SLOT_OVERHEAD_BYTES)));
     this.#join(METADATA, METADATA);
   }
 
@@ -48,12 +49,12 @@ export class PageCache {
   }
 
   get hasRoom(): boolean {
-    return this.#freeSlot !== 0 || this.#allocatedPages < this.#capacity;
+    return this.#freeSlot !== 0 || this.#allocatedPages < this.capacity;
   }
 
   /** How many more metadata pages fit before they evict each other. */
   get spareMetadataPages(): number {
-    return this.#capacity * (1 - MIN_DATA_SHARE) - this.#metadataPages;
+    return this.capacity * (1 - MIN_DATA_SHARE) - this.#metadataPages;
   }
 
   /** Returns the page's slot, which is valid until the next `insert`, or 0. Counts as a use. */
@@ -75,7 +76,7 @@ export class PageCache {
 
   /** Copies the page at offset `at` of `source`. */
   insert(file: number, page: number, isData: boolean, source: Buffer, at: number): void {
-    if (this.#capacity === 0 || this.#lookUp(file, page) !== 0) return;
+    if (this.capacity === 0 || this.#lookUp(file, page) !== 0) return;
     const slot = this.#takeSlot();
     this.#set(slot, FILE, file);
     this.#set(slot, PAGE, page);
@@ -149,7 +150,7 @@ export class PageCache {
 
   #takeSlot(): number {
     if (!this.hasRoom) {
-      this.#release(this.#get(this.#dataPages > this.#capacity * MIN_DATA_SHARE ? DATA : METADATA, NEWER));
+      this.#release(this.#get(this.#dataPages > this.capacity * MIN_DATA_SHARE ? DATA : METADATA, NEWER));
       this.evictions++;
     }
     const slot = this.#freeSlot;

@@ -11,6 +11,8 @@ import { type Extent, joinPayloads, PAGE_CRC_BYTES } from './page-format.ts';
 import { findIntervalAt, findIntervalFrom, type KeyInterval, type Run, type RunFile } from './run.ts';
 
 const READ_AHEAD_GROWTH = 4;
+/** A smaller cache would evict the pages of one run while reading ahead in the others. */
+const MIN_CACHED_READ_AHEADS = 64;
 /** Filters are read in aligned chunks while they fit. Otherwise, after a start, every 2,000 keys would cost a seek. */
 const FILTER_CHUNK_PAGES = 64;
 const MIN_SPARE_PAGES = 16 * FILTER_CHUNK_PAGES;
@@ -108,12 +110,16 @@ export class RunReader {
       const firstPage = page - ((page - file.filterPage) % FILTER_CHUNK_PAGES);
       return { file, firstPage, pageCount: Math.min(FILTER_CHUNK_PAGES, file.pageCount - firstPage) };
     }
-    const readAhead = page < file.fencePage ? Math.min(this.#growReadAhead(), file.fencePage - page) : 0;
+    const readAhead = page < file.fencePage ? Math.min(this.#growReadAhead(file, page), file.fencePage - page) : 0;
     return { file, firstPage: page, pageCount: Math.max(pageCount, readAhead) };
   }
 
-  #growReadAhead(): number {
-    const pages = this.#readAheadPages;
+  /** Two cached preceding pages suggest that a scan is being continued, so it does not start small again. */
+  #growReadAhead(file: RunFile, page: number): number {
+    const { cache, maxReadAheadPages: maxPages } = this.#source;
+    const canKeep = maxPages > 1 && cache !== null && cache.capacity >= MIN_CACHED_READ_AHEADS * maxPages;
+    const isContinued = canKeep && [1, 2].every((back) => page >= back && cache.find(file.number, page - back) !== 0);
+    const pages = isContinued ? maxPages : this.#readAheadPages;
     this.#readAheadPages = Math.min(READ_AHEAD_GROWTH * pages, this.#source.maxReadAheadPages);
     return pages;
   }

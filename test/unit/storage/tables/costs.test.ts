@@ -61,6 +61,16 @@ test('after a start, filters that fit the cache take few reads', async () => {
   await fixture.expectModel();
 });
 
+test('a scan in short pages keeps reading ahead', async () => {
+  const fixture = new TableFixture('pages', { ...TABLE_TUNING, ...ONE_TABLE, cacheBytes: 12e6 });
+  await fixture.fill(0, 10_000, 'v'.repeat(100));
+  await fixture.reopen();
+  for (let i = 0; i < 10_000; i += 20)
+    await fixture.table.scan(toBytes(formatKey(i)), toBytes(formatKey(i + 20)), () => true);
+  expect(fixture.set.stats().reads).toBeLessThan(20);
+  await fixture.expectModel();
+});
+
 test('a set that fits the cache never reads, and overwrites keep its disk and memory use flat', async () => {
   const fixture = new TableFixture('flat', { cacheBytes: 1e7, fileBytes: 16_384, mergeWidth: 8 });
   await fixture.fill(0, 1000, 'value');
