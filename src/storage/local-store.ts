@@ -1251,7 +1251,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return Promise.resolve();
   }
 
-  /** Appends a record to the open batch and applies it. Has no side effects if it throws. */
+  /** Appends a record to the open batch and applies it. If it throws, it has logged at most base entries. */
   #apply(
     record: LogRecord,
     body: Buffer | null,

@@ -264,7 +264,7 @@ export interface NameWalkResult {
 export interface RegisterStore {
   /**
    * Loads the index entries of the keys, calls `run`, and keeps them in memory until its result has settled. If nothing
-   * must be read from disk, `run` is called synchronously. Holds may nest, and exclude nobody.
+   * must be read from disk, `run` is called synchronously. Holds may nest, and are not locks.
    *
    * A synchronous method that reads a key's entry requires a hold. An asynchronous one takes its own, so its change is
    * applied at once only if the caller has one.

@@ -214,7 +214,7 @@ export const TRANSFER_MESSAGES = defineMessages({
 /** Reads an error code. Unknown codes from newer versions map to `DHT_ERR_INTERNAL`. */
 export function readErrorCode(reader: BinaryReader): ErrorCode {
   const code = reader.text(64);
-  // Release 0.5.0 has no room for a new key. As with a full disk, nothing was applied, and the detail gives the cause.
+  // The index of a 0.5.0 node is full. As with a full disk, nothing was applied, and the detail gives the cause.
   if (code === 'DHT_ERR_INDEX_FULL') return 'DHT_ERR_DISK_FULL';
   return Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : 'DHT_ERR_INTERNAL';
 }

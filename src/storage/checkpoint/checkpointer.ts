@@ -110,7 +110,7 @@ export class Checkpointer {
     return done;
   }
 
-  /** Deletes the segments that the loaded checkpoint has given up. A full volume may have no room for another one. */
+  /** Deletes the segments that the loaded checkpoint has given up. Another one may not fit on a full volume. */
   deleteLeftovers(): void {
     if (this.#newest.position === 0) return;
     const run = async (): Promise<void> => {

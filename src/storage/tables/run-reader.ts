@@ -53,7 +53,7 @@ export class RunReader {
     this.#source = source;
   }
 
-  /** Answers `request`. */
+  /** Provides the pages for `request`. */
   supply(extent: Extent): void {
     if (this.request !== null) this.#supplied[this.request.level] = { file: this.request.file, extent };
     this.request = null;

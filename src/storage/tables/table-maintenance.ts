@@ -157,7 +157,7 @@ export class TableMaintenance {
     return estimateExtraPages(merge, table.runs, this.#chooseStepPages(merge)) <= this.#directory.countSparePages();
   }
 
-  /** Returns less than 1 if there is no room. */
+  /** Returns less than 1 if there is too little free space. */
   #chooseStepPages({ inputs, output }: Merge): number {
     const sparePages = this.#directory.countSparePages();
     const preferred = chooseFilePages(this.#directory.options, sumBy([...inputs, output], countRunPages), sparePages);
