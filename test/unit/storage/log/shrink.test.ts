@@ -191,7 +191,8 @@ describe('write amplification', () => {
       }
       return fixture.store.durablePosition();
     };
-    expect(await measure(SETTLE_MS)).toBeLessThanOrEqual(await measure(Infinity));
+    // A restart shifts the later rounds, which moves the total by about 1% either way.
+    expect(await measure(SETTLE_MS)).toBeLessThan(1.03 * (await measure(Infinity)));
   });
 
   test('of alternating deletes and writes is zero, and the space returns once they end', async () => {
