@@ -32,6 +32,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/log/segment-usage.ts', TESTS, [
     ['the usage pass misses a concurrent accept', 'usage.keepEntry(entry)', 'entry'],
     ['the usage pass misses staged bodies', 'usage.addBody(at, size)', ''],
+    ['the usage pass takes a gap for absence', 'position >= this.lostRowsEnd && ', ''],
+  ]),
+  ...createMutants('src/storage/log/log-maintenance.ts', TESTS, [
+    ['a second gap protects no newer segments', 'this.#lastLoss?.lostBlocks !== lostBlocks', 'this.#lastLoss === null'],
+    ['a gap keeps every segment', 'usage.lostRowsEnd = this.#findLostRowsEnd()', ''],
   ]),
   ...createMutants(
     'src/storage/log/log-compaction.ts',

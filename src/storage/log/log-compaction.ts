@@ -21,7 +21,7 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import { ALL_POSITIONS } from '../index/key-index.ts';
+import { ALL_POSITIONS, SKIP_GAPS, type EntryVisitor } from '../index/key-index.ts';
 import { parseDamagedBatch, type ParsedRecord } from './damaged-batch.ts';
 import { WindowedReader, WINDOW_BYTES } from './windowed-reader.ts';
 import { verifyInlineBody, type WriteAheadLog } from './write-ahead-log.ts';
@@ -165,13 +165,14 @@ class Compaction {
     const { state, throttle } = this.#deps;
     let next: ObjectKey | null = null;
     let count = 0;
-    await state.index.walk(ALL_POSITIONS, after, (entry) => {
+    const visit: EntryVisitor = (entry) => {
       if (found.covers(entry.bodyAt)) found.add(entry.bodyAt, entry.size, entry.key, entry.bodyId);
       if (found.covers(entry.recordAt)) found.add(entry.recordAt, entry.recordBytes, entry.key, null);
       if (++count < WALK_PAGE_ENTRIES) return 'continue';
       next = entry.key;
       return 'stop';
-    });
+    };
+    await state.index.walk(ALL_POSITIONS, after, visit, { ...SKIP_GAPS, bypassesCache: true });
     await throttle(count * WALKED_ENTRY_COST_BYTES);
     return { next };
   }

@@ -143,6 +143,8 @@ export class LogMaintenance {
   #usage: SegmentUsage;
   /** Segments that must be kept because they contain an unreadable record. */
   readonly #corruptSegments = new Set<number>();
+  /** The log position at which a pass first saw this many lost index blocks. */
+  #lastLoss: { readonly lostBlocks: number; readonly position: number } | null = null;
   /** The duration of the last pass and its checkpoint. */
   #collectionMs = 0;
   /** The log's garbage that the last pass has seen and kept. */
@@ -380,7 +382,7 @@ export class LogMaintenance {
     const measuredPosition = this.#usage.position;
     const costs = log.segments
       .all()
-      .filter(({ number, position }) => position < endPosition && !this.#corruptSegments.has(number))
+      .filter((segment) => segment.position < endPosition && !this.#isKeptByDamage(segment))
       .map((segment) => ({
         segment,
         bytes: Math.min(segment.end ?? Infinity, measuredPosition) - segment.position,
@@ -510,6 +512,7 @@ export class LogMaintenance {
     await waitUnlessStalled(log.commit());
     const garbageBytes = this.#garbageBytes;
     const usage = await measureSegmentUsage(state, log.segments, log.durablePosition, (bytes) => this.#throttle(bytes));
+    if (usage.lostRowsEnd > 0) usage.lostRowsEnd = this.#findLostRowsEnd();
     const obsoleteSegments = usage.listUnreferenced();
     if (!(await this.checkpointer.write({ obsoleteSegments, measuredPosition: usage.position }))) return false;
     this.#usage = usage;
@@ -519,6 +522,19 @@ export class LogMaintenance {
     this.#nextRoundPosition = usage.position + this.#intervalBytes;
     this.#collectionMs = elapsedMs(start, clock.monotonicNow());
     return true;
+  }
+
+  /** A lost row was durable before its loss was found, so it cannot reference what the log has appended since. */
+  #findLostRowsEnd(): number {
+    const { log, state } = this.#deps;
+    const { lostBlocks } = state.index.tables.stats();
+    if (this.#lastLoss?.lostBlocks !== lostBlocks) this.#lastLoss = { lostBlocks, position: log.durablePosition };
+    return this.#lastLoss.position;
+  }
+
+  /** Whether damage keeps the segment from being deleted, so that compacting it would gain nothing. */
+  #isKeptByDamage({ number, position }: Segment): boolean {
+    return this.#corruptSegments.has(number) || position < this.#usage.lostRowsEnd;
   }
 
   /** Compacts the segments and returns the bytes that the next checkpoint will reclaim. */
@@ -541,8 +557,8 @@ export class LogMaintenance {
     const usage = this.#usage;
     return log.segments
       .all()
-      .filter(({ number, end }) => end !== null && end <= usage.position && !this.#corruptSegments.has(number))
-      .filter((segment) => !this.#holdsOnlyPins(segment))
+      .filter(({ end }) => end !== null && end <= usage.position)
+      .filter((segment) => !this.#isKeptByDamage(segment) && !this.#holdsOnlyPins(segment))
       .map((segment) => ({ segment, liveFraction: computeLiveFraction(segment, usage) }))
       .filter(({ liveFraction }) => liveFraction <= maxLiveFraction)
       .sort((a, b) => a.liveFraction - b.liveFraction)

@@ -12,7 +12,7 @@ import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { PinnedShard } from '../bodies/staged-bodies.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { IndexEntry } from '../index/entry-format.ts';
-import { ALL_POSITIONS } from '../index/key-index.ts';
+import { ALL_POSITIONS, type EntryVisitor } from '../index/key-index.ts';
 import type { StoreState } from '../store-state.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log-format.ts';
 import type { LogSegments, Segment } from './log-segments.ts';
@@ -38,6 +38,8 @@ interface SegmentTotals {
 export class SegmentUsage {
   /** Nothing is known about the log from this position on. */
   readonly position: number;
+  /** Lost index rows may reference the log before this position. */
+  lostRowsEnd = 0;
   readonly #segments: LogSegments;
   /** By segment number. */
   readonly #totals = new Map<number, SegmentTotals>();
@@ -71,7 +73,7 @@ export class SegmentUsage {
   listUnreferenced(): readonly Segment[] {
     return this.#segments
       .all()
-      .filter(({ end }) => end !== null && end < this.position)
+      .filter(({ position, end }) => position >= this.lostRowsEnd && end !== null && end < this.position)
       .filter(
         ({ number }) => this.liveBytes(number) === 0 && !this.isPinned(number) && !this.#keptSegments.has(number),
       );
@@ -149,7 +151,8 @@ export class SegmentUsage {
  *
  * @param position - The log's durable position.
  * @param throttle - Awaited with the number of bytes read.
- * @throws DhtError if part of the index cannot be read, so that any segment may be referenced.
+ * @returns After a gap in the index, a usage whose `lostRowsEnd` is infinite.
+ * @throws DhtError on a disk error.
  */
 export async function measureSegmentUsage(
   state: StoreState,
@@ -159,17 +162,19 @@ export async function measureSegmentUsage(
 ): Promise<SegmentUsage> {
   const { index } = state;
   const usage = new SegmentUsage(segments, position);
+  const onGap = (): void => void (usage.lostRowsEnd = Infinity);
   index.onWrite = (entry) => usage.keepEntry(entry);
   try {
     let after: ObjectKey | null = null;
     for (let result = 'stopped'; result === 'stopped';) {
       let rows = 0;
-      result = await index.walk(ALL_POSITIONS, after, (entry) => {
+      const visit: EntryVisitor = (entry) => {
         usage.addEntry(entry, entry.rowBytes);
         if (++rows < ROWS_PER_THROTTLE) return 'continue';
         after = entry.key;
         return 'stop';
-      });
+      };
+      result = await index.walk(ALL_POSITIONS, after, visit, { bypassesCache: true, onGap });
       await throttle(rows * INDEX_ROW_BYTES);
     }
   } finally {

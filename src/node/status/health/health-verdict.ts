@@ -493,7 +493,7 @@ function checkIndexGaps(cluster: Cluster): HealthCause | null {
     (nodes) => ({
       summary:
         `${formatSubject(cluster.names, nodes, 'has', 'have')} lost part of the index. ` +
-        'Some keys and listings may fail, and the log may stop shrinking.',
+        'Some keys and listings may fail, and older data may keep its space when deleted.',
       nextStep: `Check the disk, and keep its data. ${remedy} See docs/operations/salvage.md.`,
     }),
   );

@@ -7,6 +7,7 @@ import { measureSegmentUsage } from '../../../../src/storage/log/segment-usage.t
 import { WriteAheadLog } from '../../../../src/storage/log/write-ahead-log.ts';
 import { StoreState } from '../../../../src/storage/store-state.ts';
 import { LsmTable } from '../../../../src/storage/tables/lsm-table.ts';
+import { PageCache } from '../../../../src/storage/tables/page-cache.ts';
 import { TableSet } from '../../../../src/storage/tables/table-set.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import { assignSlot, putShard, SHARD_OPTIONS, SLOT } from '../shard-fixture.ts';
@@ -192,6 +193,38 @@ test.each(['staged', 'accepted', 'discarded'])(
     expect(usage.listUnreferenced().map(({ number }) => number)).toEqual([2, 3]);
   },
 );
+
+test('after index blocks are lost, the log stays bounded and keeps what their rows may reference', async () => {
+  // The cache would hide the damage.
+  jest.spyOn(PageCache.prototype, 'insert').mockReturnValue();
+  const disk = createTestDisk('gap');
+  const maintenance = { ...storeOptions.maintenance, checkpointBytes: 4096 };
+  const store = await openStoreOrThrow(disk.boot(), { ...TINY_INDEX, segmentBytes: 1024, maintenance });
+  // A row with such a name fills its block.
+  const formatName = (n: number): string => `name-${n}`.padEnd(150, '.');
+  const findFiles = (pathPart: string, text = ''): [string, Buffer][] =>
+    [...disk.snapshot(pathPart)].filter(([, bytes]) => bytes.includes(text));
+  let hlc = 1;
+  const overwrite = async (n: number, count: number): Promise<void> => {
+    for (let i = 0; i < count; i++) await put(store, n, ++hlc, formatName(n)).then(tick);
+  };
+  for (const n of [1, 3, 5, 7]) await overwrite(n, 1);
+  const neededSegments: string[] = [];
+  for (const n of [2, 4]) {
+    const name = formatName(n);
+    await overwrite(n, 1);
+    await checkpoint(store);
+    neededSegments.push(...findFiles('.seg', name).map(([path]) => path));
+    for (const [path, bytes] of findFiles('/index/', name)) disk.flipBit(path, bytes.indexOf(name), 0);
+    await store.verifyCheckpoints(() => Promise.resolve());
+    expect(store.hasIndexGap).toBe(true);
+    await overwrite(7, 20);
+    const segmentCount = findFiles('.seg').length;
+    await overwrite(7, 60);
+    expect(findFiles('.seg').length).toBeLessThan(segmentCount + 10);
+    expect(findFiles('.seg').map(([path]) => path)).toEqual(expect.arrayContaining(neededSegments));
+  }
+});
 
 describe('the memtables stay bounded', () => {
   test('while writers outpace a flush', async () => {
