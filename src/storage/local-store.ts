@@ -326,6 +326,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         keyBits: identity.keyBits,
         salt,
         memtableBytesMax: space.fitSegmentBytes(getMemtableLimit(options)),
+        memtableBudgetBytes: getMemtableLimit(options),
       },
       recovered.checkpoint,
     );
@@ -344,6 +345,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         onCorruption: deps.onCorruption,
         onBodyDamaged: (bodyId) => deps.onBodyDamaged?.(bodyId),
         onInventoryComplete: () => deps.onInventoryComplete?.(),
+        checkBacklog: () => this.#maintenance.checkpointer.checkBacklog('replica'),
         clearTornWrite: () => this.#updateIdentity({ hasTornWrite: undefined }),
         mayHaveShards: () => this.#identity.isCoded === true && (options.rules?.keepPrevious ?? true),
         readLog: (position, length) => this.#log.read(position, length),
@@ -790,7 +792,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   checkCapacity(_key: ObjectKey, source: WriteOrigin): DhtError | null {
-    return this.#spaceGuard.checkCapacity(source);
+    return this.#checkSpace(source);
+  }
+
+  #checkSpace(origin: WriteOrigin): DhtError | null {
+    return this.#spaceGuard.checkCapacity(origin) ?? this.#maintenance.checkpointer.checkBacklog(origin);
   }
 
   /** Whether part of the index is known to be lost in both copies. Requests that need it fail. */
@@ -1105,7 +1111,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     check: BodyCheck,
     origin: WriteOrigin = 'replica',
   ): Promise<BodyWriter | 'busy'> {
-    const rejection = this.#spaceGuard.checkCapacity(origin);
+    const rejection = this.#checkSpace(origin);
     if (rejection !== null) return Promise.reject(rejection);
     const minFreeBytes = this.#spaceGuard.getMinFreeBytes(origin);
     return this.#runWithReserve(origin, () => this.#bodies.openWriter(key, bodyId, check, minFreeBytes));
@@ -1258,9 +1264,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     affectedKeys: ObjectKey | 'all' | 'none',
     origin: WriteOrigin = 'replica',
   ): void {
-    const isLimited = record.kind === 'promise' || record.kind === 'accept' || record.kind === 'stage';
-    const rejection =
-      this.#log.failure ?? (isLimited ? this.#admitRecord(record.key, body?.length ?? 0, origin) : null);
+    const rejection = this.#log.failure ?? this.#admitRecord(record, body?.length ?? 0, origin);
     if (rejection !== null) throw rejection;
     checkBounds(record);
     this.#state.prepare(record);
@@ -1281,16 +1285,20 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /**
-   * Admission control. A nearly full volume rejects bodies. While the log is blocked on disk space,
-   * promises, accepts and staged bodies are all rejected.
+   * Admission control. A nearly full volume rejects bodies. While the log is blocked on disk space, or the
+   * memtables on a flush, promises, accepts and staged bodies are all rejected.
    */
   #checkAdmission(hasData: boolean, origin: WriteOrigin): DhtError | null {
     if (this.#spaceGuard.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log');
-    return hasData ? this.#spaceGuard.checkCapacity(origin) : null;
+    return hasData ? this.#checkSpace(origin) : this.#maintenance.checkpointer.checkBacklog('frees-space');
   }
 
   /** System records are few, and revoking access must work on any volume. */
-  #admitRecord(key: ObjectKey, bodyBytes: number, origin: WriteOrigin): DhtError | null {
+  #admitRecord(record: LogRecord, bodyBytes: number, origin: WriteOrigin): DhtError | null {
+    if (record.kind === 'drop-registers' || record.kind === 'drop-discarded' || record.kind === 'purge')
+      return this.#maintenance.checkpointer.checkBacklog('frees-space');
+    if (record.kind !== 'promise' && record.kind !== 'accept' && record.kind !== 'stage') return null;
+    const { key } = record;
     const isCopy =
       origin === 'frees-space' && bodyBytes > 0 && getKeyPosition(key, this.#options.keyBits) !== SYSTEM_POSITION;
     return this.#checkAdmission(bodyBytes > 0, origin) ?? (isCopy ? this.#spaceGuard.admitCopy(bodyBytes) : null);

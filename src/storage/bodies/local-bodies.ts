@@ -12,6 +12,7 @@
  */
 import { LRUCache } from 'lru-cache';
 import { getShardSize, isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
+import type { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
@@ -65,6 +66,8 @@ export interface LocalBodiesDeps extends Pick<BodyInventoryDeps, 'random' | 'onI
   readonly onBodyDamaged: (bodyId: BodyId) => void;
   /** See `BodyFilesDeps`. */
   readonly mayHaveShards: () => boolean;
+  /** Returns an error while the index cannot take further changes. */
+  readonly checkBacklog: () => DhtError | null;
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
   /**
    * Appends a log record stating that the body file is at its final path. Resolves when the record is durable, or at
@@ -161,7 +164,12 @@ export class LocalBodies {
   }
 
   #createInventory(options: LocalBodiesOptions): BodyInventory {
-    const onMissing = (key: ObjectKey | null, bodyId: BodyId): void => this.#markFileMissing(key, bodyId, 'body');
+    const onMissing = (key: ObjectKey | null, bodyId: BodyId): void => {
+      // The body stays unconfirmed, and the inventory tries again.
+      const rejection = this.#deps.checkBacklog();
+      if (rejection !== null) throw rejection;
+      this.#markFileMissing(key, bodyId, 'body');
+    };
     const onUnreadable = (key: ObjectKey | null, bodyId: BodyId): void => {
       this.inventory.recordDamage();
       if (key === null) this.#addMark(bodyId, CORRUPT);

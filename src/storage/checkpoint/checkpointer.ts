@@ -1,6 +1,7 @@
 /**
  * Writes checkpoints, one at a time. One is due when the memtables are full or the log has grown, which bounds both
  * memory and the replay after a crash, whatever the number of keys. Writers wait if checkpoints or merges fall behind.
+ * While checkpoints fail, waiting could last forever, so changes are rejected once the memtables reach a limit.
  *
  * Source: protocol#checkpoints.
  */
@@ -13,6 +14,7 @@ import { isOutOfSpace, isTransientDiskError } from '../bodies/disk-errors.ts';
 import { parseSegmentName } from '../log/log-format.ts';
 import type { Segment } from '../log/log-segments.ts';
 import type { WriteAheadLog } from '../log/write-ahead-log.ts';
+import type { WriteOrigin } from '../register-store.ts';
 import type { StoreState } from '../store-state.ts';
 import type { SpaceGuard } from '../volume/space-guard.ts';
 import {
@@ -41,7 +43,10 @@ export interface CheckpointerOptions extends CheckpointWriterOptions {
   readonly directory: string;
   /** See `LogMaintenanceTuning`. */
   readonly checkpointBytes: number;
+  /** The size at which the memtables are flushed. It is below `memtableBudgetBytes` on a small volume. */
   readonly memtableBytesMax: number;
+  /** The memory for one generation of memtables. */
+  readonly memtableBudgetBytes: number;
 }
 
 type Collection = Pick<CheckpointRequest, 'obsoleteSegments' | 'measuredPosition'>;
@@ -52,6 +57,8 @@ const GROWTH_FRACTION = 1 / 4;
 const MIN_GROWTH_FRACTION = 1 / 16;
 /** Every index file has a twin. */
 const COPIES = 2;
+/** Limits while checkpoints fail, in memtable budgets. The rest is left to deletes, which may make a checkpoint fit. */
+const MAX_BACKLOG = { data: 3, any: 4 };
 
 export class Checkpointer {
   count = 0;
@@ -64,6 +71,8 @@ export class Checkpointer {
   #queuedCount = 0;
   /** After a failure, none is due before the log has reached this position. */
   #retryPosition = 0;
+  /** Why the last checkpoint has failed or could not start. */
+  #obstacle: 'space' | 'resources' | null = null;
   #isClosed = false;
 
   constructor(deps: CheckpointerDeps, options: CheckpointerOptions, newest: Checkpoint | null) {
@@ -79,7 +88,37 @@ export class Checkpointer {
 
   get isDue(): boolean {
     if (this.#queuedCount > 0 || this.#deps.log.durablePosition < this.#retryPosition) return false;
-    return this.#isMemtableFull || this.growthBytes >= this.#options.checkpointBytes * GROWTH_FRACTION;
+    const { checkpointBytes, memtableBytesMax } = this.#options;
+    const { unflushedBytes } = this.#deps.state.index.tables;
+    return unflushedBytes >= memtableBytesMax || this.growthBytes >= checkpointBytes * GROWTH_FRACTION;
+  }
+
+  /** Whether `checkBacklog` rejects changes, or will if the checkpoint in progress fails. */
+  get hasBacklog(): boolean {
+    return this.#exceedsBudgets(MAX_BACKLOG.data);
+  }
+
+  /** Whether a backlog remains, and no checkpoint is in progress. */
+  get needsRetry(): boolean {
+    return this.#queuedCount === 0 && this.hasBacklog;
+  }
+
+  #exceedsBudgets(count: number): boolean {
+    return this.#deps.state.index.tables.unflushedBytes >= count * this.#options.memtableBudgetBytes;
+  }
+
+  /** Returns DHT_ERR_DISK_FULL or DHT_ERR_OVERLOADED if the memtables have no room for the change, or else null. */
+  checkBacklog(origin: WriteOrigin): DhtError | null {
+    if (this.#obstacle === null) return null;
+    if (!this.#exceedsBudgets(origin === 'frees-space' ? MAX_BACKLOG.any : MAX_BACKLOG.data)) return null;
+    return this.#obstacle === 'space'
+      ? new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the index')
+      : new DhtError('DHT_ERR_OVERLOADED', 'the index cannot be flushed');
+  }
+
+  /** Records that a due checkpoint does not fit on the volume. */
+  postpone(): void {
+    this.#obstacle = 'space';
   }
 
   get #isMemtableFull(): boolean {
@@ -106,7 +145,10 @@ export class Checkpointer {
     this.#queuedCount++;
     const done = this.#queue.then(() => this.#writeNow(collection));
     const dequeue = (): void => void this.#queuedCount--;
-    this.#queue = done.then(dequeue, dequeue);
+    this.#queue = done.then(dequeue, (error: unknown) => {
+      this.#obstacle = isOutOfSpace(error) ? 'space' : 'resources';
+      dequeue();
+    });
     return done;
   }
 
@@ -160,6 +202,7 @@ export class Checkpointer {
     });
     if (checkpoint === null) return false;
     this.#newest = checkpoint;
+    this.#obstacle = null;
     this.count++;
     this.lastDurationMs = elapsedMs(start, clock.monotonicNow());
     if (collection.obsoleteSegments.length > 0 || this.count === 1)

@@ -116,9 +116,12 @@ const RECLAIM_COPY_FACTOR = 4;
 /** A shrink round ends after this many passes in a row that remove nothing. The active segment needs two. */
 const MAX_PASSES_WITHOUT_REMOVAL = 3;
 
+/** A backlog stops the writes that would otherwise cause the next checkpoint. */
+const BACKLOG_RETRY_MS = 5_000;
+
 const NO_OP = { kind: 'drop-registers', keys: [] } as const;
 
-/** Aborts a round when the store is closing. */
+/** Aborts a round when the store is closing, or the memtables cannot take its moves. */
 class AbortedError extends Error {}
 /** Aborts a compaction when other writers have taken the space that it planned with. */
 class OutOfHeadroomError extends Error {}
@@ -133,6 +136,7 @@ export class LogMaintenance {
   /** The end of the last round under pressure, or the start of the pressure. */
   #lastReclaim: { readonly position: number; readonly at: MonotonicMs } | null = null;
   #shrinkTimer: Timer | null = null;
+  #backlogTimer: Timer | null = null;
   /** Whether a shrink round is running or was interrupted. */
   #isShrinkUnfinished = false;
   /** The segments that the last shrink round had to keep for their pins (C9). */
@@ -206,12 +210,24 @@ export class LogMaintenance {
     this.#scheduleShrink();
     if (this.#deps.log.durablePosition >= this.#nextRoundPosition) this.#startRound(() => this.#runRound());
     if (this.checkpointer.isDue) this.#startCheckpoint();
+    this.#scheduleBacklogRetry();
+  }
+
+  #scheduleBacklogRetry(): void {
+    if (this.#backlogTimer !== null || this.#isStopping || !this.checkpointer.hasBacklog) return;
+    this.#backlogTimer = this.#deps.clock.after(BACKLOG_RETRY_MS, () => {
+      this.#backlogTimer = null;
+      if (this.#deps.log.failure !== null) return;
+      if (this.checkpointer.needsRetry) this.#startCheckpoint();
+      this.#scheduleBacklogRetry();
+    });
   }
 
   /** Uses the ballast if necessary, because larger memtables would never fit, and then nothing could be freed. */
   #startCheckpoint(): void {
     const { freeBytes, ballastBytes } = this.#deps.space;
     if (this.#canCheckpoint(freeBytes)) return this.checkpointer.request();
+    this.checkpointer.postpone();
     if (this.#isReleasingBallast || this.#isStopping || !this.#canCheckpoint(freeBytes + ballastBytes)) return;
     this.#isReleasingBallast = true;
     void this.#releaseBallastUntil((bytes) => this.#isStopping || this.#canCheckpoint(bytes)).then(() => {
@@ -256,6 +272,7 @@ export class LogMaintenance {
   async close(): Promise<void> {
     this.#isStopping = true;
     this.#shrinkTimer?.cancel();
+    this.#backlogTimer?.cancel();
     this.#pendingDelay?.timer?.cancel();
     this.#pendingDelay?.stop();
     await this.#task;
@@ -541,8 +558,13 @@ export class LogMaintenance {
   async #compact(segments: readonly Segment[], throttle: (bytes: number) => Promise<void>): Promise<number> {
     const { log, state, clock, onCorruption } = this.#deps;
     const liveSegments = segments.filter(({ number }) => this.#usage.liveBytes(number) > 0);
+    const pace = async (bytes: number): Promise<void> => {
+      await throttle(bytes);
+      if (this.checkpointer.checkBacklog('replica') !== null) throw new AbortedError();
+    };
+    const isBehind = (): boolean => this.#isOversized();
     const { copiedBytes, corruptSegments: corrupt } = await compactSegments(
-      { log, state, onCorruption, now: () => clock.monotonicNow(), throttle, isBehind: () => this.#isOversized() },
+      { log, state, onCorruption, now: () => clock.monotonicNow(), throttle: pace, isBehind },
       liveSegments,
     );
     this.#copiedBytes += copiedBytes;

@@ -79,10 +79,14 @@ export class TableSet {
     return sumBy(this.#catalog.tables, ({ active }) => active.memoryBytes);
   }
 
+  /** Of the active and the frozen memtables. */
+  get unflushedBytes(): number {
+    return sumBy(this.#catalog.tables, ({ memtables }) => sumBy(memtables, (memtable) => memtable.memoryBytes));
+  }
+
   /** Of the cache and all memtables. */
   get memoryBytes(): number {
-    const measure = ({ memtables }: LsmTable): number => sumBy(memtables, (memtable) => memtable.memoryBytes);
-    return this.#directory.cache.memoryBytes + sumBy(this.#catalog.tables, measure);
+    return this.#directory.cache.memoryBytes + this.unflushedBytes;
   }
 
   /** Of both copies of the committed files. */
