@@ -16,8 +16,8 @@
  *
  * A nearly full volume rejects client writes, so its log would never grow by `checkpointBytes`, and deleted inline
  * bodies would stay forever. Under such pressure, rounds also start after any growth (`onSpacePressure`), and compact
- * every segment that yields a gain, a few at a time. A round that runs out of space is aborted and retried later. Any
- * other disk error is fatal.
+ * every segment that yields a gain, a few at a time. A round that runs out of space or fails to read is aborted and
+ * retried later. Any other failed write is fatal.
  *
  * Cost: the interval between rounds is at least the size of the key table, so passes read no more than the log
  * grows. Compaction copies at most one byte per byte reclaimed, or 32 after deletes or
@@ -26,6 +26,7 @@
  *
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Timer } from '../../common/ports/clock.ts';
@@ -125,6 +126,8 @@ const NO_OP = { kind: 'drop-registers', keys: [] } as const;
 class AbortedError extends Error {}
 /** Aborts a compaction when other writers have taken the space that it planned with. */
 class OutOfHeadroomError extends Error {}
+/** Aborts a round that cannot read the index or the log. Unlike a failed write, that leaves nothing undefined. */
+class ReadFailedError extends Error {}
 
 export class LogMaintenance {
   readonly #deps: LogMaintenanceDeps;
@@ -292,7 +295,11 @@ export class LogMaintenance {
     } catch (error) {
       if (error instanceof AbortedError) return;
       this.#nextRoundPosition = this.#deps.log.durablePosition + this.#intervalBytes * RETRY_FRACTION;
-      await this.checkpointer.handleError(error);
+      if (!(error instanceof ReadFailedError)) await this.checkpointer.handleError(error);
+      else if (this.#deps.log.failure === null)
+        this.#deps.operatorLog.warn('Failed to compact the log; it keeps growing until a retry succeeds', {
+          detail: String(error.cause),
+        });
     }
   }
 
@@ -528,7 +535,9 @@ export class LogMaintenance {
     const start = clock.monotonicNow();
     await waitUnlessStalled(log.commit());
     const garbageBytes = this.#garbageBytes;
-    const usage = await measureSegmentUsage(state, log.segments, log.durablePosition, (bytes) => this.#throttle(bytes));
+    const usage = await measureSegmentUsage(state, log.segments, log.durablePosition, (bytes) =>
+      this.#throttle(bytes),
+    ).catch(throwReadFailure);
     if (usage.lostRowsEnd > 0) usage.lostRowsEnd = this.#findLostRowsEnd();
     const obsoleteSegments = usage.listUnreferenced();
     if (!(await this.checkpointer.write({ obsoleteSegments, measuredPosition: usage.position }))) return false;
@@ -566,7 +575,7 @@ export class LogMaintenance {
     const { copiedBytes, corruptSegments: corrupt } = await compactSegments(
       { log, state, onCorruption, now: () => clock.monotonicNow(), throttle: pace, isBehind },
       liveSegments,
-    );
+    ).catch(throwReadFailure);
     this.#copiedBytes += copiedBytes;
     this.#compactedSegments += liveSegments.length;
     for (const number of corrupt) this.#corruptSegments.add(number);
@@ -626,6 +635,11 @@ export class LogMaintenance {
     });
     this.#pendingDelay = null;
   }
+}
+
+/** For a step that writes only to the log, which reports its own failure. An error without a code is not the disk's. */
+function throwReadFailure(error: unknown): never {
+  throw getErrnoCode(error) === undefined ? error : new ReadFailedError('read failed', { cause: error });
 }
 
 function sumSegmentBytes(closedSegments: readonly Segment[]): number {

@@ -11,6 +11,7 @@ import {
   bodyId,
   buildKeyAt,
   buildLiveRecord,
+  createSmallLogOptions,
   openStore,
   openStoreOrThrow,
   storeOptions,
@@ -153,4 +154,21 @@ describe('while flushes fail, the memtables stay bounded', () => {
     await runInventory();
     expect(totals.missingBodies).toBe(KEY_COUNT);
   });
+});
+
+test.each(['/index/', '.seg'])('a failed read of %s only postpones compaction', async (pathFilter) => {
+  const { disk, store: first } = await createFilled({ ...OPTIONS, segmentBytes: 4096 });
+  for (let n = 1; n <= KEY_COUNT; n++) if (n % 4 > 0) await remove(first, n);
+  await first.close();
+  const failures: unknown[] = [];
+  const options = { ...OPTIONS, ...createSmallLogOptions(20_000) };
+  const store = await openStoreOrThrow(disk.boot(), options, { onFailure: (error) => failures.push(error) });
+  await waitTicks(20);
+  disk.failNext('read', 'ESTALE', 0, pathFilter);
+  await store.saveCaughtUpRanges(1, new Set());
+  await waitTicks(20);
+  expect([disk.faultCount(), failures]).toEqual([1, []]);
+  await changeKeys(1000, (n) => put(store, n));
+  await waitTicks(20);
+  expect(store.maintenanceStats().compactedSegments).toBeGreaterThan(0);
 });
