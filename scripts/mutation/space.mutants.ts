@@ -88,6 +88,14 @@ export const MUTANTS: readonly Mutant[] = [
     [['pressure compacts only sparse segments', 'RECLAIM_LIVE_FRACTION = 0.97', 'RECLAIM_LIVE_FRACTION = 0.5']],
   ),
   ...createMutants(
+    'src/storage/log/log-maintenance.ts',
+    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    [
+      ['deletes outpace compaction and merges', 'MAX_SCARCITY_DELAY_MS = 400', 'MAX_SCARCITY_DELAY_MS = 0'],
+      ['no space is kept for tombstones', 'TOMBSTONE_GROWTH_FACTOR = 3 / 2', 'TOMBSTONE_GROWTH_FACTOR = 0'],
+    ],
+  ),
+  ...createMutants(
     'src/storage/store-recovery.ts',
     ['test/unit/storage/log/shrink.test.ts'],
     [['an upgrade forgets the deleted bytes', 'start?.debt === null', 'false']],

@@ -1236,7 +1236,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#bodies.unlinkUnreferenced(this.#options.unlinkBeforeSync ? Promise.resolve() : commitPromise);
     if (record.kind === 'adopt-layout') this.#dropDiscarded();
     if (this.#options.resolveBeforeSync) return Promise.resolve();
-    const backpressure = listRecordKeys(record).length > 0 ? this.#maintenance.checkpointer.getBackpressure() : null;
+    const backpressure = listRecordKeys(record).length > 0 ? this.#maintenance.getBackpressure() : null;
     return backpressure === null ? commitPromise : commitPromise.then(() => backpressure);
   }
 

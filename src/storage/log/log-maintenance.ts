@@ -16,8 +16,8 @@
  *
  * A nearly full volume rejects client writes, so its log would never grow by `checkpointBytes`, and deleted inline
  * bodies would stay forever. Under such pressure, rounds also start after any growth (`onSpacePressure`), and compact
- * every segment that yields a gain, a few at a time. A round that runs out of space or fails to read is aborted and
- * retried later. Any other failed write is fatal.
+ * every segment that yields a gain, a few at a time. Changes are slowed if they outpace that. A round that runs out of
+ * space or fails to read is aborted and retried later. Any other failed write is fatal.
  *
  * Cost: the interval between rounds is at least the size of the key table, so passes read no more than the log
  * grows. Compaction copies at most one byte per byte reclaimed, or 32 after deletes or
@@ -29,6 +29,7 @@
 import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import { Checkpointer, type CheckpointerDeps, type CheckpointerOptions } from '../checkpoint/checkpointer.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint-writer.ts';
@@ -96,7 +97,7 @@ const RECLAIM_PAUSE_MS = 5_000;
 const RECLAIM_PAUSE_FACTOR = 10;
 /** The factor instead while the new garbage is below this fraction of what a pass reads. */
 const LOW_YIELD = { pauseFactor: 200, fraction: 1 / 256 };
-/** The pause ends early once the log has grown by this fraction of the free space. */
+/** The pause ends early once the log and the index have grown by this fraction of the free space. */
 const RECLAIM_GROWTH_FRACTION = 1 / 4;
 /** Compaction frees nothing until the next checkpoint, so its copies may take only this fraction of the free space. */
 const MAX_COPY_FRACTION = 1 / 2;
@@ -108,6 +109,12 @@ const DELETION_LOG_FACTOR = 4;
 const FLUSH_SEGMENTS = 2;
 /** A delete adds index rows and log records at once. They pile up to about this fraction of the index. */
 const BACKLOG_FRACTION = 1 / 2;
+/** Deleting a version leaves two tombstones. With their records, they add up to this multiple of its index rows. */
+const TOMBSTONE_GROWTH_FACTOR = 3 / 2;
+/** Changes are slowed once less than this multiple of the space that a checkpoint and a merge need is left. */
+const SCARCITY_FACTOR = 3;
+/** The longest that a change then waits for compaction and merges. It is far below the request timeouts. */
+const MAX_SCARCITY_DELAY_MS = 400;
 /** After deletes and under pressure, the index is merged if this fraction of it is obsolete. */
 const OBSOLETE_ROW_FRACTION = 1 / 32;
 /** Under pressure, segments with at most this live fraction are compacted. */
@@ -136,8 +143,11 @@ export class LogMaintenance {
   /** Log position at which the next round is due. */
   #nextRoundPosition: number;
   #task: Promise<void> | null = null;
-  /** The end of the last round under pressure, or the start of the pressure. */
-  #lastReclaim: { readonly position: number; readonly at: MonotonicMs } | null = null;
+  /** The end of the last round under pressure, or the start of the pressure. `bytes` is `#usedBytes`. */
+  #lastReclaim: { readonly bytes: number; readonly at: MonotonicMs } | null = null;
+  /** As of the last sample under pressure: the `#usedBytes` that would fill the volume, and the margin to keep. */
+  #limit = { bytes: Infinity, marginBytes: 1 };
+  readonly #sleeper: Sleeper;
   #shrinkTimer: Timer | null = null;
   #backlogTimer: Timer | null = null;
   /** Whether a shrink round is running or was interrupted. */
@@ -165,6 +175,7 @@ export class LogMaintenance {
     this.#deps = deps;
     this.#options = options;
     this.checkpointer = new Checkpointer(deps, options, checkpoint);
+    this.#sleeper = new Sleeper(deps.clock);
     this.#usage = new SegmentUsage(deps.log.segments);
     this.#nextRoundPosition = (checkpoint?.measuredPosition ?? 0) + this.#intervalBytes;
     deps.state.debt.recentBytes = deps.state.debt.bytes;
@@ -201,7 +212,10 @@ export class LogMaintenance {
   estimateBacklogBytes(): number {
     const { tables, totals } = this.#deps.state.index;
     const deletableFraction = 1 - totals.tombstones / Math.max(1, totals.registers);
-    return BACKLOG_FRACTION * deletableFraction * this.#indexBytes + tables.estimateMergeBytes();
+    // With long names and tiny bodies, the tombstones take more space than the objects did.
+    const growthBytes = TOMBSTONE_GROWTH_FACTOR * this.#indexBytes - totals.logBytes;
+    const bytes = Math.max(BACKLOG_FRACTION * this.#indexBytes, growthBytes);
+    return deletableFraction * bytes + tables.estimateMergeBytes();
   }
 
   estimateDeletionBytes(): number {
@@ -213,7 +227,21 @@ export class LogMaintenance {
     this.#scheduleShrink();
     if (this.#deps.log.durablePosition >= this.#nextRoundPosition) this.#startRound(() => this.#runRound());
     if (this.checkpointer.isDue) this.#startCheckpoint();
+    if (this.#scarcity > 0 && this.#hasOutgrownPause()) this.#startReclaim();
     this.#scheduleBacklogRetry();
+  }
+
+  /**
+   * Returns what a writer must wait for after its change, or null. Never rejects.
+   *
+   * Deletes take space before they free any. If they took the last of it, nothing could be freed again.
+   */
+  getBackpressure(): Promise<void> | null {
+    const backpressure = this.checkpointer.getBackpressure();
+    const scarcity = this.#scarcity;
+    if (backpressure !== null || scarcity === 0) return backpressure;
+    const work = Promise.all([this.#task, this.#deps.state.index.tables.whenIdle()]);
+    return this.#sleeper.withTimeout(work, scarcity * MAX_SCARCITY_DELAY_MS).then(() => undefined);
   }
 
   #scheduleBacklogRetry(): void {
@@ -241,14 +269,20 @@ export class LogMaintenance {
 
   /** Starts a round if it may free space. Called periodically while the volume is short of space. */
   onSpacePressure(): void {
+    const { clock, space, state } = this.#deps;
+    const neededBytes = this.estimateHeadroomBytes() + state.index.tables.estimateMergeBytes();
+    const bytes = this.#usedBytes + space.freeBytes + space.ballastBytes;
+    this.#limit = { bytes, marginBytes: SCARCITY_FACTOR * neededBytes };
+    if (this.#task === null && this.#isReclaimDue()) this.#startReclaim();
+    this.#lastReclaim ??= { bytes: this.#usedBytes, at: clock.monotonicNow() };
+  }
+
+  #startReclaim(): void {
     const { log, clock } = this.#deps;
     if (this.#task !== null || this.#isStopping || log.failure !== null) return;
-    const isDue = this.#isReclaimDue();
-    this.#lastReclaim ??= { position: log.durablePosition, at: clock.monotonicNow() };
-    if (!isDue) return;
     this.#task = this.#runAndHandleErrors(() => this.#reclaimSpace()).finally(() => {
       this.#task = null;
-      this.#lastReclaim = { position: log.durablePosition, at: clock.monotonicNow() };
+      this.#lastReclaim = { bytes: this.#usedBytes, at: clock.monotonicNow() };
     });
   }
 
@@ -276,6 +310,7 @@ export class LogMaintenance {
     this.#isStopping = true;
     this.#shrinkTimer?.cancel();
     this.#backlogTimer?.cancel();
+    this.#sleeper.stop();
     this.#pendingDelay?.timer?.cancel();
     this.#pendingDelay?.stop();
     await this.#task;
@@ -327,6 +362,17 @@ export class LogMaintenance {
   get #indexBytes(): number {
     const { tables } = this.#deps.state.index;
     return tables.diskBytes + tables.estimateFlushBytes();
+  }
+
+  get #usedBytes(): number {
+    return this.#deps.log.bytes + this.#indexBytes;
+  }
+
+  /** The fraction of the margin that is used up, from 0 to 1. */
+  get #scarcity(): number {
+    if (!this.#deps.space.isUnderPressure) return 0;
+    const { bytes, marginBytes } = this.#limit;
+    return Math.min(1, Math.max(0, 1 - (bytes - this.#usedBytes) / marginBytes));
   }
 
   get #garbageBytes(): number {
@@ -447,12 +493,17 @@ export class LogMaintenance {
     return freeBytes * MAX_RECLAIM_FRACTION > this.#checkpointBytes;
   }
 
+  /** Only a store that is about to need the ballast anyway justifies releasing it for a checkpoint. */
+  #hasOutgrownPause(): boolean {
+    const { freeBytes, ballastBytes } = this.#deps.space;
+    const growthBytes = this.#usedBytes - (this.#lastReclaim?.bytes ?? Infinity);
+    return growthBytes > freeBytes * RECLAIM_GROWTH_FRACTION && this.#canCheckpoint(freeBytes + ballastBytes);
+  }
+
   #isReclaimDue(): boolean {
     const { log, clock, space } = this.#deps;
     if (this.#lastReclaim === null) return this.#canCheckpoint(space.freeBytes);
-    // Only a log that is about to need the ballast anyway justifies releasing it for a checkpoint.
-    if (log.durablePosition - this.#lastReclaim.position > space.freeBytes * RECLAIM_GROWTH_FRACTION)
-      return this.#canCheckpoint(space.freeBytes + space.ballastBytes);
+    if (this.#hasOutgrownPause()) return true;
     const canCompact = this.#planReclaim(space.freeBytes + space.ballastBytes).length > 0;
     const hasGarbage = this.#garbageBytes - this.#measuredGarbageBytes >= LOW_YIELD.fraction * this.#collectionBytes;
     const pauseFactor = canCompact || hasGarbage ? RECLAIM_PAUSE_FACTOR : LOW_YIELD.pauseFactor;

@@ -3,6 +3,7 @@
  * space is freed. The ballast is a file that reserves space; the store deletes it when the volume is full.
  */
 import { describe, expect, jest, test } from '@jest/globals';
+import pMap from 'p-map';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { SimDisk, type SimDiskOperation } from '../../../simulation/harness/sim-disk.ts';
@@ -485,6 +486,45 @@ describe('a volume that is full of small objects', () => {
     }
     await pass(60);
     expect(store.spaceView()).toMatchObject({ level: 'ample', lastRejection: null });
+  });
+
+  test.each([
+    { nameBytes: 1000, bodyBytes: 10 },
+    { nameBytes: 200, bodyBytes: 500 },
+  ])('survives the deletion of all versions at full speed, with %j', async ({ nameBytes, bodyBytes }) => {
+    const clock = createTestClock();
+    const disk = createDisk(12 * MIB);
+    const maintenance = { ...storeOptions.maintenance, checkpointBytes: 256 * MIB, bytesPerSecond: 4 * MIB };
+    const space = { ...storeOptions.space, ballastBytes: 256 * 1024, ballastChunkBytes: 64 * 1024 };
+    const tables = { blockBytes: 4096, fileBytes: MIB, mergeWidth: 8 };
+    const store = await openStoreOrThrow(disk.boot(), { maintenance, space, tables }, { clock });
+    const random = createTestRandom('names');
+    const pass = async (ms: number): Promise<void> => {
+      clock.advance(ms);
+      await new Promise(setImmediate);
+    };
+    const names: string[] = [];
+    while (store.spaceView().level !== 'full') {
+      const n = names.push(random.hex(nameBytes / 2));
+      const [key, name] = [buildKeyAt(n * 1000), names[n - 1] ?? ''];
+      void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bodyBytes) });
+      await store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bodyBytes));
+      if (n % 10 === 0) await pass(1000);
+    }
+    let [deleted, hlc] = [0, 1e6];
+    // As in a versioned bucket, a deletion changes the head twice, and leaves a tombstone for the version's row.
+    const deleteVersion = async (name: string, i: number): Promise<void> => {
+      for (const suffix of [0, 1, 0]) {
+        const [key, version] = [buildKeyAt((i + 1) * 1000, suffix), ballot(++hlc)];
+        await store.promise(key, `${suffix}${name}`, version, null);
+        await store.accept(key, suffix === 0 ? name : `row${name}`, version, tombstone(version));
+        await new Promise<void>((resolve) => void clock.after(10, resolve));
+      }
+      deleted++;
+    };
+    pMap(names, deleteVersion, { concurrency: 32 }).catch(() => undefined);
+    for (let ms = 0; ms < 300_000 && deleted < names.length && !store.spaceView().isStalled; ms += 10) await pass(10);
+    expect([deleted, store.spaceView().isStalled]).toEqual([names.length, false]);
   });
 
   test('does not copy tiny objects again and again', async () => {
