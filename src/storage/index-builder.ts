@@ -5,6 +5,7 @@
  *
  * Source: protocol#index.
  */
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
 import { yieldIfDue } from '../common/pacing/time-slice.ts';
 import type { Clock } from '../common/ports/clock.ts';
@@ -106,7 +107,14 @@ export class IndexBuilder {
     await writeCheckpoint(deps, options, { position, sequence, obsoleteSegments: [], measuredPosition: 0 });
   }
 
-  /** Deletes what has been written. It must not have been committed. */
+  /** @throws DHT_ERR_DISK_FULL if less is free than the index takes, so that deletes and merges could lack room. */
+  async checkReserve(): Promise<void> {
+    await this.#prepareWrite();
+    if (this.#freeBytes < this.#state.index.tables.diskBytes)
+      throw new DhtError('DHT_ERR_DISK_FULL', 'the volume has no reserve for the index');
+  }
+
+  /** Deletes what has been written. The identity file must not refer to it yet. */
   async abort(): Promise<void> {
     if (this.#hasRuns) await this.#state.index.tables.destroy().catch(() => undefined);
   }

@@ -19,10 +19,15 @@ const MIB = 2 ** 20;
 const ROW_BYTES = 110;
 /** Two copies, each with row headers, fences, filters and partly filled blocks. */
 const DISK_BYTES_PER_BYTE = 2 * 1.4;
+/** The rest is the reserve for deletes and merges. Without it, the node would reject uploads, or fail to delete. */
+const RESERVE_FACTOR = 2.5;
 /** For the hash tree and the manifests. */
 const FIXED_BYTES = 3 * MIB;
 
-/** Returns a generous estimate in bytes, less the files of an interrupted build. Unreadable data does not count. */
+/**
+ * Returns a generous estimate in bytes for the index and its reserve, less the files of an interrupted build.
+ * Unreadable data does not count.
+ */
 export async function estimateIndexBytes(disk: Disk, options: LogRecoveryOptions): Promise<number> {
   const deps = { disk, retryDelay: () => Promise.resolve() };
   let bytes = 0;
@@ -37,7 +42,8 @@ export async function estimateIndexBytes(disk: Disk, options: LogRecoveryOptions
   }
   const log = await recoverLog(deps, options, start, (record) => void (bytes += measureRecord(record)));
   if (log.kind === 'recovered') await log.segments.close();
-  return FIXED_BYTES + DISK_BYTES_PER_BYTE * bytes - (await sumFileSizes(disk, [getIndexDirectory(options.directory)]));
+  const builtBytes = await sumFileSizes(disk, [getIndexDirectory(options.directory)]);
+  return FIXED_BYTES + RESERVE_FACTOR * DISK_BYTES_PER_BYTE * bytes - builtBytes;
 }
 
 /**

@@ -226,7 +226,13 @@ async function commitBuild(
   const { directory } = options;
   const { state, builder, segments, end, lostBodies, corruptBodies } = built;
   if (builder?.needsCommit !== true || end.position === 0) return built;
-  await builder.commit(segments, end, { ...options, nodeId }).catch((error: unknown) => builder.fail(error));
+  try {
+    await builder.commit(segments, end, { ...options, nodeId });
+    // This is the last moment at which release 0.5.0 can still open the directory.
+    if (!options.hasIndexTables) await builder.checkReserve();
+  } catch (error) {
+    await builder.fail(error);
+  }
   await closeRecovered(built);
   const reopened = await recoverStore(deps, { ...options, hasIndexTables: true });
   if (reopened.kind !== 'recovered' || reopened.builder !== null)

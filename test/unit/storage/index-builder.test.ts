@@ -98,6 +98,15 @@ describe('without room', () => {
     await expectLegacyContents(await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS));
   });
 
+  test('for deletes beside the index, leaves the directory to release 0.5.0', async () => {
+    const [roomy, disk] = [createDisk(), createDisk()];
+    const { checkpointBytes } = (await openStoreOrThrow(roomy.boot(), LEGACY_OPTIONS)).maintenanceStats();
+    disk.setCapacity(disk.usedBytes() + Math.floor(1.9 * checkpointBytes));
+    const opening = openStore(disk.boot(), LEGACY_OPTIONS);
+    await expect(opening).rejects.toThrow(/needs \d+ MiB/);
+    expect(readFiles(disk, /./)).toEqual(FILES);
+  });
+
   test('a host needs the sum for the drives of a file system, until one has converted', async () => {
     const directories = [DIRECTORY, '/b/node', '/c/node'];
     const disk = restoreFiles(createTestDisk('host'), FILES, directories);
