@@ -92,6 +92,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/storage/volume/full-volume.slow.test.ts'],
     [
       ['deletes outpace compaction and merges', 'MAX_SCARCITY_DELAY_MS = 400', 'MAX_SCARCITY_DELAY_MS = 0'],
+      ['compaction takes the room for merges', 'lostBytes <= 0 ||', 'true ||'],
       ['no space is kept for tombstones', 'TOMBSTONE_GROWTH_FACTOR = 3 / 2', 'TOMBSTONE_GROWTH_FACTOR = 0'],
     ],
   ),

@@ -43,6 +43,7 @@ import {
   mustWaitForQuiet,
   selectShrinkSegments,
 } from './shrink-policy.ts';
+import { MAX_SPACE_FRACTION } from '../tables/table-directory.ts';
 import type { SpaceGuard } from '../volume/space-guard.ts';
 
 export interface LogMaintenanceTuning {
@@ -256,14 +257,22 @@ export class LogMaintenance {
 
   /** Uses the ballast if necessary, because larger memtables would never fit, and then nothing could be freed. */
   #startCheckpoint(): void {
-    const { freeBytes, ballastBytes } = this.#deps.space;
-    if (this.#canCheckpoint(freeBytes)) return this.checkpointer.request();
+    if (this.#canCheckpoint(this.#deps.space.freeBytes)) return this.checkpointer.request();
     this.checkpointer.postpone();
-    if (this.#isReleasingBallast || this.#isStopping || !this.#canCheckpoint(freeBytes + ballastBytes)) return;
+    this.#runWithBallast(
+      (bytes) => this.#canCheckpoint(bytes),
+      () => this.checkpointer.request(),
+    );
+  }
+
+  /** Releases as much ballast as the work needs, and then starts it. Does nothing if the ballast is too small. */
+  #runWithBallast(isEnough: (freeBytes: number) => boolean, start: () => void): void {
+    const { freeBytes, ballastBytes } = this.#deps.space;
+    if (this.#isReleasingBallast || this.#isStopping || !isEnough(freeBytes + ballastBytes)) return;
     this.#isReleasingBallast = true;
-    void this.#releaseBallastUntil((bytes) => this.#isStopping || this.#canCheckpoint(bytes)).then(() => {
+    void this.#releaseBallastUntil((bytes) => this.#isStopping || isEnough(bytes)).then(() => {
       this.#isReleasingBallast = false;
-      this.checkpointer.request();
+      start();
     });
   }
 
@@ -273,6 +282,11 @@ export class LogMaintenance {
     const neededBytes = this.estimateHeadroomBytes() + state.index.tables.estimateMergeBytes();
     const bytes = this.#usedBytes + space.freeBytes + space.ballastBytes;
     this.#limit = { bytes, marginBytes: SCARCITY_FACTOR * neededBytes };
+    if (state.index.tables.lacksMergeSpace)
+      this.#runWithBallast(
+        (freeBytes) => freeBytes >= this.#mergeRoomBytes,
+        () => state.index.requestMerge(OBSOLETE_ROW_FRACTION),
+      );
     if (this.#task === null && this.#isReclaimDue()) this.#startReclaim();
     this.#lastReclaim ??= { bytes: this.#usedBytes, at: clock.monotonicNow() };
   }
@@ -362,6 +376,11 @@ export class LogMaintenance {
   get #indexBytes(): number {
     const { tables } = this.#deps.state.index;
     return tables.diskBytes + tables.estimateFlushBytes();
+  }
+
+  /** The free bytes that a full merge needs in order to start. */
+  get #mergeRoomBytes(): number {
+    return this.#deps.state.index.tables.estimateMergeBytes() / MAX_SPACE_FRACTION;
   }
 
   get #usedBytes(): number {
@@ -568,7 +587,13 @@ export class LogMaintenance {
 
   /** Returns the segments that one pass under pressure should compact. */
   #planReclaim(freeBytes: number): readonly Segment[] {
-    return this.#fitPass(this.#listSparseSegments(RECLAIM_LIVE_FRACTION), freeBytes, freeBytes * MAX_COPY_FRACTION);
+    // Only a merge frees the index rows that moves replace. Until then, a segment can cost more than it frees.
+    let spareBytes = (freeBytes - this.#mergeRoomBytes) * MAX_COPY_FRACTION;
+    const segments = this.#listSparseSegments(RECLAIM_LIVE_FRACTION).filter((segment) => {
+      const lostBytes = this.#usage.requiredBytes(segment.number) - sumSegmentBytes([segment]);
+      return lostBytes <= 0 || (spareBytes -= lostBytes) >= 0;
+    });
+    return this.#fitPass(segments, freeBytes, freeBytes * MAX_COPY_FRACTION);
   }
 
   /** Returns the leading segments whose copies fit in one pass and the budget, or else one that fits on the volume. */

@@ -14,6 +14,8 @@ import { ReadHandles } from './read-handles.ts';
 import type { TableHooks, TableSetDeps, TableSetOptions } from './table-types.ts';
 
 export const MANIFEST_NAMES = ['manifest.a', 'manifest.b'];
+/** Merges and repairs take at most this fraction of the free space. */
+export const MAX_SPACE_FRACTION = 1 / 2;
 export const REPLACEMENT_SUFFIX = '.tmp';
 /** The unit of sequential reads and writes. */
 export const BATCH_PAGES = 128;
@@ -83,7 +85,7 @@ export class TableDirectory {
 
   /** Returns how many pages background work may write, with two copies each, in half of the free space. */
   countSparePages(): number {
-    return (this.#hooks?.getFreeBytes() ?? 0) / 4 / this.options.blockBytes;
+    return ((this.#hooks?.getFreeBytes() ?? 0) * MAX_SPACE_FRACTION) / 2 / this.options.blockBytes;
   }
 
   async verifyOwnership(): Promise<void> {

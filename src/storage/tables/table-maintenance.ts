@@ -67,6 +67,10 @@ export class TableMaintenance {
     );
   }
 
+  get isStalled(): boolean {
+    return this.#stalledTables.size > 0;
+  }
+
   whenCaughtUp(): Promise<void> | null {
     return this.#backpressure?.promise ?? null;
   }

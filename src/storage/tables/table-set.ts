@@ -137,6 +137,11 @@ export class TableSet {
     return 2 * this.#maintenance.estimateMergePages() * this.#directory.options.blockBytes;
   }
 
+  /** Whether a due merge cannot progress, and the free space is too small for a full one. */
+  get lacksMergeSpace(): boolean {
+    return this.#maintenance.isStalled && this.#maintenance.estimateMergePages() > this.#directory.countSparePages();
+  }
+
   /** Merges all runs of each table that stores more rows than its limit, once, as soon as there is room. */
   requestFullMerge(maxRows: readonly number[]): void {
     this.#maintenance.requestFullMerge(maxRows);

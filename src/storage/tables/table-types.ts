@@ -30,7 +30,7 @@ export interface TableSetDeps {
 export interface TableHooks {
   /** Awaited before every manifest write and file deletion. */
   verifyOwnership(): Promise<void>;
-  /** Merges and repairs take at most half of this. */
+  /** See `MAX_SPACE_FRACTION`. */
   getFreeBytes(): number;
   /** A write failed other than for lack of space or descriptors. The set writes nothing more. */
   onFailure(error: unknown): void;

@@ -527,6 +527,30 @@ describe('a volume that is full of small objects', () => {
     expect([deleted, store.spaceView().isStalled]).toEqual([names.length, false]);
   });
 
+  test('does not use up the space for deletes with the index rows of a compaction', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(64 * MIB);
+    const space = { ...storeOptions.space, ballastBytes: MIB, ballastChunkBytes: 64 * 1024 };
+    const tables = { blockBytes: 4096, fileBytes: 64 * MIB, mergeWidth: 8 };
+    const store = await openStoreOrThrow(disk.boot(), { space, tables }, { clock });
+    const random = createTestRandom('names');
+    const pass = async (seconds: number): Promise<void> => {
+      for (let i = 0; i < seconds; i++) {
+        clock.advance(1000);
+        await new Promise(setImmediate);
+      }
+    };
+    for (let n = 1; n <= 1000; n++) {
+      const [key, name] = [buildKeyAt(n * 1000), random.hex(500)];
+      void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(1) });
+      await store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), 1));
+    }
+    await pass(30);
+    disk.setCapacity(disk.usedBytes() + MIB);
+    await pass(120);
+    expect(disk.space().freeBytes + store.spaceView().ballastBytes).toBeGreaterThan(1.5 * MIB);
+  });
+
   test('does not copy tiny objects again and again', async () => {
     const { store, pass } = await createFullStore(64 * 1024, 500);
     await pass(60);
