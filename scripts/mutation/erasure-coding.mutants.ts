@@ -114,12 +114,12 @@ export const MUTANTS: readonly Mutant[] = [
       'if (false) await this.#deps.beforeReplace',
     ],
     ['C8 a link to identical data replaces a shard', 'if (request.shard !== undefined) await', 'if (false) await'],
-    ['C8 a shard that the log does not name expires', 'this.#deps.mayHaveShards()', 'false'],
+    ['C8 a shard that the log does not name expires', '&& this.#deps.mayHaveShards();', '&& false;'],
   ]),
   ...createMutants('src/storage/bodies/displaced-shards.ts', STORE, [
     [
       'C8 a displaced shard is not durable',
-      'await syncDirectory(directory); await syncDirectory(this.#directory);',
+      'await syncDirectory(repairDirectory); await syncDirectory(this.#directory);',
       '',
     ],
     [

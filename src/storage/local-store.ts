@@ -163,6 +163,8 @@ export interface PinnedRecord {
 /** How long a change waits for a commit that is expected but late. */
 export const MAX_COMMIT_DELAY_MS = 50;
 const DISCARD_RETRY_MS = 10_000;
+/** Of `stagedBodiesMax`. A displaced shard takes more memory, and two turns of the overflow are as large again. */
+const DISPLACED_FRACTION = 1 / 4;
 
 /** Stands in for an unknown key in a `discard-body` record. */
 const NO_KEY = '0'.repeat(40) as ObjectKey;
@@ -357,6 +359,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         bodies: options.bodies,
         cacheBytes: options.bodyCacheBytes,
         hasTornWrite: identity.hasTornWrite === true,
+        displacedBodiesMax: options.stagedBodiesMax * DISPLACED_FRACTION,
         keepsDisplaced: options.rules?.keepDisplaced ?? true,
       },
     );
@@ -718,8 +721,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.hold([key, link.key], () => this.#bodies.shareRemains({ key, bodyId: source.bodyId }, link));
   }
 
-  listDisplacedShards(bodyId: BodyId): readonly number[] {
-    return this.#bodies.displaced.listIndexes(bodyId);
+  listDisplacedShards(bodyId: BodyId): Promise<readonly number[]> {
+    return this.#bodies.displaced.listIndexes(bodyId).catch(throwReadError);
   }
 
   readDisplacedShard(...args: Parameters<RegisterStore['readDisplacedShard']>): Promise<BodyBytes | null> {
@@ -730,9 +733,13 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.readDamagedDisplaced(...args).catch(throwReadError);
   }
 
-  /** Returns the bodies that have displaced shards, if an accepted record references them. */
+  /**
+   * Returns the bodies that have displaced shards, if an accepted record references them. If there are many, each call
+   * moves on to others, and so does `listUnreferenced`.
+   */
   async findDisplacedBodies(): Promise<readonly BodyReference[]> {
     const { displaced } = this.#bodies;
+    await displaced.advanceOverflow();
     const references = await this.#bodies.references.find(displaced.listBodies());
     for (const { bodyId, key } of references) displaced.setKey(bodyId, key);
     return references;
@@ -1064,7 +1071,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       .filter(({ bodyId }) => bodyIds.has(bodyId))
       .map(({ bodyId, key }) => this.#discardStaged(key ?? NO_KEY, bodyId));
     const { displaced } = this.#bodies;
-    const drops = [...bodyIds].filter((id) => displaced.listIndexes(id).length > 0).map((id) => displaced.drop(id));
+    const drops = [...bodyIds].filter((id) => displaced.mayHave(id)).map((id) => displaced.drop(id));
     await Promise.all([...discards, ...drops, this.#bodies.removeOrphans([...bodyIds], minAgeMs)]);
   }
 

@@ -6,17 +6,16 @@
 import { BODY_LIMITS } from '../common/domain/bodies/body-limits.ts';
 import { getShardSize } from '../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../common/domain/errors/error-catalog.ts';
-import type { BodyId } from '../common/domain/ids.ts';
 import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
 import type { ObjectRecord, RecordBody } from '../common/domain/registers/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { SkippedLogRange } from '../common/ports/offline-salvage.ts';
-import { getRepairDirectory, getWholeSize, listLinkIds, type BodyFileMetadata } from './bodies/body-format.ts';
+import { getWholeSize, listLinkIds, type BodyFileMetadata } from './bodies/body-format.ts';
 import { BodyVerifier } from './bodies/body-verifier.ts';
 import { isOutOfSpace, openIfExists } from './bodies/disk-errors.ts';
-import { parseDisplacedFiles, type DisplacedFile } from './bodies/displaced-shards.ts';
+import { openDisplacedFiles } from './bodies/displaced-shards.ts';
 import { listBodyFiles, type StoredFile } from './bodies/stored-files.ts';
 import type { IndexEntry } from './index/entry-format.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
@@ -107,7 +106,7 @@ export class ReadOnlyStore {
   readonly #deps: ReadOnlyStoreDeps;
   readonly #segments: LogSegments;
   readonly #scratch: ScratchSpace | null;
-  #displacedFiles: Promise<ReadonlyMap<BodyId, readonly DisplacedFile[]>> | undefined;
+  #displacedFiles: ReturnType<typeof openDisplacedFiles> | undefined;
 
   /**
    * The caller must check that no node uses the directory. Rejects only on a disk error.
@@ -234,14 +233,12 @@ export class ReadOnlyStore {
       };
     }
     if (location === null && body.where !== 'file') return;
-    this.#displacedFiles ??= disk
-      .list(getRepairDirectory(directory))
-      .catch(() => [])
-      .then((names) => Map.groupBy(parseDisplacedFiles(directory, names), (file) => file.bodyId));
+    this.#displacedFiles ??= openDisplacedFiles(disk, directory);
+    const listDisplaced = await this.#displacedFiles;
     const files = listBodyFiles(disk, directory, {
       bodyId,
       shard: location?.shard,
-      displaced: (await this.#displacedFiles).get(bodyId) ?? [],
+      displaced: await listDisplaced(bodyId),
       findLinks: async () => ({ linkIds: await listLinkIds(disk, directory, bodyId), digest }),
     });
     for await (const file of files)

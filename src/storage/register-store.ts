@@ -384,7 +384,7 @@ export interface RegisterStore {
     maxScanned: number,
   ): Promise<{ readonly keys: readonly ObjectKey[]; readonly next: ObjectKey | null }>;
   /** Returns the numbers of the body's shards that this node has kept when it replaced their file (C8). */
-  listDisplacedShards(bodyId: BodyId): readonly number[];
+  listDisplacedShards(bodyId: BodyId): Promise<readonly number[]>;
   /** Like `readBody`, for one of those shards. */
   readDisplacedShard(
     bodyId: BodyId,

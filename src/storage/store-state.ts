@@ -100,6 +100,8 @@ export class StoreState {
   onPin: (() => void) | null = null;
   /** Called after a body has got a file or a record, or has moved from the index to the staged bodies. */
   onBodyReference: ((key: ObjectKey, bodyId: BodyId) => void) | null = null;
+  /** Called when a shard to retain has become a file that the state does not name. */
+  onShardOverflow: (() => void) | null = null;
 
   constructor(options: StoreStateOptions, tables: TableSet) {
     this.#keyBits = options.keyBits;
@@ -112,6 +114,10 @@ export class StoreState {
       expiresPins: !this.#rules.noExpiry,
       onEvict: (bodyId, { at }) => {
         if (at === BODY_IN_FILE) this.#forgottenBodyFiles.add(hashBodyId(bodyId));
+      },
+      onOverflow: (bodyId) => {
+        this.#forgottenBodyFiles.add(hashBodyId(bodyId));
+        this.onShardOverflow?.();
       },
       onDrop: (bodyId, { at }) => {
         if (at === BODY_IN_FILE) this.#unreferencedBodyFiles.add(bodyId);
@@ -609,8 +615,8 @@ export class StoreState {
   /**
    * Removes the rows of the registers that are discarded by now. Returns false if it has deferred some.
    *
-   * Each removal can retain a shard in memory, so at the limit it defers the ranges that are being streamed back, whose
-   * rows catch-up replaces. Other ranges cannot wait, because anti-entropy needs their digests.
+   * Catch-up cannot reuse a shard beyond the limit on retained ones, so this defers the ranges that are being streamed
+   * back, whose rows catch-up replaces. Other ranges cannot wait, because anti-entropy needs their digests.
    *
    * @param commit - Must hold the record's keys and apply it.
    * @throws DhtError if the index cannot be read. The remaining rows stay hidden.

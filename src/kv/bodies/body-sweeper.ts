@@ -213,6 +213,7 @@ export class BodySweeper {
     const { slots, new: replicas } = findReplicasOf(layout, key);
     const shardBytes = getShardSize(summary.size, summary.dataShards);
     const probe = { key, bodyId, shardBytes, offset: 0, length: 0 };
+    const displaced = await store.listDisplacedShards(bodyId);
     const owned = new Set<number>();
     await Promise.all(
       layout.members.map(async (member) => {
@@ -235,8 +236,7 @@ export class BodySweeper {
     const isNeeded = (index: number): boolean =>
       exposed.some(({ outside }) => !outside.some((id) => isHolder(id) && slots?.get(id) === index));
     // With only k, a duplicate is still spare. A cluster that a recovery has left with k members never has more.
-    const spare = store
-      .listDisplacedShards(bodyId)
+    const spare = displaced
       .filter((i) => owned.size + Number(owned.has(i)) > summary.dataShards)
       .filter((i) => !isNeeded(i));
     // The next pass repeats a deletion that has failed.

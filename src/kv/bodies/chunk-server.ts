@@ -39,7 +39,7 @@ async function readChunks(deps: ChunkServerDeps, unbounded: ChunkFetchRequest): 
       reply = toDamagedReply(request, await store.readDamagedDisplacedChunk(...range)) ?? reply;
   }
   // Listed last, so that a shard that was displaced during the read is not missed.
-  return { ...reply, displaced: store.listDisplacedShards(bodyId) };
+  return { ...reply, displaced: await store.listDisplacedShards(bodyId) };
 }
 
 async function readOwn(deps: ChunkServerDeps, request: ChunkFetchRequest): Promise<ChunkFetchReply> {

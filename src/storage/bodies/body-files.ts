@@ -215,7 +215,7 @@ export class BodyFiles {
             if (isReferenced()) {
               if (hasLeftoverFile) this.removeStaged(bodyId);
             } else {
-              if (hasLeftoverFile || wasOrphan) this.addOrphan(bodyId, key);
+              if (hasLeftoverFile || wasOrphan) this.#addAttemptOrphan(bodyId, key);
               if (this.#deps.state.isReplaced(key, bodyId)) this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
             }
             this.#resumeUnlink(bodyId);
@@ -267,7 +267,7 @@ export class BodyFiles {
     const { disk } = this.#deps;
     const { directory } = this.#options;
     // Until the log record is written, a file at the new path is an orphan.
-    this.addOrphan(bodyId);
+    this.#addAttemptOrphan(bodyId);
     try {
       if (shard !== undefined) await this.#deps.beforeReplace(key, bodyId, shard);
       // An earlier attempt or an interrupted download may have left files.
@@ -276,6 +276,7 @@ export class BodyFiles {
         await disk.link(getBodyPath(directory, sourceId), getBodyPath(directory, bodyId));
       } catch (error) {
         this.#orphans.delete(bodyId);
+        this.#keptUnderPressure.delete(bodyId);
         if (getErrnoCode(error) === 'ENOENT') return 'missing';
         if (isLinkUnsupported(error)) return 'unsupported';
         throw error;
@@ -328,7 +329,7 @@ export class BodyFiles {
       if (mayBeOrphan) await withFile(disk, path, (file) => this.#awaitSync(file.sync()));
       if (request.shard !== undefined) await this.#deps.beforeReplace(request.key, bodyId, request.shard);
       // Until the log record is written, the file of a body that is not stored is an orphan.
-      if (!request.isReferenced()) this.addOrphan(bodyId);
+      if (!request.isReferenced()) this.#addAttemptOrphan(bodyId);
       await disk.rename(path, getBodyPath(directory, bodyId));
     } finally {
       await removeIfExists(disk, path);
@@ -459,6 +460,12 @@ export class BodyFiles {
     const previous = this.#orphans.get(bodyId);
     const detectedAt = previous?.detectedAt ?? this.#deps.clock.monotonicNow();
     this.#orphans.set(bodyId, { detectedAt, key: key ?? previous?.key ?? null });
+  }
+
+  /** For a write or link. Removing its orphan would also remove an older shard that the inventory has yet to report. */
+  #addAttemptOrphan(bodyId: BodyId, key?: ObjectKey): void {
+    this.addOrphan(bodyId, key);
+    if (this.#deps.mayHaveShards() && this.#deps.mayBeUnknownOrphan(bodyId)) this.#keptUnderPressure.add(bodyId);
   }
 
   /**

@@ -121,6 +121,8 @@ export class BodyInventory {
   #isRunning = true;
   /** Whether the last comparison has left orphans to another round. */
   #hasSkippedOrphans = false;
+  /** Whether a file has lost its reference since the last comparison began. */
+  #isRoundRequested = false;
 
   constructor(deps: BodyInventoryDeps, options: BodyInventoryOptions) {
     this.#deps = deps;
@@ -159,6 +161,17 @@ export class BodyInventory {
     await this.#retry(() => this.#compareAll(rootNames));
     if (this.#options.hasTornWrite) await this.#retry(() => this.#setUnexplainedAside());
     await this.#retry(() => this.#cleanUp(replaced));
+    await this.#runRemainingRounds();
+  }
+
+  /** Makes a later round report a file that has become an orphan, without remembering which. */
+  requestRound(): void {
+    this.#hasSkippedOrphans = this.#isRoundRequested = true;
+    if (!this.#isRunning) void this.#runRemainingRounds();
+  }
+
+  async #runRemainingRounds(): Promise<void> {
+    this.#isRunning = true;
     while (this.#hasSkippedOrphans && !this.isStopped) await this.#retry(() => this.#runNextRound());
     this.#isRunning = false;
   }
@@ -285,6 +298,7 @@ export class BodyInventory {
 
   async #compareAll(rootNames: readonly string[]): Promise<void> {
     const { directory, bodies } = this.#options;
+    this.#isRoundRequested = false;
     this.#range = null;
     this.#listed = new BodyIdSet();
     let from = '';
@@ -306,7 +320,7 @@ export class BodyInventory {
     this.#failure = null;
     if (failure !== null) throw failure.error;
     this.#throwIfStopped();
-    this.#hasSkippedOrphans = this.#isRoundFull();
+    this.#hasSkippedOrphans = this.#isRoundFull() || this.#isRoundRequested;
     if (this.#isComplete) return;
     this.#isComplete = true;
     this.#confirmed.clear();

@@ -4,7 +4,12 @@
  *
  * It is the file `repair/<body ID>.shard-<k>-<number>`, which the log does not name. It never counts as stored, but is
  * served under its number until the body sweeper deletes it. If the number is displaced again, each damaged file may
- * have cells that the other lacks, so the later name gets a `+`. Source: docs/internals/erasure-coding.md#c8.
+ * have cells that the other lacks, so the later name gets a `+`.
+ *
+ * A change of slot displaces every shard of a node, so only a limited number of bodies have their files in `repair/`
+ * and in memory. The others *overflow* to `repair/displaced/<last digits of the ID>/`, which is listed on each use.
+ *
+ * Source: docs/internals/erasure-coding.md#c8.
  */
 import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';
@@ -34,12 +39,50 @@ interface Entry {
   files: readonly DisplacedFile[];
 }
 
+/** The bodies of one turn, each with its key if that is known. */
+type OverflowPage = Map<BodyId, ObjectKey | null>;
+
+const OVERFLOW_NAME = 'displaced';
+/** The last digits of a body ID are random. With four, 50 million bodies have 800 files per directory. */
+const OVERFLOW_DIGITS = 4;
+
+function getOverflowRoot(directory: string): string {
+  return `${getRepairDirectory(directory)}/${OVERFLOW_NAME}`;
+}
+
+function getOverflowDirectory(directory: string, bodyId: BodyId): string {
+  return `${getOverflowRoot(directory)}/${bodyId.slice(-OVERFLOW_DIGITS)}`;
+}
+
+/** Disk errors propagate. */
+async function listOverflowFiles(disk: Disk, directory: string, bodyId: BodyId): Promise<DisplacedFile[]> {
+  const parent = getOverflowDirectory(directory, bodyId);
+  const names = (await disk.list(parent)).filter((name) => name.startsWith(bodyId));
+  return parseFiles(parent, names);
+}
+
+/** Returns a lookup for a stopped node. It omits the files in a directory that cannot be listed. */
+export async function openDisplacedFiles(
+  disk: Disk,
+  directory: string,
+): Promise<(bodyId: BodyId) => Promise<readonly DisplacedFile[]>> {
+  const names = await disk.list(getRepairDirectory(directory)).catch((): string[] => []);
+  const files = Map.groupBy(parseDisplacedFiles(directory, names), ({ bodyId }) => bodyId);
+  const hasOverflow = names.includes(OVERFLOW_NAME);
+  return async (bodyId) =>
+    files.get(bodyId) ?? (hasOverflow ? await listOverflowFiles(disk, directory, bodyId).catch(() => []) : []);
+}
+
 /** @param names - The files in `repair/`. */
 export function parseDisplacedFiles(directory: string, names: readonly string[]): DisplacedFile[] {
+  return parseFiles(getRepairDirectory(directory), names);
+}
+
+function parseFiles(parent: string, names: readonly string[]): DisplacedFile[] {
   return names.flatMap((name) => {
     const [, id = '', dataShards, index] = /^(\w+)\.shard-(\d+)-(\d+)\+*$/.exec(name) ?? [];
     const shard = { dataShards: Number(dataShards), index: Number(index) };
-    const path = `${getRepairDirectory(directory)}/${name}`;
+    const path = `${parent}/${name}`;
     return isValidId(id) ? { place: 'displaced', bodyId: id as BodyId, shard, path } : [];
   });
 }
@@ -49,11 +92,21 @@ export class DisplacedShards {
   readonly #directory: string;
   readonly #chunkBytes: number;
   readonly #entries = new Map<BodyId, Entry>();
+  readonly #countMax: number;
+  #hasOverflow = false;
+  /** The current turn and the previous one, because the sweeper must see a body twice in a row to delete it. */
+  #pages: readonly OverflowPage[] = [];
+  /** The last directory that a turn has listed. */
+  #cursor = '';
   /** Changes run one at a time, so that the entries match the files. Never rejects. */
   #lastChange: Promise<unknown> = Promise.resolve();
 
-  /** @param directory - The node's data directory. */
-  constructor(deps: DisplacedShardsDeps, directory: string, chunkBytes: number) {
+  /**
+   * @param directory - The node's data directory.
+   * @param countMax - The bodies in memory, and about as many in each turn of the overflow.
+   */
+  constructor(deps: DisplacedShardsDeps, directory: string, chunkBytes: number, countMax: number) {
+    this.#countMax = countMax;
     this.#deps = deps;
     this.#directory = directory;
     this.#chunkBytes = chunkBytes;
@@ -62,21 +115,59 @@ export class DisplacedShards {
   /** @param names - The files in `repair/` at startup. */
   restore(names: readonly string[]): void {
     for (const file of parseDisplacedFiles(this.#directory, names)) this.#add(null, file);
+    this.#hasOverflow = names.includes(OVERFLOW_NAME);
   }
 
+  /** Includes only two turns of the overflow. */
   listBodies(): UnreferencedBody[] {
-    return Array.from(this.#entries, ([bodyId, { key }]) => ({ bodyId, key }));
+    const keys = new Map(this.#pages.flatMap((page) => [...page]));
+    for (const [bodyId, { key }] of this.#entries) keys.set(bodyId, key);
+    return Array.from(keys, ([bodyId, key]) => ({ bodyId, key }));
   }
 
-  listIndexes(bodyId: BodyId): readonly number[] {
-    const entry = this.#entries.get(bodyId);
-    return entry === undefined ? [] : [...new Set(entry.files.map(({ shard }) => shard.index))];
+  /** Starts the next turn of the overflow, and removes the empty directories that it passes. Never rejects. */
+  async advanceOverflow(): Promise<void> {
+    if (!this.#hasOverflow) return;
+    const { disk } = this.#deps;
+    const root = getOverflowRoot(this.#directory);
+    const page: OverflowPage = new Map();
+    const remaining = (await disk.list(root).catch(() => [])).filter((name) => name > this.#cursor);
+    let isLast = true;
+    for (const name of remaining) {
+      // An unreadable directory must not keep the others from being swept.
+      const files = parseFiles(root, await disk.list(`${root}/${name}`).catch(() => []));
+      for (const { bodyId } of files) page.set(bodyId, null);
+      if (files.length === 0) await this.#enqueue(() => disk.removeDirectory(`${root}/${name}`)).catch(() => undefined);
+      this.#cursor = name;
+      isLast = page.size < this.#countMax;
+      if (!isLast) break;
+    }
+    this.#pages = [page, ...this.#pages.slice(0, 1)];
+    if (!isLast) return;
+    this.#cursor = '';
+    await this.#enqueue(async () => {
+      await disk.removeDirectory(root);
+      this.#hasOverflow = false;
+      this.#pages = [];
+    }).catch(() => undefined);
   }
 
-  listFiles(bodyId: BodyId): readonly DisplacedFile[] {
-    return this.#entries.get(bodyId)?.files ?? [];
+  /** False proves, without I/O, that the body has no displaced shard. */
+  mayHave(bodyId: BodyId): boolean {
+    return this.#hasOverflow || this.#entries.has(bodyId);
   }
 
+  /** Disk errors propagate, as from `listFiles`. */
+  async listIndexes(bodyId: BodyId): Promise<readonly number[]> {
+    return [...new Set((await this.listFiles(bodyId)).map(({ shard }) => shard.index))];
+  }
+
+  async listFiles(bodyId: BodyId): Promise<readonly DisplacedFile[]> {
+    const overflow = this.#hasOverflow ? await listOverflowFiles(this.#deps.disk, this.#directory, bodyId) : [];
+    return [...(this.#entries.get(bodyId)?.files ?? []), ...overflow];
+  }
+
+  /** Omits the overflow. */
   listPaths(): string[] {
     return [...this.#entries.values()].flatMap(({ files }) => files.map(({ path }) => path));
   }
@@ -84,6 +175,7 @@ export class DisplacedShards {
   setKey(bodyId: BodyId, key: ObjectKey): void {
     const entry = this.#entries.get(bodyId);
     if (entry !== undefined) entry.key = key;
+    for (const page of this.#pages) if (page.has(bodyId)) page.set(bodyId, key);
   }
 
   /**
@@ -105,7 +197,8 @@ export class DisplacedShards {
    */
   async inherit(link: BodyReference, sourceId: BodyId, own: { logged: ShardId | undefined } | null): Promise<void> {
     if (own !== null) await this.#keepFile(link, sourceId, own.logged, () => true);
-    for (const { shard, path } of this.listFiles(sourceId)) await this.#enqueue(() => this.#link(link, shard, path));
+    for (const { shard, path } of await this.listFiles(sourceId))
+      await this.#enqueue(() => this.#link(link, shard, path));
   }
 
   async #keepFile(
@@ -131,8 +224,14 @@ export class DisplacedShards {
 
   async #link({ key, bodyId }: UnreferencedBody, shard: ShardId, source: string): Promise<void> {
     const { disk, syncDirectory } = this.#deps;
-    const directory = getRepairDirectory(this.#directory);
-    const earlier = this.listFiles(bodyId).filter((file) => file.shard.index === shard.index);
+    const repairDirectory = getRepairDirectory(this.#directory);
+    const overflowDirectory = getOverflowDirectory(this.#directory, bodyId);
+    const files = await this.listFiles(bodyId);
+    const earlier = files.filter((file) => file.shard.index === shard.index);
+    // The files of a body stay together, so that the syncs below also cover a link whose own syncs have failed.
+    const isOverflow = !this.#entries.has(bodyId) && (files.length > 0 || this.#entries.size >= this.#countMax);
+    const directory = isOverflow ? overflowDirectory : repairDirectory;
+    this.#hasOverflow ||= isOverflow;
     if (!(await this.#isRedundant(source, earlier))) {
       let path = `${directory}/${bodyId}.shard-${shard.dataShards}-${shard.index}`;
       while (earlier.some((file) => file.path === path)) path += '+';
@@ -143,9 +242,10 @@ export class DisplacedShards {
         if (!isLinkUnsupported(error)) throw error;
         return disk.rename(source, path);
       });
-      this.#add(key, { place: 'displaced', bodyId, shard, path });
+      if (!isOverflow) this.#add(key, { place: 'displaced', bodyId, shard, path });
     }
-    await syncDirectory(directory);
+    if (isOverflow) for (const path of [directory, getOverflowRoot(this.#directory)]) await syncDirectory(path);
+    await syncDirectory(repairDirectory);
     await syncDirectory(this.#directory);
   }
 
@@ -162,15 +262,18 @@ export class DisplacedShards {
   }
 
   /** Deletes these shards of the body, by default all. Disk errors propagate. */
-  drop(bodyId: BodyId, indexes = this.listIndexes(bodyId)): Promise<void> {
-    return this.#enqueue(async () => {
+  async drop(bodyId: BodyId, indexes?: readonly number[]): Promise<void> {
+    const spare = indexes ?? (await this.listIndexes(bodyId));
+    await this.#enqueue(async () => {
+      const files = await this.listFiles(bodyId);
       const entry = this.#entries.get(bodyId);
-      if (entry === undefined) return;
-      for (const dropped of entry.files.filter(({ shard }) => indexes.includes(shard.index))) {
-        await removeIfExists(this.#deps.disk, dropped.path);
-        entry.files = entry.files.filter((file) => file !== dropped);
+      const dropped = files.filter(({ shard }) => spare.includes(shard.index));
+      for (const { path } of dropped) {
+        await removeIfExists(this.#deps.disk, path);
+        if (entry !== undefined) entry.files = entry.files.filter((file) => file.path !== path);
       }
-      if (entry.files.length === 0) this.#entries.delete(bodyId);
+      if (dropped.length < files.length) return;
+      for (const bodies of [this.#entries, ...this.#pages]) bodies.delete(bodyId);
     });
   }
 

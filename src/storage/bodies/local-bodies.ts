@@ -79,6 +79,8 @@ export interface LocalBodiesDeps extends Pick<BodyInventoryDeps, 'random' | 'onI
 export interface LocalBodiesOptions extends BodyInventoryOptions {
   /** Cache size for inline bodies. Body files are not cached. */
   readonly cacheBytes: number;
+  /** See `DisplacedShards`. */
+  readonly displacedBodiesMax: number;
   /** False only in tests: violates C8. */
   readonly keepsDisplaced: boolean;
 }
@@ -150,7 +152,12 @@ export class LocalBodies {
     this.#marks = new DamageMarks(deps.disk, options.directory);
     this.#storedFiles = new StoredFileReader(deps.disk, chunkBytes);
     const syncDirectory = (path: string): Promise<void> => this.#files.syncDirectory(path);
-    this.displaced = new DisplacedShards({ disk: deps.disk, syncDirectory }, options.directory, chunkBytes);
+    this.displaced = new DisplacedShards(
+      { disk: deps.disk, syncDirectory },
+      options.directory,
+      chunkBytes,
+      options.displacedBodiesMax,
+    );
     this.links = new BodyLinks({
       ...deps,
       chunkBytes,
@@ -325,7 +332,8 @@ export class LocalBodies {
     const { key, bodyId } = source;
     const listSources = (): readonly BodyReference[] => this.#remains.get(link.bodyId) ?? [];
     if (listSources().some((known) => known.bodyId === bodyId)) return true;
-    if (this.displaced.listIndexes(bodyId).length === 0 && this.#deps.state.hasAcceptedBody(link.key, link.bodyId)) {
+    const hasDisplaced = (await this.displaced.listFiles(bodyId)).length > 0;
+    if (!hasDisplaced && this.#deps.state.hasAcceptedBody(link.key, link.bodyId)) {
       const fileId = await this.#files.getFileId(bodyId);
       if (fileId !== null && fileId === (await this.#files.getFileId(link.bodyId))) return false;
     }
@@ -382,13 +390,13 @@ export class LocalBodies {
   }
 
   /** See `RegisterStore.readDisplacedShard`. */
-  readDisplaced(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<BodyBytes | null> {
-    const files = this.displaced.listFiles(bodyId).filter(({ shard }) => shard.index === index);
+  async readDisplaced(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<BodyBytes | null> {
+    const files = (await this.displaced.listFiles(bodyId)).filter(({ shard }) => shard.index === index);
     return readWithRetry(() => this.#storedFiles.read(files, { bodyId, size, shard: files[0]?.shard }, offset, length));
   }
 
-  readDamagedDisplaced(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<DamagedChunk | null> {
-    const files = this.displaced.listFiles(bodyId).filter(({ shard }) => shard.index === index);
+  async readDamagedDisplaced(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<DamagedChunk | null> {
+    const files = (await this.displaced.listFiles(bodyId)).filter(({ shard }) => shard.index === index);
     return this.#storedFiles.readDamaged(files, { bodyId, size }, offset, length);
   }
 
@@ -483,6 +491,7 @@ export class LocalBodies {
       this.references.onReference(key, bodyId);
       this.inventory.onReference(key, bodyId);
     };
+    this.#deps.state.onShardOverflow = () => this.inventory.requestRound();
     this.displaced.restore(listing.repairFiles);
     const marks = new Map(listing.marks);
     for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);

@@ -8,7 +8,8 @@
  *
  * That does not hold for a shard that a Paxos round has counted, so such a shard is *pinned*: it is exempt from the TTL
  * and from eviction, and cannot be discarded. A shard from an earlier membership may still be one of the last k, so it
- * is *retained*: it is exempt too, but the body sweeper can delete it.
+ * is *retained*: it is exempt too, but the body sweeper can delete it. Beyond the limit, such a shard loses its entry
+ * but keeps its file, which is then protected and swept like any file that the log does not name.
  *
  * A pin can also hold a replaced record, whose body need not be a shard.
  *
@@ -45,6 +46,8 @@ export interface StagedBodiesOptions {
   readonly onDrop: (bodyId: BodyId, location: BodyLocation) => void;
   /** Also called when a body expires or is evicted, which no log record states. */
   readonly onEvict: (bodyId: BodyId, location: BodyLocation) => void;
+  /** Called instead of retaining a shard beyond the limit. Its file must be kept. */
+  readonly onOverflow: (bodyId: BodyId) => void;
 }
 
 const NO_PINS: readonly PinnedShard[] = [];
@@ -64,8 +67,9 @@ export class StagedBodies {
     this.#options = options;
   }
 
+  /** Leaves half of the limit to the shards that cannot wait. */
   get hasRoomToRetain(): boolean {
-    return this.#retained.size < this.#options.countMax;
+    return this.#retained.size < this.#options.countMax / 2;
   }
 
   get(bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
@@ -90,6 +94,7 @@ export class StagedBodies {
       return this.pin({ ...pin, at, size, shard, pinnedAt: now });
     const isRetained = shard !== undefined && (retainsShard || this.#retained.has(bodyId));
     this.delete(bodyId);
+    if (isRetained && this.#retained.size >= this.#options.countMax) return this.#options.onOverflow(bodyId);
     (isRetained ? this.#retained : this.#bodies).set(bodyId, { at, size, shard, key, stagedAt: now });
     if (this.#bodies.size > this.#options.countMax) this.#evictBatch(now);
   }

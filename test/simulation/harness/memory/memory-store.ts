@@ -331,8 +331,8 @@ export class MemoryStore implements RepairStore {
     return this.#loads.scan(() => scanSuspectBodies(this.#state.index, after, maxScanned, () => true));
   }
 
-  listDisplacedShards(): readonly number[] {
-    return [];
+  listDisplacedShards(): Promise<readonly number[]> {
+    return Promise.resolve([]);
   }
 
   readDisplacedShard(): Promise<null> {

@@ -59,7 +59,7 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
         spaceView: () => ({ level: 'ample' }),
         getSummary: () => null,
         findDisplacedBodies: () => Promise.resolve([]),
-        listDisplacedShards: () => [],
+        listDisplacedShards: () => Promise.resolve([]),
         shareRemains: () => Promise.resolve(true),
         dropDisplacedShards: () => Promise.resolve(),
         measureUnusedSpace: () => Promise.resolve({ unreferencedBytes: 0, setAsideBytes: 0 }),
@@ -221,7 +221,7 @@ describe('a displaced shard of a body with k = 2', () => {
     const store: Conditions['store'] = {
       findDisplacedBodies: () => Promise.resolve([BODY]),
       getSummary: () => ({ bodyId: BODY.bodyId, size: 10, dataShards: 2 }) as RegisterSummary,
-      listDisplacedShards: () => [index],
+      listDisplacedShards: () => Promise.resolve([index]),
       dropDisplacedShards: (_, indexes) => Promise.resolve(void dropped.push(...indexes)),
     };
     const probe = (member: number): object => {

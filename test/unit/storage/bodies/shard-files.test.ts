@@ -344,7 +344,7 @@ describe('a displaced shard', () => {
     await stageShard(store, KEY, ID, SLOT, 'shard');
     await store.hold(KEY, () => store.markWrongShard(KEY, ID));
     await stageShard(store, KEY, ID, 0, 'shard');
-    expect(store.listDisplacedShards(ID)).toEqual([]);
+    expect(await store.listDisplacedShards(ID)).toEqual([]);
   });
 });
 

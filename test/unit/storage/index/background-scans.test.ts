@@ -11,7 +11,7 @@ const RING = tokenRange(0, 0);
 const getKey = (n: number): ReturnType<typeof buildKeyAt> => buildKeyAt(1 + (n % 7), n, 48);
 
 async function createStore(shardCount: number, clock: TestClock = createTestClock()): Promise<LocalStore> {
-  const options = { ...SHARD_OPTIONS, keyBits: 48, stagedBodiesMax: 100 };
+  const options = { ...SHARD_OPTIONS, keyBits: 48, stagedBodiesMax: 600 };
   const store = await openStoreOrThrow(createTestDisk('scans').boot(), options, {
     clock,
     onCorruption: () => undefined,
