@@ -169,7 +169,9 @@ export async function measureSegmentUsage(
     for (let result = 'stopped'; result === 'stopped';) {
       let rows = 0;
       const visit: EntryVisitor = (entry) => {
-        usage.addEntry(entry, entry.rowBytes);
+        // Nothing reads or moves the record of a discarded entry, but its body may be reused.
+        if (!index.discards.hides(entry)) usage.addEntry(entry, entry.rowBytes);
+        else if (entry.bodyAt !== 0) usage.addBody(entry.bodyAt, entry.size);
         if (++rows < ROWS_PER_THROTTLE) return 'continue';
         after = entry.key;
         return 'stop';

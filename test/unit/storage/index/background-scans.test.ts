@@ -1,21 +1,33 @@
 /** The memory and the reads that background work on the index needs. */
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { Checkpointer } from '../../../../src/storage/checkpoint/checkpointer.ts';
 import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
-import type { LocalStore } from '../../../../src/storage/local-store.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
 import { assignSlot, buildCodedRecord, getShard, putShard, SHARD_OPTIONS } from '../shard-fixture.ts';
-import { ballot, bodyId, buildKeyAt, node, openStoreOrThrow, tokenRange, tombstone } from '../store-fixture.ts';
+import {
+  ballot,
+  bodyId,
+  buildKeyAt,
+  createSmallLogOptions,
+  node,
+  openStoreOrThrow,
+  tokenRange,
+  tombstone,
+} from '../store-fixture.ts';
 import { createTestClock, createTestDisk, waitTicks, type TestClock } from '../test-disk.ts';
 
+const { write: writeCheckpoint } = Checkpointer.prototype;
 const RING = tokenRange(0, 0);
 const getKey = (n: number): ReturnType<typeof buildKeyAt> => buildKeyAt(1 + (n % 7), n, 48);
 
-async function createStore(shardCount: number, clock: TestClock = createTestClock()): Promise<LocalStore> {
-  const options = { ...SHARD_OPTIONS, keyBits: 48, stagedBodiesMax: 600 };
-  const store = await openStoreOrThrow(createTestDisk('scans').boot(), options, {
-    clock,
-    onCorruption: () => undefined,
-  });
+async function createStore(
+  shardCount: number,
+  clock: TestClock = createTestClock(),
+  options: Partial<LocalStoreOptions> = {},
+): Promise<LocalStore> {
+  const disk = createTestDisk('scans').boot();
+  const store = await openStoreOrThrow(disk, { ...SHARD_OPTIONS, stagedBodiesMax: 600, ...options }, { clock });
   await assignSlot(store);
   for (let n = 1; n <= shardCount; n++) await putShard(store, getKey(n), bodyId(n), 1);
   return store;
@@ -55,6 +67,26 @@ describe('a discard of more shards than may be retained', () => {
     await waitTicks(50);
     expect(store.totals()).toMatchObject({ registers: 1, missingShards: 0 });
     await expect(store.digests([RING], null)).resolves.toBeDefined();
+  });
+
+  test('does not keep compaction busy with the records of the rest', async () => {
+    const clock = createTestClock();
+    const store = await createStore(900, clock, createSmallLogOptions(20_000));
+    const before = store.maintenanceStats().checkpoints;
+    let isSpinning = false;
+    const write = jest.spyOn(Checkpointer.prototype, 'write');
+    write.mockImplementation(function (this: Checkpointer, ...args) {
+      isSpinning ||= store.maintenanceStats().checkpoints > before + 60;
+      return isSpinning ? Promise.resolve(false) : writeCheckpoint.apply(this, args);
+    });
+    await rejoin(store);
+    await waitTicks(50);
+    // Fills the log until a round is due.
+    for (let i = 0; i < 30; i++) await store.stage(getKey(0), bodyId(0), Buffer.alloc(4096));
+    await waitTicks(50);
+    expect([isSpinning, store.totals().registers]).toEqual([false, 400]);
+    expect(store.totals().logBytes).toBeLessThan(100_000);
+    expect((await store.readBody(getKey(895), bodyId(895), 0, 99))?.bytes).toEqual(getShard());
   });
 });
 
