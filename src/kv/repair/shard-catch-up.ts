@@ -39,6 +39,9 @@ export interface ShardCatchUpTask {
   readonly callTimeoutMs: number;
 }
 
+/** A partial sync confirms no more pages. Forgetting a key only costs another round. */
+const MAX_SETTLED_KEYS = 16_384;
+
 /**
  * Whether C6 applies to this member of `sets.new`. A rebalance does not wait for the successor of a removed replica, so
  * the others must then have k shards by themselves (`canTakeOver`).
@@ -69,6 +72,7 @@ export class ShardCatchUp {
     const needsShard = body?.dataShards !== undefined && this.#deps.rules.newcomerChosen;
     if (needsShard && !(await this.#deps.store.hold(key, () => this.#secureShard(key, name, chosen.ballot, body))))
       return false;
+    if (this.#settledKeys.size >= MAX_SETTLED_KEYS) this.#settledKeys.clear();
     this.#settledKeys.add(key);
     return true;
   };

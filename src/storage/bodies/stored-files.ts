@@ -4,6 +4,7 @@
  *
  * Source: protocol#corruption.
  */
+import { LRUCache } from 'lru-cache';
 import { isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -61,11 +62,14 @@ export async function* listBodyFiles(
 
 type Files = AsyncIterable<StoredFile> | Iterable<StoredFile>;
 
+/** A salvage can set every file aside. Forgetting a result only costs reading the file again. */
+const MAX_CHECKS = 4096;
+
 export class StoredFileReader {
   readonly #disk: Disk;
   readonly #chunkBytes: number;
   /** By path, the result of `BodyVerifier.check` for the set-aside files that have been requested. */
-  readonly #checks = new Map<string, Promise<string | null>>();
+  readonly #checks = new LRUCache<string, Promise<string | null>>({ maxSize: MAX_CHECKS, sizeCalculation: () => 1 });
 
   constructor(disk: Disk, chunkBytes: number) {
     this.#disk = disk;

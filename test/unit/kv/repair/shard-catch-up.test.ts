@@ -18,7 +18,7 @@ import {
   SHARD_OPTIONS,
   stageShard,
 } from '../../storage/shard-fixture.ts';
-import { ballot, bodyId, node, openStoreOrThrow } from '../../storage/store-fixture.ts';
+import { ballot, bodyId, node, openStoreOrThrow, tombstone } from '../../storage/store-fixture.ts';
 import { createTestDisk } from '../../storage/test-disk.ts';
 import { peek } from '../../../support/peek.ts';
 
@@ -100,6 +100,15 @@ describe('a key', () => {
     const { catchUp, settle } = await createCatchUp({ hasShard });
     const entry = { ...ENTRY, ...change };
     expect([await catchUp.confirm([entry], SOURCES), settle.mock.calls]).toEqual([false, [[NAME, entry.promised]]]);
+  });
+
+  test('is forgotten after many write-backs without a confirmed page, as in a partial sync', async () => {
+    const { catchUp, settle } = await createCatchUp();
+    settle.mockResolvedValue({ ...CHOSEN, record: tombstone(CHOSEN.ballot) });
+    await catchUp.writeBack(NAME, ZERO_BALLOT);
+    for (let n = 0; n < 20_000; n++) await catchUp.writeBack(String(n), ZERO_BALLOT);
+    settle.mockResolvedValue(null);
+    expect(await catchUp.confirm([{ ...ENTRY, holderCount: 1 }], SOURCES)).toBe(false);
   });
 
   test('has not caught up if its shard has vanished before the start (R17)', async () => {
