@@ -231,6 +231,16 @@ const SUITES: Readonly<Record<string, Suite>> = {
     description: 'flips one bit at a time in the data directory of a single node, 300 times',
     commands: [['test/e2e/bit-flips/main.ts']],
   },
+  'power-cuts': {
+    description:
+      'power cuts on ext4 and XFS in index conversions, flushes, merges and compaction; needs root, xfsprogs',
+    checkPrerequisites: () => {
+      requireRoot();
+      for (const program of ['mkfs.ext4', 'mkfs.xfs', 'xfs_io']) requireCommand(program, '-V');
+      requireOldCommit();
+    },
+    commands: [['test/e2e/power-cuts/main.ts']],
+  },
   salvage: {
     description: 'simulated log damage on any number of replicas, followed by dht salvage',
     commands: [[...JEST, 'cluster/damage/salvage.slow']],

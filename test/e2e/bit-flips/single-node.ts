@@ -9,15 +9,18 @@ import { reservePorts } from '../../support/real-cluster.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 const CREDENTIALS = { accessKeyId: 'root', secretAccessKey: 'root-secret-0123456789abcdef' };
+export const ROOT_TOKEN = `${CREDENTIALS.accessKeyId}:${CREDENTIALS.secretAccessKey}`;
 const START_TIMEOUT_MS = 60_000;
 
 export class SingleNode {
   readonly dataDirectory: string;
   readonly url: string;
+  readonly adminUrl: string;
   readonly s3: S3Client;
   /** The output of the latest process. */
   log = '';
-  readonly #program: string;
+  /** The launcher for the next start or command. */
+  program: string;
   readonly #ports: readonly number[];
   #process: { readonly child: ChildProcess; readonly closed: Promise<unknown> } | null = null;
 
@@ -26,10 +29,11 @@ export class SingleNode {
   }
 
   private constructor(dataDirectory: string, program: string, ports: readonly number[]) {
-    this.#program = program;
+    this.program = program;
     this.dataDirectory = dataDirectory;
     this.#ports = ports;
     this.url = `http://localhost:${ports[1]}`;
+    this.adminUrl = `http://localhost:${ports[2]}`;
     const options = { region: 'us-east-1', forcePathStyle: true, maxAttempts: 1, credentials: CREDENTIALS };
     this.s3 = new S3Client({ ...options, endpoint: this.url });
   }
@@ -39,13 +43,13 @@ export class SingleNode {
     const flags = ['port', 'http-port', 'admin-port', 'console-port'].map((flag, i) => `--${flag}=${this.#ports[i]}`);
     const { accessKeyId, secretAccessKey } = CREDENTIALS;
     const env = { ...process.env, DHT_ROOT_ACCESS_KEY: accessKeyId, DHT_ROOT_SECRET_KEY: secretAccessKey };
-    const child = spawn(process.execPath, [this.#program, 'node', '--data-dir', this.dataDirectory, ...flags], { env });
+    const child = spawn(process.execPath, [this.program, 'node', '--data-dir', this.dataDirectory, ...flags], { env });
     this.#process = { child, closed: once(child, 'close') };
     this.log = '';
     for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (this.log += String(chunk)));
     const deadline = performance.now() + START_TIMEOUT_MS;
-    while (child.exitCode === null) {
-      if ((await fetch(`http://localhost:${this.#ports[2]}/readyz`).catch(() => null))?.ok === true) return true;
+    while (child.exitCode === null && child.signalCode === null) {
+      if ((await fetch(`${this.adminUrl}/readyz`).catch(() => null))?.ok === true) return true;
       if (performance.now() > deadline) throw new Error(`The node did not become ready:\n${this.log}`);
       await sleep(50);
     }
@@ -53,8 +57,12 @@ export class SingleNode {
     return false;
   }
 
-  async stop(signal: NodeJS.Signals): Promise<void> {
+  kill(signal: NodeJS.Signals): void {
     this.#process?.child.kill(signal);
+  }
+
+  async stop(signal: NodeJS.Signals): Promise<void> {
+    this.kill(signal);
     await this.#process?.closed;
   }
 
@@ -64,7 +72,7 @@ export class SingleNode {
   }
 
   async run(...args: readonly string[]): Promise<{ code: number | null; stdout: string; stderr: string }> {
-    const child = spawn(process.execPath, [this.#program, ...args]);
+    const child = spawn(process.execPath, [this.program, ...args]);
     const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
     return { code: child.exitCode, stdout, stderr };
   }
