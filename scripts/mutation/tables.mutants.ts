@@ -35,4 +35,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/tables/twin-repair.ts', DAMAGE, [
     ['a repair discards a page that is unreadable for a moment', 'if (extent.mayRecover === true) return null;', ''],
   ]),
+  ...createMutants(
+    'src/storage/tables/twin-repair.ts',
+    ['test/unit/storage/checkpoint/checkpoint.slow.test.ts'],
+    [['a repaired copy is not durable', 'await directory.sync();', '']],
+  ),
 ];

@@ -2,6 +2,7 @@
  * Recovery from a checkpoint must reproduce the exact state, even if the store changed while it was written. One
  * corrupt copy must not matter, and the store must never start with missing data.
  */
+import { dirname } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { STAGING_TTL_MS } from '../../../../src/common/domain/limits.ts';
 import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
@@ -287,6 +288,44 @@ describe('checkpoints', () => {
     const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
     expect(await dumpStore(store, staged)).toEqual(dump);
     await store.close();
+  });
+
+  test('fsyncs the directory after every rename, before it deletes a file there', async () => {
+    const simulated = createTestDisk('order');
+    const disk = simulated.boot();
+    const [rename, syncDirectory, remove] = [
+      disk.rename.bind(disk),
+      disk.syncDirectory.bind(disk),
+      disk.remove.bind(disk),
+    ];
+    const renamed = new Set<string>();
+    const unsynced = new Set<string>();
+    const earlyRemovals: string[] = [];
+    const listUnsynced = (directory: string): string[] => [...unsynced].filter((file) => dirname(file) === directory);
+    disk.rename = async (from, to) => {
+      await rename(from, to);
+      for (const files of [renamed, unsynced]) files.add(to);
+    };
+    disk.syncDirectory = async (directory) => {
+      const files = listUnsynced(directory);
+      await syncDirectory(directory);
+      for (const file of files) unsynced.delete(file);
+    };
+    disk.remove = (file) => {
+      if (listUnsynced(dirname(file)).length > 0) earlyRemovals.push(file);
+      return remove(file);
+    };
+    const store = await openStoreOrThrow(disk, FREQUENT_CHECKPOINTS);
+    expect([...unsynced]).toEqual([]);
+    await applyRandomChanges(store, createTestRandom('order'), 1, 400);
+    await waitTicks(20);
+    const [lostCopy = ''] = simulated.files().flatMap(([file]) => (/\d\.a$/.test(file) ? [file] : []));
+    simulated.loseFile(lostCopy);
+    await store.state.index.tables.verify(tick);
+    expect([...unsynced]).toEqual([]);
+    await store.close();
+    expect([...renamed]).toEqual(expect.arrayContaining([`${DIRECTORY}/node.json`, ...MANIFESTS, lostCopy]));
+    expect([...unsynced, ...earlyRemovals]).toEqual([]);
   });
 
   test('skips a checkpoint on ENOSPC and keeps running', async () => {
