@@ -72,6 +72,22 @@ describe('compaction', () => {
     },
   );
 
+  test('keeps up with a writer that never pauses', async () => {
+    const store = await openStoreOrThrow(createTestDisk('busy').boot(), OPTIONS);
+    const random = createTestRandom('busy');
+    const peaks: number[] = [];
+    for (let n = 0; peaks.length < 3;) {
+      let peakBytes = 0;
+      for (const end = n + OVERWRITES * KEY_COUNT; n < end; n++) {
+        await put(store, makeKey(random.intBelow(KEY_COUNT)), n + 1);
+        peakBytes = Math.max(peakBytes, store.totals().logBytes);
+      }
+      peaks.push(peakBytes);
+    }
+    // What is written during a round raises the level, but must not accumulate.
+    expect(Math.max(...peaks)).toBeLessThan(Math.min(5 * store.maintenanceStats().liveBytes, 1.1 * (peaks[0] ?? 0)));
+  });
+
   test('preserves staged (uploaded but uncommitted) bodies', async () => {
     const disk = createTestDisk('staged');
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
