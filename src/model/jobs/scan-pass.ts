@@ -14,7 +14,6 @@ import { isLostVersion } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import type { Seq } from '../records/seq.ts';
 import { measureStoredVersion } from '../transaction/commit-results.ts';
-import { getSmallBodySize } from '../transaction/key-registers.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import type { Upload } from '../uploads/upload-records.ts';
 import type { Uploads } from '../uploads/uploads.ts';
@@ -93,7 +92,6 @@ export class ScanPass {
   /** Null once the count is known to be incomplete. */
   #counts: ScanCounts | null;
   #savedAt: MonotonicMs;
-  #duplicateBytes = 0;
   /** Of the running phase. */
   #result: PhaseResult = { fingerprint: '', amount: null, dueMs: Infinity };
 
@@ -282,9 +280,7 @@ export class ScanPass {
     const { nowMs } = lifecycle.getTime();
     if (current === null) return;
     if (nowMs < writtenMs + MIN_DUPLICATE_AGE_MS) return this.#scheduleRescan(writtenMs + MIN_DUPLICATE_AGE_MS);
-    this.#duplicateBytes += getSmallBodySize(current);
-    if (!(await transactions.enableDeduplication(this.#duplicateBytes)))
-      return this.#scheduleRescan(nowMs + DUPLICATE_RETRY_MS);
+    if (!(await transactions.enableDeduplication())) return this.#scheduleRescan(nowMs + DUPLICATE_RETRY_MS);
     await this.#start(
       'orphans',
       async () => void (await transactions.deduplicate(name, current.seq).catch(ignoreLost)),

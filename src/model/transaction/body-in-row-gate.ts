@@ -7,15 +7,12 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { VersionGate } from '../../common/ports/version-gate.ts';
 
-/** Enabling the format locks out nodes of release 0.5.0, which a few duplicates do not justify. */
-const MIN_DUPLICATE_BYTES = 1024 * 1024;
 /** An attempt asks every member, and can delay its caller by seconds. */
 const RETRY_MS = 60_000;
 
 export class BodyInRowGate {
   readonly #gate: VersionGate;
   readonly #clock: Clock;
-  #promotedBytes = 0;
   #failedAt: MonotonicMs | null = null;
 
   constructor(gate: VersionGate, clock: Clock) {
@@ -23,16 +20,9 @@ export class BodyInRowGate {
     this.#clock = clock;
   }
 
-  /** Like `admit`, for one more promoted body of this size. */
-  admitPromotion(bytes: number): Promise<boolean> {
-    this.#promotedBytes += bytes;
-    return this.admit(this.#promotedBytes);
-  }
-
-  /** Returns whether the format is enabled, after trying to enable it if that saves enough. Never rejects. */
-  async admit(duplicateBytes: number): Promise<boolean> {
+  /** Returns whether the format is enabled, after trying to enable it. Never rejects. */
+  async admit(): Promise<boolean> {
     if (this.#gate.isEnabled(BODY_IN_ROW_VERSION)) return true;
-    if (duplicateBytes < MIN_DUPLICATE_BYTES) return false;
     if (this.#failedAt !== null && elapsedMs(this.#failedAt, this.#clock.monotonicNow()) < RETRY_MS) return false;
     if (await this.#gate.enable(BODY_IN_ROW_VERSION)) return true;
     this.#failedAt = this.#clock.monotonicNow();

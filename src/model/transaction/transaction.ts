@@ -180,9 +180,9 @@ export class Transactions {
     await key.restoreCurrent(await key.readHead());
   }
 
-  /** Whether `deduplicate` may be called. @param duplicateBytes - The size of all duplicates that the caller knows. */
-  async enableDeduplication(duplicateBytes: number): Promise<boolean> {
-    return (await this.#deps.bodyInRowGate?.admit(duplicateBytes)) ?? true;
+  /** Whether `deduplicate` may be called. */
+  async enableDeduplication(): Promise<boolean> {
+    return (await this.#deps.bodyInRowGate?.admit()) ?? true;
   }
 
   /** Frees the head's copy of a small body that the row of this current version also has. */
@@ -416,7 +416,7 @@ class Transaction {
   /** A promoted version keeps its row, so a copy in the head would take the space that the deletion frees. */
   async #avoidBodyCopy(change: Change): Promise<Change> {
     const bytes = change.current.kind === 'promoted' ? getSmallBodySize(change.current.version) : 0;
-    if (bytes === 0 || (await this.#deps.bodyInRowGate?.admitPromotion(bytes)) === false) return change;
+    if (bytes === 0 || (await this.#deps.bodyInRowGate?.admit()) === false) return change;
     return { ...change, body: 'row' };
   }
 

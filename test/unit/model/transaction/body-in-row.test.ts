@@ -9,8 +9,8 @@ const AUTHZ = authorizeOwner(BUCKET, 'a');
 const BODY = 'small';
 const LOCKED = { code: 'ObjectLocked' };
 
-function countCopies({ registers }: StoreFixture, text = BODY): number {
-  return [...registers.entries.values()].filter(({ body }) => String(body) === text).length;
+function countCopies({ registers }: StoreFixture): number {
+  return [...registers.entries.values()].filter(({ body }) => String(body) === BODY).length;
 }
 
 async function promote(): Promise<{ fixture: StoreFixture; id: string }> {
@@ -107,26 +107,25 @@ test.each(['overwrite', 'delete', 'lock', 'deduplicate'] as const)('freeing a co
   }),
 );
 
-test('heads keep their bodies until the duplicates matter and every member is upgraded', async () => {
+test('heads keep their bodies until every member is upgraded', async () => {
   const fixture = await StoreFixture.create({ versioning: 'enabled' });
   let [isUpgraded, isEnabled] = [false, false];
   const enable = jest.fn(() => Promise.resolve((isEnabled = isUpgraded)));
   const versionGate = { isEnabled: () => isEnabled, enable };
   const node = createTestObjectStore(fixture.registers, 'upgraded', fixture.clock, { versionGate });
-  const body = 'x'.repeat(100_000);
-  for (let i = 0; i < 15; i++) {
+  for (let i = 0; i < 3; i++) {
     const key = String(i);
-    await fixture.put(body, {}, key);
+    await fixture.put(BODY, {}, key);
     await node.objects.deleteVersion(authorizeOwner(BUCKET, key), await fixture.delete(key), {
       bypassesGovernance: false,
     });
-    expect(enable).toHaveBeenCalledTimes(i < 10 ? 0 : 1);
+    expect(enable).toHaveBeenCalledTimes(1);
   }
   await fixture.advance(120_000);
   await fixture.run(node.jobs.runScan());
-  expect(countCopies(fixture, body)).toBe(30);
+  expect(countCopies(fixture)).toBe(6);
   isUpgraded = true;
   await fixture.advance(25 * 3_600_000);
   for (let i = 0; i < 2; i++) await fixture.run(node.jobs.runScan());
-  expect(countCopies(fixture, body)).toBe(15);
+  expect(countCopies(fixture)).toBe(3);
 });
