@@ -798,11 +798,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#state.countObjects(ranges);
   }
 
-  checkCapacity(_key: ObjectKey, source: WriteOrigin): DhtError | null {
-    return this.#checkSpace(source);
-  }
-
-  #checkSpace(origin: WriteOrigin): DhtError | null {
+  checkCapacity(origin: WriteOrigin): DhtError | null {
     return this.#spaceGuard.checkCapacity(origin) ?? this.#maintenance.checkpointer.checkBacklog(origin);
   }
 
@@ -1118,7 +1114,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     check: BodyCheck,
     origin: WriteOrigin = 'replica',
   ): Promise<BodyWriter | 'busy'> {
-    const rejection = this.#checkSpace(origin);
+    const rejection = this.checkCapacity(origin);
     if (rejection !== null) return Promise.reject(rejection);
     const minFreeBytes = this.#spaceGuard.getMinFreeBytes(origin);
     return this.#runWithReserve(origin, () => this.#bodies.openWriter(key, bodyId, check, minFreeBytes));
@@ -1297,7 +1293,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
    */
   #checkAdmission(hasData: boolean, origin: WriteOrigin): DhtError | null {
     if (this.#spaceGuard.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log');
-    return hasData ? this.#checkSpace(origin) : this.#maintenance.checkpointer.checkBacklog('frees-space');
+    return hasData ? this.checkCapacity(origin) : this.#maintenance.checkpointer.checkBacklog('frees-space');
   }
 
   /** System records are few, and revoking access must work on any volume. */

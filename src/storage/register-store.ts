@@ -535,7 +535,7 @@ export interface RegisterStore {
    * `openBody`, `linkBody`, `stage` and `promise` with a body are rejected when the volume is nearly full. Any change
    * is rejected while the log is blocked on disk space.
    */
-  checkCapacity(key: ObjectKey, source: WriteOrigin): DhtError | null;
+  checkCapacity(source: WriteOrigin): DhtError | null;
 
   totals(): StoreTotals;
 }

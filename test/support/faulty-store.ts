@@ -76,7 +76,7 @@ export class FaultyStore extends MemoryStore {
     this.#recoveredPromiseCeiling = ceiling;
   }
 
-  override checkCapacity(_key: ObjectKey, origin?: WriteOrigin): DhtError | null {
+  override checkCapacity(origin?: WriteOrigin): DhtError | null {
     return this.isOutOfSpace && origin !== 'frees-space'
       ? new DhtError('DHT_ERR_DISK_FULL', 'The volume is full.')
       : null;

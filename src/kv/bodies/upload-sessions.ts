@@ -169,7 +169,7 @@ export class UploadSessions {
     if (sleeper.isStopped) return;
     await store.confirmBody(key, bodyId);
     if (store.hasBody(key, bodyId)) return;
-    const rejection = store.checkCapacity(key, 'client');
+    const rejection = store.checkCapacity('client');
     if (rejection !== null) throw rejection;
     const writer = await store.openBody(key, bodyId, 'single-chunk', 'replica');
     if (writer === 'busy') return;
@@ -206,7 +206,7 @@ export class UploadSessions {
     if (keyBits === undefined || sleeper.isStopped || !isValid) return { kind: 'link-reply', isStored: false };
     const key = objectKey(name, keyBits);
     const origin = freesSpace ? 'frees-space' : 'client';
-    const rejection = store.checkCapacity(key, origin);
+    const rejection = store.checkCapacity(origin);
     if (rejection !== null) return toFaultReply(rejection);
     const source = { key: objectKey(sourceName, keyBits), bodyId: sourceBodyId };
     const linking = store.hold([key, source.key], async () => {
@@ -309,9 +309,7 @@ export class UploadSessions {
       const confirming = store.confirmBody(session.key, bodyId);
       if (confirming !== null) await confirming;
       if (store.hasBody(session.key, bodyId)) return 'stored';
-      return (
-        store.checkCapacity(session.key, origin) ?? (await store.openBody(session.key, bodyId, 'upload', writeOrigin))
-      );
+      return store.checkCapacity(origin) ?? (await store.openBody(session.key, bodyId, 'upload', writeOrigin));
     };
     session.writer = await store.hold(session.key, open).catch(requireDhtError);
     if (isOpen(session.writer)) session.length = session.writer.length;

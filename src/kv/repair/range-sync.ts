@@ -295,7 +295,7 @@ export class RangeSync {
     // The record kind is unknown until the record is fetched, so assume an object.
     const decision = this.#decideAction(entry, entry.accepted, 'object');
     if (decision.kind === 'already-higher' || decision.kind === 'skip') return 'done';
-    const isDiskFull = this.#deps.store.checkCapacity(entry.key, 'replica')?.code === 'DHT_ERR_DISK_FULL';
+    const isDiskFull = this.#deps.store.checkCapacity('replica')?.code === 'DHT_ERR_DISK_FULL';
     if (isDiskFull && !this.#deps.rules.repairWhenFull) return 'failed';
     const needsSpace = isDiskFull && decision.kind !== 'promise' && this.#isUnstoredObject(entry);
     if (needsSpace) return 'partial';

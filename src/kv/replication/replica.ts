@@ -186,7 +186,7 @@ export class Replica {
     const register = this.#resolveRegister(request.epoch, held);
     if (register.kind !== 'admitted') return register;
     // If this replica is full but the others accept the write, this replica can still fetch the body on ACCEPT.
-    const rejection = request.origin === 'client' ? store.checkCapacity(register.key, 'client') : null;
+    const rejection = request.origin === 'client' ? store.checkCapacity('client') : null;
     const origin = request.origin === 'frees-space' ? 'frees-space' : 'replica';
     if (rejection !== null) return toFaultReply(rejection);
     const { key, summary, state } = register;
@@ -271,7 +271,7 @@ export class Replica {
           await this.#storeAccepted(key, request);
           return buildAcceptReply(request.epoch, 'accepted', request.ballot);
         case 'fetch-body': {
-          const rejection = store.checkCapacity(key, origin) ?? this.#checkSlowDisk(key, request);
+          const rejection = store.checkCapacity(origin) ?? this.#checkSlowDisk(key, request);
           if (rejection !== null) return toFaultReply(rejection);
           if (body?.where === 'file') {
             if (wasFetched) return buildAcceptReply(request.epoch, 'body-missing', state.promised);

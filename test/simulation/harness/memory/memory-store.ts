@@ -557,7 +557,7 @@ export class MemoryStore implements RepairStore {
 
   // Stubs that report a healthy disk.
 
-  checkCapacity(_key: ObjectKey): DhtError | null {
+  checkCapacity(): DhtError | null {
     return null;
   }
 

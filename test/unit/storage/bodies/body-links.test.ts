@@ -482,7 +482,7 @@ describe('writes that free space', () => {
       await expect(write()).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
       await write('frees-space');
     }
-    expect(store.checkCapacity(ROW, 'frees-space')).toBe(null);
+    expect(store.checkCapacity('frees-space')).toBe(null);
     await accept(store, ROW, LINK, 'frees-space');
     expect(await canRead(store, ROW, LINK)).toBe(true);
   });

@@ -71,9 +71,9 @@ test('the first write to an idle volume restores the normal interval of the spac
   for (let i = 0; i < 7; i++) await advanceOneInterval();
   await fillVolume(disk);
   await advanceOneInterval();
-  expect(store.checkCapacity(buildKeyAt(1000), 'client')).toBeNull();
+  expect(store.checkCapacity('client')).toBeNull();
   await advanceOneInterval();
-  expect(store.checkCapacity(buildKeyAt(1000), 'client')).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+  expect(store.checkCapacity('client')).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
 });
 
 describe('a shared volume', () => {
@@ -104,7 +104,7 @@ describe('a shared volume', () => {
     [14_000, { reserveMib: 20_000 }, false],
   ])('with %i MiB free and %j accepts uploads: %s', async (freeMib, tuning, isAccepted) => {
     const { store } = await openShared(freeMib, tuning);
-    expect(store.checkCapacity(buildKeyAt(1000), 'client') === null).toBe(isAccepted);
+    expect(store.checkCapacity('client') === null).toBe(isAccepted);
   });
 
   test('keeps uploads from using up the reserve between two samples', async () => {
@@ -309,7 +309,7 @@ describe('a full volume', () => {
     clock.advance(storeOptions.space.sampleMs);
     await flushMicrotasks();
     expect(store.spaceView()).toMatchObject({ level: 'read-only', limitingResource: 'inodes' });
-    expect(store.checkCapacity(buildKeyAt(2000), 'client')?.message).toContain('inodes');
+    expect(store.checkCapacity('client')?.message).toContain('inodes');
     await store.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     await store.close();
   });

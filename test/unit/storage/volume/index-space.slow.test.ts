@@ -25,7 +25,7 @@ class Volume {
   async fill(): Promise<void> {
     this.disk.setCapacity(6 * MIB);
     await this.open();
-    while (this.store.checkCapacity(objectKey('', 48), 'client') === null) {
+    while (this.store.checkCapacity('client') === null) {
       for (let i = 0; i < WRITES_PER_SECOND; i++) void this.#put();
       await this.pass(1);
     }
