@@ -90,7 +90,7 @@ async function restartAndVerify(workload: Workload, phases: readonly string[]): 
     ROOT_TOKEN,
   );
   assert.equal(code, 0, stdout + stderr);
-  // A repair from a twin, or a rebuilt index, would hide a missing fsync.
+  // A repair from a twin would hide a missing fsync.
   assert.doesNotMatch(node.log, /"level":"(error|fatal)"|Repaired an index file/);
   console.log(`${objects} objects are intact`);
 }
