@@ -59,9 +59,11 @@ interface Step extends Check {
   readonly versionId: string | null;
 }
 
-type Result = Step & { readonly problem: FsckProblem | null };
+/** Omits `run`, whose closure would keep the version's records in memory until the page ends. */
+type Result = Pick<Step, 'position' | 'versionId' | 'bytes'> & { readonly problem: FsckProblem | null };
 
-const CONCURRENCY = 16;
+/** The checks in flight share their RPCs and the turns of the event loop. */
+const CONCURRENCY = 32;
 const DEEP_CONCURRENCY = 4;
 const VERSION_PAGE_SIZE = 100;
 const UNKNOWN_BUCKET: FsckProblem = { cause: 'bucket-unknown', detail: 'The cluster has no record of its bucket.' };
@@ -105,7 +107,6 @@ class PageChecker {
     const { objects, cursor, skippedRanges } = page;
     if (start === null && objects.length === 0 && cursor === null && skippedRanges === undefined)
       await this.#requireBucket();
-    const runStep = async (step: Step): Promise<Result> => ({ ...step, problem: await step.run() });
     const concurrency = isDeep ? DEEP_CONCURRENCY : CONCURRENCY;
     const results = await pMap(this.#listSteps(objects), runStep, { concurrency });
     const { position, ...totals } = summarize(start, results);
@@ -210,12 +211,22 @@ class PageChecker {
     problem: FsckProblem | null,
   ): AsyncGenerator<Step> {
     const options = { isDeep: this.#request.isDeep, windowBytes: this.#limits.windowBytes };
-    const position = { ...toPositionAfterKey(key.name), seq: version.seq };
-    let checksDone = 0;
-    for await (const check of new VersionChecker(this.#deps, options, key, version).listChecks())
-      if (++checksDone > skipCount || check.isRepeated === true)
-        yield { ...check, versionId: version.id, position: { ...position, checksDone } };
-    yield createLastStep(position, version.id, problem);
+    const { seq, id: versionId } = version;
+    const toPosition = (checksDone: number | null): CursorPosition => ({
+      name: key.name,
+      seq,
+      checksDone,
+      problem: null,
+    });
+    let count = 0;
+    for await (const { bytes, run, isRepeated = false } of new VersionChecker(
+      this.#deps,
+      options,
+      key,
+      version,
+    ).listChecks())
+      if (++count > skipCount || isRepeated) yield { bytes, run, isRepeated, versionId, position: toPosition(count) };
+    yield createLastStep(toPosition(null), versionId, problem);
   }
 }
 
@@ -225,6 +236,10 @@ function findVersion(key: KeyRegisters, { nullSeq }: Head, seq: Seq): Promise<Ve
     (holder) => holder?.version ?? null,
     (error: unknown) => describeLostVersion(getLostRecord(error), seq, seq === nullSeq),
   );
+}
+
+async function runStep({ position, versionId, bytes, run }: Step): Promise<Result> {
+  return { position, versionId, bytes, problem: await run() };
 }
 
 function createLastStep(position: CursorPosition, versionId: string | null, problem: FsckProblem | null): Step {

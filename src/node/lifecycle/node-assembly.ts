@@ -24,6 +24,7 @@ import { CapacityHistory } from '../status/capacity/capacity-history.ts';
 import { EventLog } from '../status/events/event-log.ts';
 import { selectPage } from '../status/objects/lost-item-pages.ts';
 import { ReportCollector } from '../status/report-collector.ts';
+import { RecordChecker } from '../status/objects/record-checker.ts';
 import { checkShards, createScanCache } from '../status/objects/shard-check.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { Scrub } from '../../storage/scrub.ts';
@@ -373,11 +374,19 @@ function createRecoder(
   { tuning }: NodeOptions,
 ): Recoder {
   const throttle = rate.throttleReceive;
+  const records = new RecordChecker(sleeper.clock, () => deps.caller);
   const auditShards: RecoderDeps['auditShards'] = async (name, record) => {
     const view = member.driver.current();
     if (view === null) return;
     const { chunkBytes } = tuning.bodies;
-    const checkDeps = { caller: deps.caller, clock: sleeper.clock, view, chunkBytes, scans: createScanCache() };
+    const checkDeps = {
+      caller: deps.caller,
+      records,
+      clock: sleeper.clock,
+      view,
+      chunkBytes,
+      scans: createScanCache(),
+    };
     await checkShards(checkDeps, { name, record, range: { offset: 0, length: record.body.size } });
   };
   const registers = replication.coordinator;

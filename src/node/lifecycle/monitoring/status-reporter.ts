@@ -36,6 +36,7 @@ import type {
   ChangeRequest,
 } from '../../status/node-service.ts';
 import { buildRepairReport } from '../../status/health/repair-report.ts';
+import { RecordChecker } from '../../status/objects/record-checker.ts';
 import { checkReplicas, type ReplicaQuery } from '../../status/objects/replica-check.ts';
 import { indexReports } from '../../status/report-collector.ts';
 import { isLive, buildRingReport } from '../../status/ring-report.ts';
@@ -63,12 +64,14 @@ export class StatusReporter {
   readonly #node: NodeContext;
   readonly #isLeaving: () => boolean;
   readonly #scans = createScanCache();
+  readonly #records: RecordChecker;
   #maintenanceReason: string | null = null;
   platformWarnings: readonly string[] = [];
   expectedHostOutages = 0;
 
   constructor(node: NodeContext, isLeaving: () => boolean) {
     this.#node = node;
+    this.#records = new RecordChecker(node.deps.clock, () => this.#components.caller);
     this.#isLeaving = isLeaving;
   }
 
@@ -252,14 +255,16 @@ export class StatusReporter {
 
   async checkReplicas(query: ReplicaQuery): Promise<readonly ReplicaReport[]> {
     const { chunkBytes } = this.#node.options.tuning.bodies;
-    return await checkReplicas({ caller: this.#components.caller, view: this.requireClusterView(), chunkBytes }, query);
+    const { caller } = this.#components;
+    return await checkReplicas({ caller, records: this.#records, view: this.requireClusterView(), chunkBytes }, query);
   }
 
   async checkShards(query: ShardQuery): Promise<ShardCheck> {
     const { caller } = this.#components;
     const { chunkBytes } = this.#node.options.tuning.bodies;
     const { clock } = this.#node.deps;
-    return await checkShards({ caller, clock, view: this.requireClusterView(), chunkBytes, scans: this.#scans }, query);
+    const view = this.requireClusterView();
+    return await checkShards({ caller, records: this.#records, clock, view, chunkBytes, scans: this.#scans }, query);
   }
 
   async capacity(): Promise<CapacityView> {

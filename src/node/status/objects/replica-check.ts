@@ -9,6 +9,7 @@ import { BodyHasher, getDigestHex } from '../../../common/encoding/body-digest.t
 import type { ReplicaReport } from '../../../common/ports/replica-checker.ts';
 import { fetchChunks } from '../../../rpc/peer/chunk-fetches.ts';
 import { getReply, type PeerCaller, type PeerTarget } from '../../../rpc/peer/peer-caller.ts';
+import { CALL_TIMEOUT_MS, type RecordChecker } from './record-checker.ts';
 
 export interface ReplicaQuery {
   readonly name: string;
@@ -18,11 +19,10 @@ export interface ReplicaQuery {
 
 export interface ReplicaCheckDeps {
   readonly caller: PeerCaller;
+  readonly records: RecordChecker;
   readonly view: ClusterView;
   readonly chunkBytes: number;
 }
-
-export const CALL_TIMEOUT_MS = 10_000;
 
 export async function checkReplicas(deps: ReplicaCheckDeps, query: ReplicaQuery): Promise<ReplicaReport[]> {
   const { layout, unreachable } = deps.view;
@@ -31,7 +31,7 @@ export async function checkReplicas(deps: ReplicaCheckDeps, query: ReplicaQuery)
   const checks = sets.all.map(async (nodeId): Promise<ReplicaReport[]> => {
     const node = findMember(layout, nodeId)?.name ?? nodeId;
     const target = toTarget(layout, nodeId);
-    const hasRecord = unreachable.has(nodeId) ? null : await checkRecord(deps.caller, target, query.name, query.record);
+    const hasRecord = unreachable.has(nodeId) ? null : await deps.records.check(target, query.name, query.record);
     const found = hasRecord === null ? 'silent' : await hashRange(deps, [target], query);
     if (found === 'silent') return [{ node, isReachable: false, hasRecord: false, digest: null }];
     const digest = found === 'missing' || found.isMisplaced ? null : found.digest;
@@ -74,19 +74,6 @@ async function reportWrongCopies(
     };
     await caller.call<'shard-mismatch'>(target, { kind: 'shard-mismatch', ...fields }, CALL_TIMEOUT_MS);
   }
-}
-
-/** Returns whether the replica stores this version of the record, or null if it does not reply. */
-export async function checkRecord(
-  caller: PeerCaller,
-  target: PeerTarget,
-  name: string,
-  { version }: LiveRecord,
-): Promise<boolean | null> {
-  const request = { kind: 'describe', entries: [{ name, version }] } as const;
-  const described = await caller.call<'describe'>(target, request, CALL_TIMEOUT_MS);
-  const reply = getReply(described, 'describe-reply');
-  return reply === null ? null : reply.records[0]?.kind === 'object';
 }
 
 /** Takes each chunk from the first node that has it. A failure describes the last node that was asked. */

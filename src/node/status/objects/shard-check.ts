@@ -21,10 +21,11 @@ import type { Clock } from '../../../common/ports/clock.ts';
 import type { ShardCheck, ShardReport } from '../../../common/ports/replica-checker.ts';
 import { fetchNodeCells } from '../../../rpc/peer/node-cells.ts';
 import { getReply, type PeerCaller, type PeerTarget } from '../../../rpc/peer/peer-caller.ts';
-import { CALL_TIMEOUT_MS, checkRecord } from './replica-check.ts';
+import { CALL_TIMEOUT_MS, type RecordChecker } from './record-checker.ts';
 
 export interface ShardCheckDeps {
   readonly caller: PeerCaller;
+  readonly records: RecordChecker;
   readonly clock: Clock;
   readonly view: ClusterView;
   readonly chunkBytes: number;
@@ -114,10 +115,10 @@ class ShardChecker {
   }
 
   async run(): Promise<ShardCheck> {
-    const { caller, view } = this.#deps;
+    const { records, view } = this.#deps;
     const { name, record, range } = this.#query;
     const describe = async (replica: Replica): Promise<void> => {
-      const found = replica.isReachable ? await checkRecord(caller, replica, name, record) : null;
+      const found = replica.isReachable ? await records.check(replica, name, record) : null;
       replica.isReachable = found !== null;
       replica.hasRecord = found === true;
     };
