@@ -5,6 +5,7 @@
  * skipping them. Whenever that is slow, it reads through the gaps for a while, and for longer each time in a row.
  */
 import { elapsedMs } from '../../common/domain/instant.ts';
+import { yieldIfDue } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LogSegments } from './log-segments.ts';
 
@@ -58,9 +59,20 @@ export class OrderedReader<Range extends LogRange> {
   /** Yields a few ranges at a time. They should follow those of the previous call. Never throws. */
   async *read(ranges: readonly Range[]): AsyncGenerator<readonly RangeResult<Range>[], void> {
     // Descending, so that the next range is the last.
-    const pending = ranges.toSorted((a, b) => b.position - a.position);
+    const pending = await this.#sortDescending(ranges);
     while (pending.length > 0)
       yield await (this.#sequentialBytes > 0 ? this.#readThroughGaps(pending) : this.#readConcurrently(pending));
+  }
+
+  /** Sorts one MiB of the log at a time, because the small records of an extent would block the event loop. */
+  async #sortDescending(ranges: readonly Range[]): Promise<Range[]> {
+    const groups = Map.groupBy(ranges, ({ position }) => Math.floor(position / MIB));
+    const sorted: Range[] = [];
+    for (const [, group] of [...groups].sort(([a], [b]) => b - a)) {
+      await yieldIfDue(this.#clock);
+      for (const range of group.sort((a, b) => b.position - a.position)) sorted.push(range);
+    }
+    return sorted;
   }
 
   async #readConcurrently(pending: Range[]): Promise<RangeResult<Range>[]> {
