@@ -66,8 +66,11 @@ export function buildJobsRow(): Row {
       timeSeries({
         title: 'Lifecycle and usage scan rate',
         unit: 'ops',
-        description: 'Records that each node reads from its own token ranges, throttled to about 2,500 per second.',
-        queries: [query(`sum by (instance) (${rate('dht_jobs_scanned_records_total')})`, '{{instance}}')],
+        description: 'Records that each node reads from its own token ranges, after reading them ahead.',
+        queries: [
+          query(`sum by (instance) (${rate('dht_jobs_scanned_records_total')})`, '{{instance}}'),
+          query(`sum by (instance) (${rate('dht_jobs_scan_prefetches_total')})`, '{{instance}} read-ahead'),
+        ],
       }),
       timeSeries({
         title: 'Time since last lifecycle scan',

@@ -22,6 +22,7 @@ export class JobMetrics {
   readonly #log: Log;
   readonly #tasks: Counter;
   readonly #scanned: Counter;
+  readonly #prefetched: Counter;
   readonly #freedBytes: Counter;
   readonly #backlog: Gauge;
   readonly #backlogAge: Gauge;
@@ -66,6 +67,11 @@ export class JobMetrics {
       name: 'dht_jobs_scanned_records_total',
       help: 'Records that the scan for lifecycle rules, usage and orphans has read.',
     });
+    this.#prefetched = meter.counter({
+      name: 'dht_jobs_scan_prefetches_total',
+      help: 'Names and records that the scan has read ahead.',
+      ...declareLabels({ kind: ['name', 'record'] }),
+    });
     const scanAge = meter.gauge({
       name: 'dht_jobs_scan_age_seconds',
       help: 'Time since this node last finished a scan of its own token ranges.',
@@ -104,6 +110,11 @@ export class JobMetrics {
 
   recordScanned(records: number): void {
     this.#scanned.add(records);
+  }
+
+  /** A large scan shows no other progress until it has listed all names and read the log. */
+  recordPrefetched(kind: 'name' | 'record', count: number): void {
+    this.#prefetched.add(count, { kind });
   }
 
   recordFreed(bytes: number): void {

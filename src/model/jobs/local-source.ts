@@ -71,6 +71,7 @@ export class LocalSource {
   async open(sections: readonly Section[]): Promise<void> {
     if (sections.length === 0) return;
     this.#records = this.#deps.localReplica.readRecords(this.#list(sections), async (records) => {
+      this.#deps.metrics.recordPrefetched('record', records);
       await this.#throttle(records * PREFETCH_COST);
       if (this.#deps.scope.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'the node is stopping');
     });
@@ -193,6 +194,7 @@ export class LocalSource {
   async #listPage(prefix: string, after: string | null): Promise<LocalPage> {
     if (this.#deps.scope.isStopped) return { entries: [], next: null };
     const page = await this.#deps.localReplica.scanNames(prefix, after, PAGE_SIZE);
+    this.#deps.metrics.recordPrefetched('name', page.entries.length);
     if (page.next === null) await this.#throttle(SEEK_COST + page.entries.length * NAME_COST);
     else await this.#throttle(PAGE_SIZE * NAME_COST, true);
     return page;

@@ -1,5 +1,5 @@
 /** Schedules the scans of this node's token ranges, resumes one after a restart, and reports the usage it counts. */
-import { elapsedMs } from '../../common/domain/instant.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { FingerprintCache } from './fingerprint-cache.ts';
 import type { JobsOptions } from './jobs-options.ts';
 import { ScanPass, type ScanPassDeps, type ScanPassOptions } from './scan-pass.ts';
@@ -16,6 +16,8 @@ export interface ScannerDeps extends ScanPassDeps {
 /** At most 2,560 records per second, without `ReadCredit`. */
 const THROTTLE_RECORDS = 256;
 const THROTTLE_PAUSE_MS = 100;
+/** At that rate, 50 million records would take seven hours, and the usage would always be reported as stale. */
+const LONG_SCAN = { afterMs: 30 * 60_000, readPauseMs: 20 };
 /** The pause after a scan that removed little, as a multiple of its duration. */
 const PAUSE_FACTOR = 3;
 const RETRY_DELAY_MS = 10_000;
@@ -114,10 +116,10 @@ export class Scanner {
 
   /** Returns false if the scan could not count usage. */
   async #scan(state: ScanState): Promise<boolean> {
-    const { scope, metrics, reports, standby } = this.#deps;
+    const { scope, clock, metrics, reports } = this.#deps;
+    const startedAt = clock.monotonicNow();
     const throttle = createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS);
-    // There are no clients to yield to during standby, and the drives cannot spin down until the scan ends.
-    const readThrottle = createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS, () => standby?.isActive() === true);
+    const readThrottle = createThrottle(scope, THROTTLE_RECORDS, () => this.#getReadPauseMs(startedAt));
     const options = { ...this.#options, ...this.#caches, throttle, readThrottle, credit: this.#credit };
     const pass = new ScanPass(this.#deps, options, state);
     let counts: ScanCounts | null | undefined;
@@ -135,6 +137,13 @@ export class Scanner {
       });
     scope.run('usage-publication', () => reports.publishWhenComplete());
     return counts !== null;
+  }
+
+  #getReadPauseMs(startedAt: MonotonicMs): number {
+    const { clock, standby } = this.#deps;
+    // There are no clients to yield to during standby, and the drives cannot spin down until the scan ends.
+    if (standby?.isActive() === true) return 0;
+    return elapsedMs(startedAt, clock.monotonicNow()) < LONG_SCAN.afterMs ? THROTTLE_PAUSE_MS : LONG_SCAN.readPauseMs;
   }
 
   /** Saving the cursor before the first scan also allocates its file, while the disk has space. */

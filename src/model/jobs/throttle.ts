@@ -11,13 +11,13 @@ export const UNTHROTTLED: Throttle = () => Promise.resolve();
 /** The cost of a name that is served from memory. */
 export const NAME_COST = 1 / 32;
 
-/** Returns a throttle that pauses for `pauseMs` after each `budget` of cost, or only yields while `isLifted`. */
-export function createThrottle(scope: TaskScope, budget: number, pauseMs: number, isLifted?: () => boolean): Throttle {
+/** Returns a throttle that pauses for `pauseMs` after each `budget` of cost. A pause of 0 still yields. */
+export function createThrottle(scope: TaskScope, budget: number, pauseMs: number | (() => number)): Throttle {
   let spent = 0;
   return async (cost, pausesNow = false) => {
     spent += cost;
     if (spent < budget && !pausesNow) return;
-    const delayMs = isLifted?.() === true ? 0 : (spent / budget) * pauseMs;
+    const delayMs = (spent / budget) * (typeof pauseMs === 'number' ? pauseMs : pauseMs());
     spent = 0;
     await scope.wait(delayMs);
   };

@@ -442,6 +442,40 @@ test.each([
   expect((await getUsage(fixture))?.objects).toBe(objects);
 });
 
+describe('a large scan', () => {
+  /** Returns a node whose scan waits before it reads ahead, until `resume` is called. */
+  async function startStalledScan(): Promise<{ fixture: StoreFixture; node: JobNode; resume: () => void }> {
+    const fixture = await StoreFixture.create();
+    await fill(fixture, 1_500);
+    const node = new JobNode(fixture, { scanIntervalMs: 2_000 });
+    const { promise, resolve } = Promise.withResolvers<void>();
+    jest.spyOn(node.replica, 'readRecords').mockImplementationOnce(async function* (pages) {
+      await promise;
+      yield* node.replica.readRecords(pages);
+    });
+    node.start();
+    await fixture.advance(5_000);
+    return { fixture, node, resume: resolve };
+  }
+
+  test('shows progress before it reads its first record', async () => {
+    const { meter } = (await startStalledScan()).node;
+    expect(meter.value('dht_jobs_scanned_records_total')).toBe(0);
+    expect(meter.value('dht_jobs_scan_prefetches_total', { kind: 'name' })).toBe(1_500);
+  });
+
+  test.each([
+    [25, undefined],
+    [35, 1_500],
+  ])('speeds up after half an hour (%i minutes)', async (minutes, objects) => {
+    const { fixture, resume } = await startStalledScan();
+    await fixture.advance(minutes * MINUTE_MS);
+    resume();
+    await fixture.advance(200);
+    expect((await getUsage(fixture))?.objects).toBe(objects);
+  });
+});
+
 test('during standby, a bucket is counted again only if a request may have followed its latest count', async () => {
   const fixture = await StoreFixture.create();
   let idleMs = 7 * MINUTE_MS;
