@@ -7,7 +7,7 @@ import { crc32 } from 'node:zlib';
 import { z } from 'zod';
 import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
-import type { ScanCursor } from '../../src/model/jobs/scan-state.ts';
+import type { ScanCursor, ScanPosition } from '../../src/model/jobs/scan-state.ts';
 import { findClusterProblem, pollUntilHealthy } from '../support/cluster-health.ts';
 import { readCpuSeconds } from '../support/process-time.ts';
 import { RealCluster, type RealNode } from '../support/real-cluster.ts';
@@ -46,6 +46,8 @@ const stateSchema = z.object({
   loaded: z.object({ objects: z.number(), versions: z.number() }),
 });
 type State = z.infer<typeof stateSchema>;
+/** A scan resumes at once from a position. */
+export type ScanStart = 'now' | 'never' | ScanPosition;
 export type Bucket = keyof State['loaded'];
 
 /** Returns a 61-byte key such as `tenants/0042/2026-01-03/<32 hex digits>.json`. Tenants write in turn. */
@@ -92,9 +94,10 @@ export class Dataset {
   }
 
   /** @param scan - When the scan for usage and lifecycle rules starts, so that a measurement includes it or not. */
-  startNode(node: RealNode, scan: 'now' | 'never' = 'never', environment: Record<string, string> = {}): void {
+  startNode(node: RealNode, scan: ScanStart = 'never', environment: Record<string, string> = {}): void {
     const directory = this.cluster.getDataDirectory(node);
-    const cursor: ScanCursor = { startMs: scan === 'now' ? 0 : Date.now() + DAY_MS, finishedMs: 0, position: null };
+    const position = typeof scan === 'string' ? null : scan;
+    const cursor: ScanCursor = { startMs: scan === 'never' ? Date.now() + DAY_MS : 0, finishedMs: 0, position };
     const text = JSON.stringify(cursor);
     if (existsSync(directory)) writeFileSync(path.join(directory, 'scan-cursor'), `${text}\n${crc32(text)}\n`);
     this.cluster.start(node, node.index === 0 ? [] : ['--join', this.getNode(0).name], null, {

@@ -3,13 +3,15 @@
  * Targets are counts and CPU times, which depend little on other load. The results are in docs/operations/sizing.md.
  */
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import path from 'node:path';
+import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readPeakRssMiB } from '../../support/process-memory.ts';
 import { median } from '../median.ts';
 import { rewriteObjects } from '../million-clone.ts';
-import { ACCESS_KEY, Dataset } from '../million-dataset.ts';
+import { ACCESS_KEY, Dataset, TENANTS } from '../million-dataset.ts';
 import { evictFromPageCache } from '../page-cache.ts';
 import type { Report } from '../report.ts';
 import { LimitedNode } from './limited-node.ts';
@@ -22,18 +24,34 @@ export interface IndexBenchOptions {
   readonly directory: string | undefined;
 }
 
+interface Sample {
+  readonly count: number;
+  readonly cpuSeconds: number;
+}
+
 export const MIN_KEYS = 200_000;
 /** Seeks are counted on a copy of the directory. */
 const MAX_SEEK_KEYS = 1_000_000;
 const MIB = 2 ** 20;
 const PROGRAM = path.resolve(import.meta.dirname, '../../../bin/dht.js');
-const TARGETS = { rssMiB: 600, turnMs: 50, writtenBytesPerKey: 2560, startMiB: 100, startRatio: 1.5 };
+const TARGETS = {
+  rssMiB: 600,
+  turnMs: 50,
+  writtenBytesPerKey: 2560,
+  startMiB: 100,
+  startRatio: 1.5,
+  prefetchMicros: 60,
+  scanMicros: 150,
+  fsckMicros: 1500,
+};
 /** A whole usage scan or fsck would take hours at the larger sizes. */
 const TIME_BOX_MS = 45_000;
 const QUIET_MS = 8000;
+const POLL_MS = 3000;
 /** The scrub never stops reading. */
 const MAX_QUIET_READS = 20;
-const MIN_SCAN_READS = 100;
+/** The throttle lets a scan read these in 20 seconds. */
+const RESUMED_SCAN_KEYS = 45_000;
 const REWRITTEN_KEYS = 30_000;
 const TAIL_WRITES = 10_000;
 const STARTS = 3;
@@ -62,7 +80,9 @@ export async function runIndexBench(print: Report, { keyCounts, directory }: Ind
       await load(server, count, report);
       await measureCompaction(server, report);
       await measureRequests(server, report);
-      await measureScans(server, report);
+      await measureReadAhead(server, report);
+      await measureScan(server, report);
+      await measureFsck(server, report);
       const seconds = await measureStart(server, report);
       if (firstStartSeconds === undefined) firstStartSeconds = seconds;
       else report({ label: 'start: CPU ÷ first size', value: seconds / firstStartSeconds, budget: TARGETS.startRatio });
@@ -138,26 +158,72 @@ async function measureRequests(server: LimitedNode, report: Report): Promise<voi
   await server.stop();
 }
 
-/** Runs the usage scan, and then `dht fsck` beside it. The scan counts no record until it has listed all names. */
-async function measureScans(server: LimitedNode, report: Report): Promise<void> {
-  const { node } = server;
+/** A whole scan lists all names and reads the log before it visits a record, which outlasts the time box. */
+async function measureReadAhead(server: LimitedNode, report: Report): Promise<void> {
   await server.start('now');
   await sleep(QUIET_MS);
+  const first = await sampleMetric(server, 'dht_jobs_scan_prefetches_total');
+  // The first scrape loads code.
   server.takeLongestTurnMs();
   await sleep(TIME_BOX_MS);
-  const reads = await server.countIndexReads();
-  if (reads < MIN_SCAN_READS) throw new Error('The usage scan has not started');
-  report({ label: 'usage scan: index reads', value: reads });
-  const env = { DHT_URL: node.url, DHT_ADMIN_URL: node.adminUrl, DHT_TOKEN: `${ACCESS_KEY.id}:${ACCESS_KEY.secret}` };
-  const fsck = spawn(process.execPath, [PROGRAM, 'fsck'], { env, timeout: TIME_BOX_MS, killSignal: 'SIGKILL' });
-  const output = (await Promise.all([text(fsck.stderr), text(fsck.stdout)])).join('');
-  const totals = output.match(/Checked .*/g)?.at(-1) ?? '';
-  if (!totals.includes(': 0 damaged, 0 unavailable, 0 unverifiable') || (fsck.exitCode ?? 0) !== 0)
-    throw new Error(`dht fsck failed: ${output}`);
-  const box = `at most ${TIME_BOX_MS / 1000} s`;
-  report({ label: `fsck: versions in ${box}`, value: Number(/\d+/.exec(totals.replaceAll(',', ''))?.[0]) });
-  await reportBounds(server, 'usage scan and fsck', report);
+  const last = await sampleMetric(server, 'dht_jobs_scan_prefetches_total');
+  reportRate(report, 'usage scan, read-ahead', [first, last], TARGETS.prefetchMicros);
+  await reportBounds(server, 'usage scan, read-ahead', report);
   await server.stop();
+}
+
+/** Resumes a scan shortly before the last key, so that its read-ahead is short at any size. */
+async function measureScan(server: LimitedNode, report: Report): Promise<void> {
+  const tenants = Array.from({ length: TENANTS }, (_, i) => formatShortKey(i)).sort();
+  const tenantCount = Math.ceil((RESUMED_SCAN_KEYS * TENANTS) / server.dataset.loaded.objects);
+  const after = `objects/${tenants.at(-tenantCount - 1) ?? ''}`;
+  await server.start({ bucket: 'objects', phase: 'keys', after });
+  const waitForRecords = async (count: number): Promise<Sample> => {
+    for (const startMs = performance.now(); ; await sleep(POLL_MS)) {
+      const sample = await sampleMetric(server, 'dht_jobs_scanned_records_total');
+      if (sample.count >= count || performance.now() - startMs >= 2 * TIME_BOX_MS) return sample;
+    }
+  };
+  const samples = [await waitForRecords(1), await waitForRecords(RESUMED_SCAN_KEYS)] as const;
+  reportRate(report, 'usage scan', samples, TARGETS.scanMicros);
+  await server.stop();
+}
+
+/** Measures between two progress lines, because compilation makes the first third slow. */
+async function measureFsck(server: LimitedNode, report: Report): Promise<void> {
+  const { dataset, node } = server;
+  await server.start();
+  const env = { DHT_URL: node.url, DHT_ADMIN_URL: node.adminUrl, DHT_TOKEN: `${ACCESS_KEY.id}:${ACCESS_KEY.secret}` };
+  const fsck = spawn(process.execPath, [PROGRAM, 'fsck'], { env, timeout: 2 * TIME_BOX_MS, killSignal: 'SIGKILL' });
+  const exit = once(fsck, 'exit');
+  const findings = text(fsck.stdout);
+  const samples: Sample[] = [];
+  for await (const line of createInterface(fsck.stderr)) {
+    const versions = /Checked (\d+) .*: 0 damaged, 0 unavailable, 0 unverifiable/.exec(line)?.[1];
+    if (versions === undefined && line.includes('Checked')) throw new Error(`dht fsck failed: ${line}`);
+    if (versions === undefined) continue;
+    // The first request loads code.
+    if (samples.length === 0) server.takeLongestTurnMs();
+    samples.push({ count: Number(versions), cpuSeconds: await dataset.readCpuSeconds() });
+  }
+  await exit;
+  const [first, last] = [samples[Math.floor(samples.length / 3)], samples.at(-1)];
+  if (first === undefined || last === undefined || (fsck.exitCode ?? 0) !== 0)
+    throw new Error(`dht fsck failed: ${await findings}`);
+  reportRate(report, 'fsck', [first, last], TARGETS.fsckMicros);
+  await reportBounds(server, 'fsck', report);
+  await server.stop();
+}
+
+async function sampleMetric({ dataset, node }: LimitedNode, name: string): Promise<Sample> {
+  return { count: await node.readMetric(name), cpuSeconds: await dataset.readCpuSeconds() };
+}
+
+/** No progress misses the budget. */
+function reportRate(report: Report, label: string, [first, last]: readonly [Sample, Sample], budget: number): void {
+  const perSecond = (last.count - first.count) / (last.cpuSeconds - first.cpuSeconds);
+  report({ label: `${label}: per CPU second`, value: perSecond });
+  report({ label: `${label}: CPU µs`, value: 1e6 / perSecond, budget });
 }
 
 /** Starts with the same log tail at every size, and an empty page cache. Returns the CPU seconds until ready. */

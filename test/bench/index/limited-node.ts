@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { RealNode } from '../../support/real-cluster.ts';
-import type { Dataset } from '../million-dataset.ts';
+import type { Dataset, ScanStart } from '../million-dataset.ts';
 
 const LIMIT_BYTES = 2 ** 30;
 const CGROUP_ROOT = '/sys/fs/cgroup';
@@ -41,7 +41,7 @@ export class LimitedNode {
     return this.node.process?.pid ?? 0;
   }
 
-  async start(scan: 'now' | 'never' = 'never', environment: Record<string, string> = {}): Promise<void> {
+  async start(scan: ScanStart = 'never', environment: Record<string, string> = {}): Promise<void> {
     const probe = path.resolve(this.dataset.cluster.directory, 'turn-probe.cjs');
     writeFileSync(probe, TURN_PROBE);
     this.#cgroup = createCgroup();
