@@ -21,5 +21,7 @@ test('sorts the small records of an extent without blocking the event loop', asy
     expect(clock.nowMs - startMs).toBeLessThan(50);
     if (clock.timerCount === 0) break;
   }
-  expect((await first).value?.map(([{ position }]) => position / RECORD_BYTES)).toEqual([0, 1, 2, 3]);
+  expect((await first).value).toEqual(
+    [0, 1, 2, 3].map((i) => [{ bytes: RECORD_BYTES, position: i * RECORD_BYTES }, null]),
+  );
 });

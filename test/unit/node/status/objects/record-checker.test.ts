@@ -21,7 +21,7 @@ async function checkAll(nodes: readonly string[], names: readonly string[], desc
     const reply = { kind: 'describe-reply', records };
     return Promise.resolve(records === undefined ? { kind: 'no-reply' } : { kind: 'reply', reply });
   };
-  const checker = new RecordChecker(clock, () => ({ call }) as PeerCaller);
+  const checker = new RecordChecker(clock, () => ({ call }) as unknown as PeerCaller);
   const checkNode = (node: string): Promise<(boolean | null)[]> => {
     const target = { advertise: node, nodeId: node as NodeId };
     return Promise.all(names.map((name) => checker.check(target, name, { version: ZERO_BALLOT })));
