@@ -170,6 +170,8 @@ export class LogMaintenance {
   #isReleasingBallast = false;
   #compactedSegments = 0;
   #copiedBytes = 0;
+  /** `#copiedBytes` when a merge was last offered the ballast. */
+  #copiedBytesAtMerge = 0;
   #removedSegments = 0;
 
   constructor(deps: LogMaintenanceDeps, options: LogMaintenanceOptions, checkpoint: Checkpoint | null) {
@@ -282,13 +284,20 @@ export class LogMaintenance {
     const neededBytes = this.estimateHeadroomBytes() + state.index.tables.estimateMergeBytes();
     const bytes = this.#usedBytes + space.freeBytes + space.ballastBytes;
     this.#limit = { bytes, marginBytes: SCARCITY_FACTOR * neededBytes };
-    if (state.index.tables.lacksMergeSpace)
-      this.#runWithBallast(
-        (freeBytes) => freeBytes >= this.#mergeRoomBytes,
-        () => state.index.requestMerge(OBSOLETE_ROW_FRACTION),
-      );
+    this.#makeRoomForMerge();
     if (this.#task === null && this.#isReclaimDue()) this.#startReclaim();
     this.#lastReclaim ??= { bytes: this.#usedBytes, at: clock.monotonicNow() };
+  }
+
+  /** Once per compaction, because another program may take whatever is released. */
+  #makeRoomForMerge(): void {
+    const { index } = this.#deps.state;
+    if (this.#copiedBytes === this.#copiedBytesAtMerge || !index.tables.lacksMergeSpace) return;
+    this.#copiedBytesAtMerge = this.#copiedBytes;
+    this.#runWithBallast(
+      (freeBytes) => freeBytes >= this.#mergeRoomBytes,
+      () => index.requestMerge(OBSOLETE_ROW_FRACTION),
+    );
   }
 
   #startReclaim(): void {

@@ -8,7 +8,7 @@ import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { SimDisk, type SimDiskOperation } from '../../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
-import type { SpaceTuning } from '../../../../src/storage/volume/space-guard.ts';
+import { SpaceGuard, type SpaceTuning } from '../../../../src/storage/volume/space-guard.ts';
 import {
   ballot,
   bodyId,
@@ -137,6 +137,30 @@ describe('a shared volume', () => {
     await store.close();
     jest.spyOn(disk, 'lock').mockRejectedValueOnce(Object.assign(new Error('full'), { code: 'ENOSPC' }));
     expect((await openStoreOrThrow(disk, { space }, { clock })).spaceView().ballastBytes).toBe(2 * MIB);
+  });
+
+  test('does not give its ballast to another program for the sake of a merge', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(256 * MIB);
+    const space = { ...storeOptions.space, ballastBytes: MIB, ballastChunkBytes: 64 * 1024 };
+    const store = await openStoreOrThrow(disk.boot(), { space }, { clock });
+    for (const hlc of [1, 2]) {
+      for (let n = 1; n <= 20; n++) await store.accept(buildKeyAt(n), `${n}`, ballot(hlc), tombstone(ballot(hlc)));
+      await passTime(clock);
+      // The second checkpoint makes a merge due, but the last sample has found no room for it.
+      const freeBytes = jest.spyOn(SpaceGuard.prototype, 'freeBytes', 'get');
+      if (hlc === 2) freeBytes.mockReturnValue(0);
+      store.requestCheckpoint();
+      await new Promise(setImmediate);
+      freeBytes.mockRestore();
+    }
+    for (let i = 0; i < 30; i++) {
+      disk.setCapacity(disk.usedBytes());
+      clock.advance(storeOptions.space.sampleMs);
+      await new Promise(setImmediate);
+    }
+    expect(store.state.index.tables.lacksMergeSpace).toBe(true);
+    expect(store.spaceView().ballastBytes).toBeGreaterThan(MIB / 2);
   });
 
   test('logs deletes although another program takes the released space again and again', async () => {
