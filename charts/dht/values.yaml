@@ -351,7 +351,7 @@ probes:
   # -- Dedicated probe port, so that other traffic cannot delay probes.
   port: 9465
   startup:
-    # -- Enables the startup probe. Allow enough time for log replay. It passes during an index conversion.
+    # -- Enables the startup probe. It passes during an index conversion.
     enabled: true
     # -- Probe interval in seconds.
     periodSeconds: 5

@@ -397,7 +397,7 @@ export const settingsSchema = z.object({
   diskReserve: setting(integer(64, 99_999_999, 'MIB'), null, {
     help:
       'Free space to keep on each file system for deletes and compaction, in MiB. Below it, uploads get ' +
-      '507. Repair and uploads in flight may use 5/8 of it. It grows if checkpoints need more than half of it.',
+      '507. Repair and uploads in flight may use 5/8 of it. It grows if indexes need more than half of it.',
     defaultText: '1024, or 8% of a volume below 12.5 GiB',
   }),
   metricsBuckets: setting(integer(0, 1000), 0, {
