@@ -548,7 +548,9 @@ function checkMissingWrites({ layout, reports, behind, names }: Cluster): Health
 }
 
 function checkInventories(cluster: Cluster): HealthCause | null {
-  return checkReports(cluster, 'catching-up', mayLackFiles, (nodes) => ({
+  // An inventory cannot finish until the index is repaired.
+  const isChecking = (report: MemberReport): boolean => mayLackFiles(report) && report.hasIndexGap !== true;
+  return checkReports(cluster, 'catching-up', isChecking, (nodes) => ({
     summary: `${formatInventories(cluster, nodes)}.`,
     nextStep:
       'Wait; requests are served meanwhile. This takes seconds, unless the log names missing or unreadable files.',

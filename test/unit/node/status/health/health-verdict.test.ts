@@ -200,6 +200,11 @@ test('an inventory that has found nothing missing shows its progress, and delays
   expect(verdict.safety).toContain('are checking for missing files after a start (25% done); none found so far.');
 });
 
+test('a member with a damaged index is not told to wait for its inventory, which cannot finish', () => {
+  const verdict = assess([{ inventory: { progress: 0, mayLackFiles: true }, hasIndexGap: true }]);
+  expect(verdict).toMatchObject({ isSafe: false, causes: [{ code: 'index-damaged' }] });
+});
+
 test('members that may lack files keep the cluster available, but let no other stop', () => {
   const checking = { inventory: { progress: 0, mayLackFiles: true } };
   expect(assess([checking, checking])).toMatchObject({
