@@ -107,7 +107,7 @@ export class Checkpointer {
     return this.#deps.state.index.tables.unflushedBytes >= count * this.#options.memtableBudgetBytes;
   }
 
-  /** Returns DHT_ERR_DISK_FULL or DHT_ERR_OVERLOADED if the memtables have no room for the change, or else null. */
+  /** Returns DHT_ERR_DISK_FULL or DHT_ERR_OVERLOADED if the memtables are full, or else null. */
   checkBacklog(origin: WriteOrigin): DhtError | null {
     if (this.#obstacle === null) return null;
     if (!this.#exceedsBudgets(origin === 'frees-space' ? MAX_BACKLOG.any : MAX_BACKLOG.data)) return null;

@@ -13,10 +13,10 @@ import { Workload } from './workload.ts';
 
 const USAGE = `Usage: node test/e2e/power-cuts/main.ts [--cuts N]
 
-On ext4 and XFS, cuts the power at least N times in each phase: the conversion of a directory of release 0.5.0, an index flush,
-a merge, and log compaction. A cut shuts the file system down without flushing its journal. After each, GET and the
-listing must show every acknowledged write and delete, and "dht fsck --deep" must pass. A drive's volatile write cache
-is not modeled. Needs root and xfsprogs. Run "npm run build" first.`;
+On ext4 and XFS, cuts the power at least N times in each phase: the conversion of a directory of release 0.5.0, an
+index flush, a merge, and log compaction. A cut shuts the file system down without flushing its journal. After each,
+GET and the listing must show every acknowledged write and delete, and "dht fsck --deep" must pass. A drive's volatile
+write cache is not modeled. Needs root and xfsprogs. Run "npm run build" first.`;
 
 const OLD_RELEASE_WRITES = 800;
 /** Before each cut, so that there is something to lose. */

@@ -96,7 +96,7 @@ describe('while flushes fail, the memtables stay bounded', () => {
     }
   });
 
-  test('if the volume has no room to begin one', async () => {
+  test('if the volume is too full to begin one', async () => {
     const { disk, clock, store } = await createFilled();
     const getSpace = disk.space.bind(disk);
     disk.space = () => ({ ...getSpace(), freeBytes: 4096 });

@@ -147,7 +147,7 @@ describe('a shared volume', () => {
     for (const hlc of [1, 2]) {
       for (let n = 1; n <= 20; n++) await store.accept(buildKeyAt(n), `${n}`, ballot(hlc), tombstone(ballot(hlc)));
       await passTime(clock);
-      // The second checkpoint makes a merge due, but the last sample has found no room for it.
+      // The second checkpoint makes a merge due, but the last sample has found too little space.
       const freeBytes = jest.spyOn(SpaceGuard.prototype, 'freeBytes', 'get');
       if (hlc === 2) freeBytes.mockReturnValue(0);
       store.requestCheckpoint();
