@@ -91,7 +91,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/storage/log/log-maintenance.ts',
     ['test/unit/storage/volume/full-volume.slow.test.ts'],
     [
-      ['deletes outpace compaction and merges', 'MAX_SCARCITY_DELAY_MS = 400', 'MAX_SCARCITY_DELAY_MS = 0'],
+      ['deletes outpace compaction and merges', ' || scarcity === 0)', ' || true)'],
       ['compaction takes the room for merges', 'lostBytes <= 0 ||', 'true ||'],
       ['no space is kept for tombstones', 'TOMBSTONE_GROWTH_FACTOR = 3 / 2', 'TOMBSTONE_GROWTH_FACTOR = 0'],
     ],
