@@ -45,6 +45,21 @@ export function listDueMerges(runs: readonly Run[], mergeWidth: number, maxRows 
   }));
 }
 
+/**
+ * Returns the merge if it fits, or else that of the most adjacent inputs that does, or null. Each input adds to the
+ * space that a merge needs, so runs that pile up on a full disk could otherwise never be merged again.
+ */
+export function narrowMerge(merge: Merge, fits: (merge: Merge) => boolean): Merge | null {
+  if (fits(merge)) return merge;
+  let best: Merge | null = null;
+  for (let start = 0, count = 2; start + count <= merge.inputs.length;) {
+    const candidate = { ...merge, inputs: merge.inputs.slice(start, start + count) };
+    if (fits(candidate)) [best, count] = [candidate, count + 1];
+    else start++;
+  }
+  return best;
+}
+
 export function isFarBehind(runs: readonly Run[], mergeWidth: number): boolean {
   if (listUnfinishedMerges(runs).length >= MAX_UNFINISHED_MERGES) return true;
   return listTiers(runs, mergeWidth).some(({ length }) => length >= 2 * mergeWidth);

@@ -13,6 +13,7 @@ import {
   isFarBehind,
   listDueMerges,
   listUnfinishedMerges,
+  narrowMerge,
   type Merge,
 } from './merge-policy.ts';
 import { extendRun } from './run-writer.ts';
@@ -144,8 +145,7 @@ export class TableMaintenance {
     const due = listDueMerges(table.runs, this.#directory.options.mergeWidth, this.#maxRows.get(table));
     if (due.length + unfinished.length === 0) this.#maxRows.delete(table);
     let hasProgressed = false;
-    for (const merge of due)
-      hasProgressed ||= this.#hasRoomToStart(table, merge) && (await this.#advance(table, merge));
+    for (const merge of due) hasProgressed ||= await this.#start(table, merge);
     for (const merge of unfinished) if (await this.#advance(table, merge)) hasProgressed = true;
     if (hasProgressed) this.#needsRound = true;
     if (hasProgressed || due.length + unfinished.length === 0) {
@@ -157,8 +157,13 @@ export class TableMaintenance {
     this.#updateBackpressure();
   }
 
-  #hasRoomToStart(table: LsmTable, merge: Merge): boolean {
-    return estimateExtraPages(merge, table.runs, this.#chooseStepPages(merge)) <= this.#directory.countSparePages();
+  /** Starts as much of the merge as there is room for. Returns whether it progressed. */
+  async #start(table: LsmTable, due: Merge): Promise<boolean> {
+    const merge = narrowMerge(
+      due,
+      (each) => estimateExtraPages(each, table.runs, this.#chooseStepPages(each)) <= this.#directory.countSparePages(),
+    );
+    return merge !== null && (await this.#advance(table, merge));
   }
 
   /** Returns less than 1 if there is too little free space. */
