@@ -91,10 +91,20 @@ export const MUTANTS: readonly Mutant[] = [
     'src/storage/log/log-maintenance.ts',
     ['test/unit/storage/volume/full-volume.slow.test.ts'],
     [
-      ['deletes outpace compaction and merges', ' || scarcity === 0)', ' || true)'],
+      ['deletes outpace compaction and merges', 'this.#budget.getState(this.#usedBytes)', "'ample'"],
       ['compaction takes the room for merges', 'lostBytes <= 0 ||', 'true ||'],
       ['no space is kept for tombstones', 'TOMBSTONE_GROWTH_FACTOR = 3 / 2', 'TOMBSTONE_GROWTH_FACTOR = 0'],
     ],
+  ),
+  ...createMutants(
+    'src/storage/volume/deletion-budget.ts',
+    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    [['deletes that free nothing take the ballast', 'EXHAUSTED_FRACTION = 1 / 2', 'EXHAUSTED_FRACTION = 0']],
+  ),
+  ...createMutants(
+    'src/storage/tables/merge-policy.ts',
+    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    [['runs pile up on a full disk', '  return best;', '  return null;']],
   ),
   ...createMutants(
     'src/storage/store-recovery.ts',

@@ -48,6 +48,7 @@ import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
 import { isFullyStored, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
+import { BODY_IN_FILE } from './log/log-format.ts';
 import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './log/bulk-reader.ts';
 import { findInlineBodies, LocalBodies } from './bodies/local-bodies.ts';
 import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from './volume/identity-file.ts';
@@ -1301,10 +1302,18 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (record.kind === 'drop-registers' || record.kind === 'drop-discarded' || record.kind === 'purge')
       return this.#maintenance.checkpointer.checkBacklog('frees-space');
     if (record.kind !== 'promise' && record.kind !== 'accept' && record.kind !== 'stage') return null;
-    const { key } = record;
-    const isCopy =
-      origin === 'frees-space' && bodyBytes > 0 && getKeyPosition(key, this.#options.keyBits) !== SYSTEM_POSITION;
-    return this.#checkAdmission(bodyBytes > 0, origin) ?? (isCopy ? this.#spaceGuard.admitCopy(bodyBytes) : null);
+    const rejection = this.#checkAdmission(bodyBytes > 0, origin);
+    if (rejection !== null || getKeyPosition(record.key, this.#options.keyBits) === SYSTEM_POSITION) return rejection;
+    const shortage = this.#maintenance.checkDeletionBudget();
+    if (shortage !== null && !this.#bypassesBudget(record)) return shortage;
+    return origin === 'frees-space' && bodyBytes > 0 ? this.#spaceGuard.admitCopy(bodyBytes) : null;
+  }
+
+  /** Deleting a body file frees more than it takes. Rejecting a promised ACCEPT would leave its outcome unknown. */
+  #bypassesBudget(record: Extract<LogRecord, { kind: 'promise' | 'accept' | 'stage' }>): boolean {
+    const entry = this.#state.index.find(record.key);
+    if (entry === null) return false;
+    return entry.bodyAt === BODY_IN_FILE || (record.kind === 'accept' && equalBallots(entry.promised, record.ballot));
   }
 
   #appendPeerPositions(): void {

@@ -26,11 +26,13 @@ export function parseOutOfSpace(reply: PeerReply | null): WriteRejection | null 
 }
 
 /** Builds the client error for a write that too many replicas rejected for lack of space. */
-export function buildOutOfSpaceRejection(nodeName: string, { code, detail }: WriteRejection): WriteRejection {
-  return {
-    code,
-    detail: `too many replicas are out of space; reads and most permanent deletes still work. ${nodeName}: ${detail}`,
-  };
+export function buildOutOfSpaceRejection(
+  nodeName: string,
+  { code, detail }: WriteRejection,
+  freesSpace = false,
+): WriteRejection {
+  const hint = freesSpace ? '' : '; reads and most permanent deletes still work';
+  return { code, detail: `too many replicas are out of space${hint}. ${nodeName}: ${detail}` };
 }
 
 /** Whether a replica replied that it was too busy to read. */

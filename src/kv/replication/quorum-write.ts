@@ -622,5 +622,6 @@ function findOutOfSpaceRejection(
   // Nodes that report a full disk still accept writes that free space, so only actual rejections count against those.
   const known = origin === 'frees-space' ? { ...view, overload: NO_OVERLOAD } : view;
   if (first === undefined || !isQuorumOutOfSpace(known, sets, ids)) return null;
-  return buildOutOfSpaceRejection(findMember(view.layout, first.id)?.name ?? first.id, first.rejection);
+  const name = findMember(view.layout, first.id)?.name ?? first.id;
+  return buildOutOfSpaceRejection(name, first.rejection, origin === 'frees-space');
 }

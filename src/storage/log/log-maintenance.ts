@@ -7,17 +7,17 @@
  *   3. Compact the segments whose live fraction is at most `minLiveFraction`.
  *   4. Repeat immediately if another checkpoint would reclaim enough space.
  *
- * One round runs at a time. It is throttled to protect client I/O, unless the log has become oversized. Shutdown aborts
- * it. The checkpoints that bound memory and replay do not wait for a round (checkpointer.ts).
+ * One round runs at a time. It is throttled to protect client I/O, unless the log is oversized or changes wait
+ * for it. Shutdown aborts it. The checkpoints that bound memory and replay do not wait for a round (checkpointer.ts).
  *
  * Deletes barely grow the log, so a *shrink round* starts once they have subsided (shrink-policy.ts). It compacts until
  * the deleted bytes are returned (compaction-debt.ts). No timer runs while there are none to return. Unless most of
  * the log was deleted, the round also waits for writes to pause.
  *
  * A nearly full volume rejects client writes, so its log would never grow by `checkpointBytes`, and deleted inline
- * bodies would stay forever. Under such pressure, rounds also start after any growth (`onSpacePressure`), and compact
- * every segment that yields a gain, a few at a time. Changes are slowed if they outpace that. A round that runs out of
- * space or fails to read is aborted and retried later. Any other failed write is fatal.
+ * bodies would stay forever. Under such pressure, rounds also start after any growth (`onSpaceSample`), and compact
+ * every segment that yields a gain, a few at a time. Changes that outpace that must wait (deletion-budget.ts). A round
+ * that runs out of space or fails to read is aborted and retried later. Any other failed write is fatal.
  *
  * Cost: the interval between rounds is at least the size of the key table, so passes read no more than the log
  * grows. Compaction copies at most one byte per byte reclaimed, or 32 after deletes or
@@ -27,6 +27,7 @@
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
 import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -44,6 +45,7 @@ import {
   selectShrinkSegments,
 } from './shrink-policy.ts';
 import { MAX_SPACE_FRACTION } from '../tables/table-directory.ts';
+import { DeletionBudget, type BudgetSample, type BudgetState } from '../volume/deletion-budget.ts';
 import type { SpaceGuard } from '../volume/space-guard.ts';
 
 export interface LogMaintenanceTuning {
@@ -60,7 +62,14 @@ export interface LogMaintenanceTuning {
 export interface LogMaintenanceDeps extends CheckpointerDeps {
   readonly space: Pick<
     SpaceGuard,
-    'isUnderPressure' | 'freeBytes' | 'ballastBytes' | 'measureFreeBytes' | 'releaseBallast' | 'view'
+    | 'isUnderPressure'
+    | 'freeBytes'
+    | 'ballastBytes'
+    | 'availableBytes'
+    | 'measureFreeBytes'
+    | 'makeRoom'
+    | 'releaseBallast'
+    | 'view'
   >;
   /** `key` identifies the affected object, or is null if there is none or it is unknown. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
@@ -112,10 +121,10 @@ const FLUSH_SEGMENTS = 2;
 const BACKLOG_FRACTION = 1 / 2;
 /** Deleting a version leaves two tombstones. With their records, they add up to this multiple of its index rows. */
 const TOMBSTONE_GROWTH_FACTOR = 3 / 2;
-/** Changes are slowed once less than this multiple of the space that a checkpoint and a merge need is left. */
-const SCARCITY_FACTOR = 3;
-/** The longest that a change then waits for compaction and merges. It is far below the request timeouts. */
-const MAX_SCARCITY_DELAY_MS = 400;
+/** The margin of the deletion budget, as a multiple of the space that a checkpoint and a merge need. */
+const MARGIN_FACTOR = 3;
+/** The longest that a change waits for reclamation. It is well below the request timeouts. */
+const MAX_CATCH_UP_WAIT_MS = 1_000;
 /** After deletes and under pressure, the index is merged if this fraction of it is obsolete. */
 const OBSOLETE_ROW_FRACTION = 1 / 32;
 /** Under pressure, segments with at most this live fraction are compacted. */
@@ -146,8 +155,9 @@ export class LogMaintenance {
   #task: Promise<void> | null = null;
   /** The end of the last round under pressure, or the start of the pressure. `bytes` is `#usedBytes`. */
   #lastReclaim: { readonly bytes: number; readonly at: MonotonicMs } | null = null;
-  /** As of the last sample under pressure: the `#usedBytes` that would fill the volume, and the margin to keep. */
-  #limit = { bytes: Infinity, marginBytes: 1 };
+  #budget = new DeletionBudget();
+  /** The reclamation that changes are waiting for. */
+  #catchUpTask: Promise<void> | null = null;
   readonly #sleeper: Sleeper;
   #shrinkTimer: Timer | null = null;
   #backlogTimer: Timer | null = null;
@@ -167,7 +177,6 @@ export class LogMaintenance {
   #collectionMs = 0;
   /** The log's garbage that the last pass has seen and kept. */
   #measuredGarbageBytes = 0;
-  #isReleasingBallast = false;
   #compactedSegments = 0;
   #copiedBytes = 0;
   /** `#copiedBytes` when a merge was last offered the ballast. */
@@ -230,21 +239,45 @@ export class LogMaintenance {
     this.#scheduleShrink();
     if (this.#deps.log.durablePosition >= this.#nextRoundPosition) this.#startRound(() => this.#runRound());
     if (this.checkpointer.isDue) this.#startCheckpoint();
-    if (this.#scarcity > 0 && this.#hasOutgrownPause()) this.#startReclaim();
     this.#scheduleBacklogRetry();
   }
 
   /**
-   * Returns what a writer must wait for after its change, or null. Never rejects.
-   *
-   * Deletes take space before they free any. If they took the last of it, nothing could be freed again.
+   * Returns null if there is room for a change that frees nothing at once. Otherwise returns DHT_ERR_OVERLOADED and
+   * starts to reclaim space, or DHT_ERR_DISK_FULL if that has not helped.
    */
+  checkDeletionBudget(): DhtError | null {
+    const state = this.#budgetState;
+    if (state === 'exhausted')
+      return new DhtError('DHT_ERR_DISK_FULL', 'small deletes free too little; delete large objects or other files');
+    if (state !== 'spent') return null;
+    void this.#startCatchUp();
+    return new DhtError('DHT_ERR_OVERLOADED', 'the volume is full, and deletes are waiting for compaction');
+  }
+
+  /** Returns what a writer must wait for after its change, or null. Never rejects. */
   getBackpressure(): Promise<void> | null {
-    const backpressure = this.checkpointer.getBackpressure();
-    const scarcity = this.#scarcity;
-    if (backpressure !== null || scarcity === 0) return backpressure;
-    const work = Promise.all([this.#task, this.#deps.state.index.tables.whenIdle()]);
-    return this.#sleeper.withTimeout(work, scarcity * MAX_SCARCITY_DELAY_MS).then(() => undefined);
+    const state = this.#budgetState;
+    if (state !== 'low' && state !== 'spent') return this.checkpointer.getBackpressure();
+    const catchUp = this.#sleeper.withTimeout(this.#startCatchUp(), MAX_CATCH_UP_WAIT_MS);
+    return catchUp.then(() => this.checkpointer.getBackpressure() ?? undefined);
+  }
+
+  #startCatchUp(): Promise<void> {
+    return (this.#catchUpTask ??= this.#catchUp().finally(() => (this.#catchUpTask = null)));
+  }
+
+  /** Frees what compaction and merges can free, and then renews the budget. Never rejects. */
+  async #catchUp(): Promise<void> {
+    const { space, state } = this.#deps;
+    await this.#task;
+    if (this.#canCheckpoint(space.freeBytes + space.ballastBytes)) this.#startReclaim();
+    await this.#task;
+    await state.index.tables.whenIdle();
+    await this.#makeRoomForMerge();
+    await state.index.tables.whenIdle();
+    await space.measureFreeBytes();
+    this.#budget.renew(this.#budgetSample);
   }
 
   #scheduleBacklogRetry(): void {
@@ -261,43 +294,31 @@ export class LogMaintenance {
   #startCheckpoint(): void {
     if (this.#canCheckpoint(this.#deps.space.freeBytes)) return this.checkpointer.request();
     this.checkpointer.postpone();
-    this.#runWithBallast(
-      (bytes) => this.#canCheckpoint(bytes),
-      () => this.checkpointer.request(),
-    );
+    void this.#deps.space
+      .makeRoom((bytes) => this.#canCheckpoint(bytes))
+      .then((bytes) => this.#canCheckpoint(bytes) && this.checkpointer.request());
   }
 
-  /** Releases as much ballast as the work needs, and then starts it. Does nothing if the ballast is too small. */
-  #runWithBallast(isEnough: (freeBytes: number) => boolean, start: () => void): void {
-    const { freeBytes, ballastBytes } = this.#deps.space;
-    if (this.#isReleasingBallast || this.#isStopping || !isEnough(freeBytes + ballastBytes)) return;
-    this.#isReleasingBallast = true;
-    void this.#releaseBallastUntil((bytes) => this.#isStopping || isEnough(bytes)).then(() => {
-      this.#isReleasingBallast = false;
-      start();
-    });
-  }
-
-  /** Starts a round if it may free space. Called periodically while the volume is short of space. */
-  onSpacePressure(): void {
-    const { clock, space, state } = this.#deps;
-    const neededBytes = this.estimateHeadroomBytes() + state.index.tables.estimateMergeBytes();
-    const bytes = this.#usedBytes + space.freeBytes + space.ballastBytes;
-    this.#limit = { bytes, marginBytes: SCARCITY_FACTOR * neededBytes };
-    this.#makeRoomForMerge();
+  /** Starts a round if the volume is under pressure, and the round may free space. */
+  onSpaceSample(): void {
+    const { clock, space } = this.#deps;
+    if (!space.isUnderPressure) {
+      this.#budget = new DeletionBudget();
+      return;
+    }
+    this.#budget.recordSample(this.#budgetSample);
+    // Once per compaction, because another program may take whatever is released.
+    if (this.#copiedBytes !== this.#copiedBytesAtMerge) void this.#makeRoomForMerge();
     if (this.#task === null && this.#isReclaimDue()) this.#startReclaim();
     this.#lastReclaim ??= { bytes: this.#usedBytes, at: clock.monotonicNow() };
   }
 
-  /** Once per compaction, because another program may take whatever is released. */
-  #makeRoomForMerge(): void {
-    const { index } = this.#deps.state;
-    if (this.#copiedBytes === this.#copiedBytesAtMerge || !index.tables.lacksMergeSpace) return;
+  async #makeRoomForMerge(): Promise<void> {
+    const { space, state } = this.#deps;
+    if (!state.index.tables.lacksMergeSpace) return;
     this.#copiedBytesAtMerge = this.#copiedBytes;
-    this.#runWithBallast(
-      (freeBytes) => freeBytes >= this.#mergeRoomBytes,
-      () => index.requestMerge(OBSOLETE_ROW_FRACTION),
-    );
+    await space.makeRoom((freeBytes) => freeBytes >= this.#mergeRoomBytes);
+    state.index.requestMerge(OBSOLETE_ROW_FRACTION);
   }
 
   #startReclaim(): void {
@@ -396,11 +417,14 @@ export class LogMaintenance {
     return this.#deps.log.bytes + this.#indexBytes;
   }
 
-  /** The fraction of the margin that is used up, from 0 to 1. */
-  get #scarcity(): number {
-    if (!this.#deps.space.isUnderPressure) return 0;
-    const { bytes, marginBytes } = this.#limit;
-    return Math.min(1, Math.max(0, 1 - (bytes - this.#usedBytes) / marginBytes));
+  get #budgetState(): BudgetState {
+    return this.#deps.space.isUnderPressure ? this.#budget.getState(this.#usedBytes) : 'ample';
+  }
+
+  get #budgetSample(): BudgetSample {
+    const { space, state } = this.#deps;
+    const marginBytes = MARGIN_FACTOR * (this.estimateHeadroomBytes() + state.index.tables.estimateMergeBytes());
+    return { usedBytes: this.#usedBytes, availableBytes: space.availableBytes, marginBytes };
   }
 
   get #garbageBytes(): number {
@@ -544,7 +568,7 @@ export class LogMaintenance {
   /** Alternates checkpoints and compaction for as long as the log shrinks and the pressure lasts. */
   async #reclaimSpace(): Promise<void> {
     const { log, space } = this.#deps;
-    if (!this.#canCheckpoint(space.freeBytes)) await this.#releaseBallastUntil((bytes) => this.#canCheckpoint(bytes));
+    await space.makeRoom((bytes) => this.#canCheckpoint(bytes));
     // On a small volume, the garbage in the active segment alone could use up the free space.
     const activeBytes = log.durablePosition - (log.segments.last()?.position ?? 0);
     if (activeBytes > space.freeBytes * RECLAIM_GROWTH_FRACTION) {
@@ -560,11 +584,7 @@ export class LogMaintenance {
 
   /** Returns false if there was nothing to gain. */
   async #compactUnderPressure(): Promise<boolean> {
-    const { space } = this.#deps;
-    let freeBytes = await space.measureFreeBytes();
-    const canCompact = (bytes: number): boolean => this.#planReclaim(bytes).length > 0;
-    if (!canCompact(freeBytes) && canCompact(freeBytes + space.ballastBytes))
-      freeBytes = await this.#releaseBallastUntil(canCompact);
+    const freeBytes = await this.#deps.space.makeRoom((bytes) => this.#planReclaim(bytes).length > 0);
     const segments = this.#planReclaim(freeBytes);
     await this.#compactWithinHeadroom(segments, freeBytes);
     return segments.length > 0;
@@ -583,15 +603,6 @@ export class LogMaintenance {
     await this.#compact(segments, throttle).catch((error: unknown) => {
       if (!(error instanceof OutOfHeadroomError)) throw error;
     });
-  }
-
-  /** Returns the bytes that are free afterward. */
-  async #releaseBallastUntil(isEnough: (freeBytes: number) => boolean): Promise<number> {
-    const { space } = this.#deps;
-    for (;;) {
-      const freeBytes = await space.measureFreeBytes();
-      if (isEnough(freeBytes) || !(await space.releaseBallast())) return freeBytes;
-    }
   }
 
   /** Returns the segments that one pass under pressure should compact. */
@@ -707,7 +718,7 @@ export class LogMaintenance {
     if (this.#isStopping) throw new AbortedError();
     this.#accruedDelayMs += (bytes / this.#options.bytesPerSecond) * 1000;
     if (this.#accruedDelayMs < MIN_DELAY_MS) return;
-    const delayMs = this.#isOversized() ? 0 : this.#accruedDelayMs;
+    const delayMs = this.#isOversized() || this.#catchUpTask !== null ? 0 : this.#accruedDelayMs;
     this.#accruedDelayMs = 0;
     await new Promise<void>((resolve, reject) => {
       const timer = this.#deps.clock.after(delayMs, resolve);

@@ -57,8 +57,8 @@ export interface SpaceGuardDeps {
 }
 
 export interface SpaceReclaimer {
-  /** Called after each sample while the volume is under pressure. */
-  onSpacePressure(): void;
+  /** Called after each sample, and when the log has taken from the ballast. */
+  onSpaceSample(): void;
   /** Returns the free bytes that it needs in order to free any. */
   estimateHeadroomBytes(): number;
   /** Returns the further bytes that a mass deletion takes until merges and compaction catch up. */
@@ -191,7 +191,6 @@ export class SpaceGuard {
     await guard.#sample();
     guard.#scheduleSample();
     guard.#startBallastWrite(options.ballastChunkBytes);
-    guard.#scheduleBallastWrite();
     return guard;
   }
 
@@ -208,7 +207,7 @@ export class SpaceGuard {
     return this.#blockedWrites > 0;
   }
 
-  /** Free bytes as of the last sample. */
+  /** Free bytes as of the last measurement. */
   get freeBytes(): number {
     return this.#space.totalBytes === 0 ? Infinity : this.#space.freeBytes;
   }
@@ -222,6 +221,11 @@ export class SpaceGuard {
     return this.#ballastBytes;
   }
 
+  /** The ballast, and this node's share of the free bytes. */
+  get availableBytes(): number {
+    return this.freeBytes / (this.#options.directoryCount ?? 1) + this.#ballastBytes;
+  }
+
   /** Whether only the space that deletes and compaction need is left, as of the last sample. */
   get isReserveExhausted(): boolean {
     return this.#copyBudget.isExhausted;
@@ -229,8 +233,17 @@ export class SpaceGuard {
 
   /** Returns the bytes that are free now, or as of the last sample if the volume does not tell. */
   async measureFreeBytes(): Promise<number> {
-    const space = await this.#deps.disk.getSpace(this.#options.directory).catch(() => this.#space);
-    return space.totalBytes === 0 ? Infinity : space.freeBytes;
+    this.#space = await this.#deps.disk.getSpace(this.#options.directory).catch(() => this.#space);
+    return this.freeBytes;
+  }
+
+  /** Releases as much ballast as some work needs, or none if all of it would not suffice. Returns the free bytes. */
+  async makeRoom(isEnough: (freeBytes: number) => boolean): Promise<number> {
+    for (;;) {
+      const freeBytes = await this.measureFreeBytes();
+      if (this.#isClosed || isEnough(freeBytes) || !isEnough(freeBytes + this.#ballastBytes)) return freeBytes;
+      await this.releaseBallast();
+    }
   }
 
   /** Limits the size of log segments and memtables, so that the ballast suffices for a flush and some compaction. */
@@ -318,7 +331,12 @@ export class SpaceGuard {
           this.recordRejection(toDiskFullError(error).message);
         }
         this.#isLogOutOfSpace = true;
-        if (await this.releaseBallast()) continue;
+        if (await this.releaseBallast()) {
+          // Deletes could use up the ballast before the next sample.
+          await this.measureFreeBytes();
+          this.#reclaimer?.onSpaceSample();
+          continue;
+        }
         if (!isWaiting) {
           isWaiting = true;
           this.#blockedWrites++;
@@ -379,7 +397,6 @@ export class SpaceGuard {
       log.warn('Failed to remove the ballast file', { error: String(error) });
       return 0;
     });
-    this.#scheduleBallastWrite();
   }
 
   #scheduleSample(): void {
@@ -437,10 +454,11 @@ export class SpaceGuard {
     this.#isLogOutOfSpace = this.isStalled;
     const { level } = this;
     this.#updatePressure(level);
-    if (this.isUnderPressure) this.#reclaimer?.onSpacePressure();
+    this.#reclaimer?.onSpaceSample();
     const neededBytes = Math.min(this.#getBallastTarget(), this.#reclaimer?.estimateDeletionBytes() ?? 0);
     this.#updateCopyBudget(neededBytes / 2);
     this.#startBallastWrite(Math.floor(neededBytes / MIB) * MIB, 0);
+    if (missingBallastBytes > 0) this.#scheduleBallastWrite();
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
@@ -449,8 +467,7 @@ export class SpaceGuard {
   }
 
   #updateCopyBudget(floorBytes: number): void {
-    const spareBytes = (this.freeBytes - this.#estimateHeadroomBytes()) / (this.#options.directoryCount ?? 1);
-    const availableBytes = spareBytes + this.#ballastBytes;
+    const availableBytes = this.availableBytes - this.#estimateHeadroomBytes() / (this.#options.directoryCount ?? 1);
     this.#copyBudget.recordSample({ availableBytes, floorBytes, isUnderPressure: this.isUnderPressure });
   }
 
@@ -485,11 +502,9 @@ export class SpaceGuard {
     return Math.floor(spareBytes / (this.#options.directoryCount ?? 1));
   }
 
-  /** Keeps trying until the ballast is complete. */
   #scheduleBallastWrite(): void {
     this.#ballastTimer ??= this.#schedule(this.#options.ballastDelayMs, () => {
       this.#ballastTimer = null;
-      if (this.#ballastBytes < this.#getBallastTarget()) this.#scheduleBallastWrite();
       this.#startBallastWrite();
     });
   }

@@ -5,6 +5,8 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import pMap from 'p-map';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
+import type { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { SimDisk, type SimDiskOperation } from '../../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
@@ -54,6 +56,16 @@ function put(store: LocalStore, n: number, bytes: number): Promise<void> {
   const key = buildKeyAt(n * 1000);
   const staged = store.promise(key, `file ${n}`, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bytes, n) });
   return staged.then(() => store.accept(key, `file ${n}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bytes)));
+}
+
+async function putFile(store: LocalStore, n: number, bytes: number): Promise<void> {
+  const key = buildKeyAt(n * 1000);
+  const record = buildLiveRecord(ballot(n), bodyId(n), bytes);
+  const writer = await store.openBody(key, bodyId(n), 'size', 'frees-space');
+  if (writer === 'busy') throw new Error('Expected a writer.');
+  await writer.append(Buffer.alloc(bytes));
+  await writer.finish({ size: bytes, digest: record.body.digest });
+  await store.accept(key, 'large', ballot(n), { ...record, body: { ...record.body, where: 'file' } });
 }
 
 const isStored = (store: LocalStore, n: number): boolean =>
@@ -168,10 +180,10 @@ describe('a shared volume', () => {
     const disk = createDisk(16 * MIB).boot();
     const space = { ...storeOptions.space, ballastBytes: 128 * 1024, ballastChunkBytes: 16 * 1024 };
     const store = await openStoreOrThrow(disk, { space }, { clock });
-    for (let n = 1; n <= 400; n++) await put(store, n, 10);
+    for (let n = 1; n <= 200; n++) await put(store, n, 10);
     await passTime(clock);
-    for (let n = 1; n <= 400; n++) {
-      if (n % 100 === 1) await fillVolume(disk);
+    for (let n = 1; n <= 200; n++) {
+      if (n % 50 === 1) await fillVolume(disk);
       void store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
       await flushMicrotasks();
       expect(store.isKeyDurable(buildKeyAt(n * 1000))).toBe(true);
@@ -368,6 +380,8 @@ describe('a full volume', () => {
     await flushMicrotasks();
     await blockedWrites;
     expect(store.spaceView().isStalled).toBe(false);
+    clock.advance(storeOptions.space.sampleMs);
+    await flushMicrotasks();
     await store.promise(buildKeyAt(77), 'n', ballot(51), null);
     await store.close();
     const reopened = await openStoreOrThrow(disk.boot(), {}, { clock });
@@ -512,43 +526,87 @@ describe('a volume that is full of small objects', () => {
     expect(store.spaceView()).toMatchObject({ level: 'ample', lastRejection: null });
   });
 
-  test.each([
-    { nameBytes: 1000, bodyBytes: 10 },
-    { nameBytes: 200, bodyBytes: 500 },
-  ])('survives the deletion of all versions at full speed, with %j', async ({ nameBytes, bodyBytes }) => {
+  /** Fills a volume, and then deletes every object in random order, as a versioned bucket would. */
+  async function deleteAtFullSpeed(nameBytes: number, bodyBytes: number, isExhausted: boolean) {
     const clock = createTestClock();
     const disk = createDisk(12 * MIB);
-    const maintenance = { ...storeOptions.maintenance, checkpointBytes: 256 * MIB, bytesPerSecond: 2 * MIB };
-    const space = { ...storeOptions.space, ballastBytes: 256 * 1024, ballastChunkBytes: 64 * 1024 };
-    const tables = { blockBytes: 4096, fileBytes: MIB, mergeWidth: 8 };
+    const maintenance = { ...storeOptions.maintenance, checkpointBytes: 256 * MIB, bytesPerSecond: 64 * 1024 };
+    const space = { ...storeOptions.space, ballastBytes: 768 * 1024, ballastChunkBytes: 64 * 1024 };
+    // Blocks are scaled down with the ballast, if nothing else is left.
+    const tables = { blockBytes: isExhausted && nameBytes < 100 ? 512 : 4096, fileBytes: MIB, mergeWidth: 8 };
     const store = await openStoreOrThrow(disk.boot(), { maintenance, space, tables }, { clock });
     const random = createTestRandom('names');
     const pass = async (ms: number): Promise<void> => {
       clock.advance(ms);
       await new Promise(setImmediate);
     };
-    const names: string[] = [];
+    const sleep = (ms: number): Promise<void> => new Promise((resolve) => void clock.after(ms, resolve));
+    disk.setCapacity(128 * MIB);
+    await putFile(store, 1e5, 2 * MIB);
+    disk.setCapacity(14 * MIB);
+    const objects: { n: number; name: string }[] = [];
     while (store.spaceView().level !== 'full') {
-      const n = names.push(random.hex(nameBytes / 2));
-      const [key, name] = [buildKeyAt(n * 1000), names[n - 1] ?? ''];
-      void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bodyBytes) });
-      await store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bodyBytes));
+      const [n, name] = [objects.length + 1, random.hex(nameBytes / 2)];
+      objects.push({ n, name });
+      void store.promise(buildKeyAt(n * 1000), name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bodyBytes) });
+      await store.accept(buildKeyAt(n * 1000), name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bodyBytes));
       if (n % 10 === 0) await pass(1000);
     }
-    let [deleted, hlc] = [0, 1e6];
-    // As in a versioned bucket, a deletion changes the head twice, and leaves a tombstone for the version's row.
-    const deleteVersion = async (name: string, i: number): Promise<void> => {
-      for (const suffix of [0, 1, 0]) {
-        const [key, version] = [buildKeyAt((i + 1) * 1000, suffix), ballot(++hlc)];
-        await store.promise(key, `${suffix}${name}`, version, null);
-        await store.accept(key, suffix === 0 ? name : `row${name}`, version, tombstone(version));
-        await new Promise<void>((resolve) => void clock.after(10, resolve));
+    if (isExhausted) disk.setCapacity(disk.usedBytes());
+    let hlc = 1e6;
+    const remove = async (key: ObjectKey, name: string): Promise<void> => {
+      const version = ballot(++hlc);
+      try {
+        await store.promise(key, name, version, null);
+      } catch (error) {
+        if ((error as DhtError).code !== 'DHT_ERR_OVERLOADED') throw error;
+        return await sleep(100).then(() => remove(key, name));
       }
-      deleted++;
+      await store.accept(key, name, version, tombstone(version));
+      await sleep(10);
     };
-    pMap(names, deleteVersion, { concurrency: 32 }).catch(() => undefined);
-    for (let ms = 0; ms < 300_000 && deleted < names.length && !store.spaceView().isStalled; ms += 10) await pass(10);
-    expect([deleted, store.spaceView().isStalled]).toEqual([names.length, false]);
+    const results = { deleted: 0, rejected: 0 };
+    // A deletion changes the head twice, and leaves a tombstone for the version's row.
+    const deleteVersion = async ({ n, name }: (typeof objects)[number]): Promise<void> => {
+      for (const suffix of [0, 1, 0]) await remove(buildKeyAt(n * 1000, suffix), suffix === 0 ? name : `row${name}`);
+      results.deleted++;
+    };
+    const run = async (items: typeof objects): Promise<void> => {
+      const done = pMap(items, (item) => deleteVersion(item).catch(() => results.rejected++), { concurrency: 32 });
+      const total = results.deleted + results.rejected + items.length;
+      for (let ms = 0; ms < 300_000 && !store.spaceView().isStalled; ms += 10) {
+        if (results.deleted + results.rejected === total) return void (await done);
+        await pass(10);
+      }
+    };
+    await run(objects.sort((a, b) => a.name.localeCompare(b.name)));
+    return { store, objects, results, run, pass };
+  }
+
+  test.each([
+    { nameBytes: 1000, bodyBytes: 10, isExhausted: false },
+    { nameBytes: 200, bodyBytes: 500, isExhausted: false },
+    { nameBytes: 20, bodyBytes: 4000, isExhausted: true },
+  ])('survives the deletion of all versions at full speed, with %j', async ({ nameBytes, bodyBytes, isExhausted }) => {
+    const { store, objects, results } = await deleteAtFullSpeed(nameBytes, bodyBytes, isExhausted);
+    expect([results.deleted, store.spaceView().isStalled]).toEqual([objects.length, false]);
+  });
+
+  test('stops deletes that free less than they take, and still deletes a large object', async () => {
+    const { store, objects, results, run, pass } = await deleteAtFullSpeed(1000, 10, true);
+    expect(results.rejected).toBeGreaterThan(0);
+    for (let i = 0; i < 300; i++) {
+      await run(objects.slice(-3));
+      await pass(2000);
+    }
+    expect(store.spaceView().isStalled).toBe(false);
+    await store.promise(buildKeyAt(1e8), 'large', ballot(1e7), null);
+    await store.accept(buildKeyAt(1e8), 'large', ballot(1e7), tombstone(ballot(1e7)));
+    await pass(2000);
+    await pass(2000);
+    const { rejected } = results;
+    await run(objects.slice(-20));
+    expect(results.rejected).toBe(rejected);
   });
 
   test('does not use up the space for deletes with the index rows of a compaction', async () => {
@@ -612,7 +670,7 @@ describe('a volume that is full of small objects', () => {
     expect([isStored(store, count + 1), store.spaceView().isStalled]).toEqual([true, false]);
     for (let n = 1; n <= count / 2; n++) {
       void store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
-      if (n % 50 === 0) await pass(1);
+      if (n % 5 === 0) await pass(1);
     }
     await pass(60);
     expect(store.spaceView().level).toBe('ample');
