@@ -114,6 +114,7 @@ export class BodyInventory {
   /** The first error of this attempt that has left a file unchecked. */
   #failure: { readonly error: unknown } | null = null;
   #wokeAt: MonotonicMs;
+  #hasTornWrite: boolean;
   #progress = 0;
   #isSampled = false;
   #hasFoundDamage = false;
@@ -129,6 +130,7 @@ export class BodyInventory {
     this.#options = options;
     this.#sleeper = new Sleeper(deps.clock);
     this.#wokeAt = deps.clock.monotonicNow();
+    this.#hasTornWrite = options.hasTornWrite;
   }
 
   /** Whether every file that counts as stored has been seen since the start. */
@@ -159,7 +161,7 @@ export class BodyInventory {
     await this.#retry(reportKnownDamage);
     await this.#retry(() => this.#checkSample());
     await this.#retry(() => this.#compareAll(rootNames));
-    if (this.#options.hasTornWrite) await this.#retry(() => this.#setUnexplainedAside());
+    if (this.#options.hasTornWrite) await this.#retry(() => this.#finishTornWrite());
     await this.#retry(() => this.#cleanUp(replaced));
     await this.#runRemainingRounds();
   }
@@ -349,15 +351,23 @@ export class BodyInventory {
     if (!this.#listed.isEmpty || this.#leftovers.size > 0 || fileBytes > 0 || missingBodies > 0)
       await this.#walkIndex();
     while (this.#unlisted.size > 0) await this.#confirmUnlisted();
-    for (const bodyId of this.#listed.listUnmarked())
-      if (!this.#isRoundFull() || this.#leftovers.has(bodyId)) this.#addUnexplained(null, bodyId);
+    await this.#collectUnmarked();
     this.#range = null;
     this.#listed = new BodyIdSet();
   }
 
-  /** The files of a torn write must all be set aside together. */
+  /** The files of a torn write cannot wait for a later round, which would have them swept. */
+  async #collectUnmarked(): Promise<void> {
+    const excess: BodyId[] = [];
+    for (const bodyId of this.#listed.listUnmarked()) {
+      if (this.#addUnexplained(null, bodyId) || !this.#hasTornWrite) continue;
+      if (excess.push(bodyId) >= this.#options.bodies.inventoryOrphansMax) await this.#setAside(excess.splice(0));
+    }
+    if (excess.length > 0) await this.#setAside(excess);
+  }
+
   #isRoundFull(): boolean {
-    return !this.#options.hasTornWrite && this.#unexplained.size >= this.#options.bodies.inventoryOrphansMax;
+    return this.#unexplained.size >= this.#options.bodies.inventoryOrphansMax;
   }
 
   async #walkIndex(): Promise<void> {
@@ -385,9 +395,12 @@ export class BodyInventory {
     if (hasFile && !this.#isComplete && !this.#confirmed.has(bodyId)) this.#unlisted.set(bodyId, key);
   }
 
-  #addUnexplained(key: ObjectKey | null, bodyId: BodyId): void {
+  /** Returns false if the file is left to a later round. */
+  #addUnexplained(key: ObjectKey | null, bodyId: BodyId): boolean {
+    if (this.#isRoundFull() && !this.#leftovers.has(bodyId)) return false;
     this.#leftovers.set(bodyId, key ?? this.#leftovers.get(bodyId) ?? null);
     this.#unexplained.add(bodyId);
+    return true;
   }
 
   async #confirmUnlisted(): Promise<void> {
@@ -402,13 +415,22 @@ export class BodyInventory {
     }
   }
 
-  /** The torn end of a single node's log may have had the only records of these files (see `keepTornWrite`). */
-  async #setUnexplainedAside(): Promise<void> {
+  async #finishTornWrite(): Promise<void> {
+    const bodyIds = [...this.#unexplained].filter((bodyId) => this.#leftovers.get(bodyId) === null);
+    await this.#setAside(bodyIds, this.#deps.clearTornWrite);
+    this.#hasTornWrite = false;
+  }
+
+  /**
+   * The torn end of a single node's log may have had the only records of these files (see `keepTornWrite`).
+   *
+   * @param onDone - Runs as part of the change, for which closing the store waits.
+   */
+  async #setAside(unreferenced: readonly BodyId[], onDone?: () => Promise<void>): Promise<void> {
+    this.#throwIfStopped();
     const { disk, files, log } = this.#deps;
     const { directory } = this.#options;
-    const bodyIds = [...this.#unexplained].filter(
-      (bodyId) => this.#leftovers.get(bodyId) === null && !this.#hasFile(null, bodyId) && files.isSettled(bodyId),
-    );
+    const bodyIds = unreferenced.filter((bodyId) => !this.#hasFile(null, bodyId) && files.isSettled(bodyId));
     await files.runExclusively(bodyIds, async () => {
       try {
         await setBodiesAside(disk, directory, bodyIds);
@@ -418,7 +440,7 @@ export class BodyInventory {
         if (!isOutOfSpace(error)) throw error;
         log.warn('No space to set aside the body files that an incomplete write may refer to', { directory });
       }
-      await this.#deps.clearTornWrite();
+      await onDone?.();
     });
   }
 

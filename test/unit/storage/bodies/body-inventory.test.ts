@@ -5,7 +5,11 @@ import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts
 import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { BodyDirectories } from '../../../../src/storage/bodies/body-directories.ts';
-import { DIRECTORY_REMOVAL_DELAY_MS, MAX_UNSYNCED_DIRECTORIES } from '../../../../src/storage/bodies/body-files.ts';
+import {
+  BodyFiles,
+  DIRECTORY_REMOVAL_DELAY_MS,
+  MAX_UNSYNCED_DIRECTORIES,
+} from '../../../../src/storage/bodies/body-files.ts';
 import { getBodyDirectory, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
 import { SAMPLE_FILES } from '../../../../src/storage/bodies/body-inventory.ts';
 import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
@@ -174,6 +178,17 @@ describe('the inventory', () => {
     expect(f.disk.files().flatMap(([file]) => (file.startsWith(ROOT) ? file : []))).toEqual([path(1), path(4)]);
   });
 
+  test('reports the files of missing bodies in rounds too', async () => {
+    const numbers = [1, 2, 3, 4, 5];
+    const f = await Fixture.create();
+    for (const n of numbers) await f.open(n).then(() => f.accept(n));
+    await f.restart(undefined, { bodies: { ...LIMITS, inventoryOrphansMax: 2 } });
+    await f.step(80, 1000);
+    expect(f.store.listUnreferenced(0)).toHaveLength(2);
+    await f.store.dropUnreferenced(f.store.listUnreferenced(0), 0);
+    expect(numbers.filter((n) => f.disk.snapshot().has(path(n)))).toEqual(numbers);
+  });
+
   const RACES: Record<string, (f: Fixture) => Promise<unknown>> = {
     'an upload over an orphan': async (f) => (await f.open(1)).finish(CONTENT),
     'a write over an orphan': (f) => f.put(1),
@@ -278,10 +293,10 @@ describe('after a torn write, orphans are set aside', () => {
     );
   }
 
-  async function tearWrite(): Promise<Fixture> {
+  async function tearWrite(orphans = [2]): Promise<Fixture> {
     const f = await Fixture.create(1);
     await f.store.adoptLayout({ ...makeSingleNodeLayout(1), minVersion: 11 }, []);
-    await f.open(2);
+    for (const n of orphans) await f.open(n);
     const [segment = ''] = f.disk.files().findLast(([name]) => name.endsWith('.seg')) ?? [];
     const before = Buffer.from(f.disk.snapshot().get(segment) ?? []);
     await f.delete(9);
@@ -296,6 +311,17 @@ describe('after a torn write, orphans are set aside', () => {
     expect(readFormat(f)).toBe(12);
     await f.step();
     expect(f.disk.list(`${DIRECTORY}/salvaged/files`)).toEqual([id(2)]);
+  });
+
+  test('in groups of bounded size', async () => {
+    const orphans = [2, 3, 4, 5, 6, 7, 8];
+    const f = await tearWrite(orphans);
+    const runExclusively = jest.spyOn(BodyFiles.prototype, 'runExclusively');
+    await f.restart(undefined, { bodies: { ...LIMITS, inventoryFilesMax: 100, inventoryOrphansMax: 2 } });
+    await f.step(100);
+    expect(f.disk.list(`${DIRECTORY}/salvaged/files`)).toEqual(orphans.map(id));
+    expect(Math.max(...runExclusively.mock.calls.map(([bodyIds]) => bodyIds.length))).toBe(2);
+    expect(f.disk.isIntact(path(1))).toBe(true);
   });
 
   test('even if the first start fails to write the identity file', async () => {
