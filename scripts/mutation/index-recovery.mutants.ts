@@ -27,7 +27,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ]),
   ...createMutants('src/storage/bodies/local-bodies.ts', TESTS, [
-    ['a discarded body loses its damage mark', 'if (state.index.discards.spans.length > 0) return;', ''],
+    ['a discarded body loses its damage mark', ' || state.index.discards.spans.length > 0', ''],
   ]),
   ...createMutants('src/storage/log/segment-usage.ts', TESTS, [
     ['the usage pass misses a concurrent accept', 'usage.keepEntry(entry)', 'entry'],

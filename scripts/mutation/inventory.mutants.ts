@@ -11,6 +11,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/body-inventory.ts', STORE, [
     ['a repaired file is reported as missing', 'if (!this.isUnconfirmed(key, bodyId)) return;', ''],
     ['an inaccessible file counts as seen', 'if (failure !== null) throw failure.error;', ''],
+    ['the inventory ends despite a gap', 'await this.#rejectIfRowsSkipped();', ''],
+    ['the files of lost rows become orphans', 'if (!this.#hasSkippedRows) await', 'await'],
     ['a stored body becomes an orphan', 'if (this.#hasFile(key, bodyId)) this.#deps', 'if (false) this.#deps'],
     ['references behind the walk are missed', 'if (!this.#isRunning) return;', 'return;'],
     ['the files of a torn write are swept', 'if (this.#options.hasTornWrite)', 'if (false)'],

@@ -13,6 +13,9 @@
  * After the loss of a log, every file is an orphan. One *round* therefore reports a bounded number of them, and another
  * follows once half of those have been reused or swept.
  *
+ * A gap in the index does not keep the other files from being checked. But the lost rows may reference any unexplained
+ * file, and may become readable again, so the inventory stays incomplete and reports no orphan until they do.
+ *
  * Source: protocol R17.
  */
 import { LRUCache } from 'lru-cache';
@@ -113,6 +116,8 @@ export class BodyInventory {
   readonly #emptyPrefixes = new Set<string>();
   /** The first error of this attempt that has left a file unchecked. */
   #failure: { readonly error: unknown } | null = null;
+  /** Whether this attempt has skipped a gap in the index. */
+  #hasSkippedRows = false;
   #wokeAt: MonotonicMs;
   #hasTornWrite: boolean;
   #progress = 0;
@@ -289,7 +294,8 @@ export class BodyInventory {
       { ...ALL_POSITIONS, first: last + 1 },
       { first: 0, last },
     ]) {
-      for await (const _ of walkPages(state.index, span, PAGE_ENTRIES, visit)) {
+      // A sample that omits a gap supports no presumption.
+      for await (const _ of walkPages(state.index, span, PAGE_ENTRIES, visit, () => this.recordDamage())) {
         await this.#pace();
         if (entries >= MIN_SAMPLE_ENTRIES && count >= SAMPLE_FILES) return sample;
         if (entries >= MAX_SAMPLE_ENTRIES) return null;
@@ -300,7 +306,7 @@ export class BodyInventory {
 
   async #compareAll(rootNames: readonly string[]): Promise<void> {
     const { directory, bodies } = this.#options;
-    this.#isRoundRequested = false;
+    this.#isRoundRequested = this.#hasSkippedRows = false;
     this.#range = null;
     this.#listed = new BodyIdSet();
     let from = '';
@@ -321,12 +327,20 @@ export class BodyInventory {
     const failure = this.#failure;
     this.#failure = null;
     if (failure !== null) throw failure.error;
+    await this.#rejectIfRowsSkipped();
     this.#throwIfStopped();
     this.#hasSkippedOrphans = this.#isRoundFull() || this.#isRoundRequested;
     if (this.#isComplete) return;
     this.#isComplete = true;
     this.#confirmed.clear();
     this.#deps.onInventoryComplete();
+  }
+
+  /** Delays the retry for as long as the gap lasts, because it would find nothing new. */
+  async #rejectIfRowsSkipped(): Promise<void> {
+    if (!this.#hasSkippedRows) return;
+    while (this.#deps.state.index.tables.hasLostRows && !this.isStopped) await this.#sleeper.wait(ROUND_POLL_MS);
+    throw new Error('part of the index was unreadable');
   }
 
   /** An unreadable directory counts as empty, so that each of its files is opened instead. */
@@ -351,7 +365,7 @@ export class BodyInventory {
     if (!this.#listed.isEmpty || this.#leftovers.size > 0 || fileBytes > 0 || missingBodies > 0)
       await this.#walkIndex();
     while (this.#unlisted.size > 0) await this.#confirmUnlisted();
-    await this.#collectUnmarked();
+    if (!this.#hasSkippedRows) await this.#collectUnmarked();
     this.#range = null;
     this.#listed = new BodyIdSet();
   }
@@ -377,7 +391,8 @@ export class BodyInventory {
       if (bodyId !== null) this.#visit(entry.key, bodyId, bodyAt === BODY_IN_FILE);
     };
     const pageEntries = Math.min(PAGE_ENTRIES, this.#options.bodies.inventoryFilesMax);
-    for await (const _ of walkPages(this.#deps.state.index, ALL_POSITIONS, pageEntries, visit))
+    const onGap = (): void => void (this.#hasSkippedRows = true);
+    for await (const _ of walkPages(this.#deps.state.index, ALL_POSITIONS, pageEntries, visit, onGap))
       await (this.#unlisted.size > 0 ? this.#confirmUnlisted() : this.#pace());
   }
 

@@ -17,7 +17,7 @@ import {
 import { Coalescer } from '../../common/pacing/coalescer.ts';
 import type { InclusiveSpan } from '../index/bucket-table.ts';
 import { getBodyTag } from '../index/entry-format.ts';
-import { ALL_POSITIONS, type EntryView, type KeyIndex } from '../index/key-index.ts';
+import { ALL_POSITIONS, SKIP_GAPS, type EntryView, type EntryVisitor, type KeyIndex } from '../index/key-index.ts';
 import type { RegisterStore, UnreferencedBody } from '../register-store.ts';
 
 export interface BodyReference {
@@ -59,22 +59,29 @@ export function isFullyStored(
   return store.hasBody(key, bodyId) && (store.getSummary(key)?.dataShards ?? 1) <= (layout?.members.length ?? Infinity);
 }
 
-/** Walks a span of the index, and yields after each page, so that the caller can act on what it has collected. */
+/**
+ * Walks a span of the index, and yields after each page, so that the caller can act on what it has collected.
+ *
+ * @param onGap - Without it, the walk rejects at a gap.
+ */
 export async function* walkPages(
   index: KeyIndex,
   span: InclusiveSpan,
   pageEntries: number,
   visit: (entry: EntryView) => void,
+  onGap?: () => void,
 ): AsyncGenerator<void, void, void> {
+  const options = { bypassesCache: span === ALL_POSITIONS, ...(onGap && { onGap }) };
   let after: ObjectKey | null = null;
   for (let isLast = false; !isLast; yield) {
     let count = 0;
-    const result = await index.walk(span, after, (entry) => {
+    const visitPage: EntryVisitor = (entry) => {
       visit(entry);
       if (++count < pageEntries) return 'continue';
       after = entry.key;
       return 'stop';
-    });
+    };
+    const result = await index.walk(span, after, visitPage, options);
     if (count === 0) return;
     isLast = result === 'end';
   }
@@ -143,6 +150,18 @@ export class BodyReferences {
       },
     });
     return [...found.values()];
+  }
+
+  /** Skips the gaps of the index, so a body that it does not find may still be referenced. */
+  async findReadable(bodyIds: Pick<ReadonlySet<BodyId>, 'has'>): Promise<readonly BodyReference[]> {
+    const found: BodyReference[] = [];
+    const visit: EntryVisitor = (entry) => {
+      const { bodyId } = entry;
+      if (bodyId !== null && bodyIds.has(bodyId)) found.push({ bodyId, key: entry.key });
+      return 'continue';
+    };
+    await this.#index.walk(ALL_POSITIONS, null, visit, { ...SKIP_GAPS, bypassesCache: true });
+    return found;
   }
 
   /** Returns whether `visit` has ended the search. */

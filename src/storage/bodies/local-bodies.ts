@@ -507,13 +507,17 @@ export class LocalBodies {
   async #resolveMarks(marks: StartupListing['marks']): Promise<void> {
     if (marks.size === 0) return;
     const { state } = this.#deps;
+    // A search that has hit a gap is repeated, and then takes this path.
+    const hasGap = state.index.tables.hasLostRows;
     const deleteUnlessStaged = (bodyId: BodyId): void => {
       // The search skips discarded registers, whose bodies have yet to become staged.
-      if (state.index.discards.spans.length > 0) return;
+      if (hasGap || state.index.discards.spans.length > 0) return;
       const isUnchanged = this.#marks.get(bodyId) === marks.get(bodyId);
       if (isUnchanged && !state.isBodyAt(null, bodyId, BODY_IN_FILE)) this.#marks.delete(bodyId);
     };
-    const references = await this.references.find(Array.from(marks.keys(), (bodyId) => ({ bodyId, key: null })));
+    const references = hasGap
+      ? await this.references.findReadable(marks)
+      : await this.references.find(Array.from(marks.keys(), (bodyId) => ({ bodyId, key: null })));
     if (this.inventory.isStopped) return;
     const referenced = new Set(references.map(({ bodyId }) => bodyId));
     for (const bodyId of marks.keys()) if (!referenced.has(bodyId)) deleteUnlessStaged(bodyId);

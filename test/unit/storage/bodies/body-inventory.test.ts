@@ -23,6 +23,7 @@ import {
   DIRECTORY,
   makeSingleNodeLayout,
   openStore,
+  TINY_INDEX,
   tokenRange,
   tombstone,
 } from '../store-fixture.ts';
@@ -101,6 +102,15 @@ class Fixture {
     return peek(this.store).hasBody(key(n), id(n));
   }
 
+  /** Damages both twins of the blocks with this body's rows. Returns a function that undoes it. */
+  loseIndexBlock(n: number): () => void {
+    const files = [...this.disk.snapshot('/index/')].filter(([, bytes]) => bytes.includes(id(n), 0, 'hex'));
+    const offsets = files.map(([file, bytes]) => [file, bytes.indexOf(id(n), 0, 'hex')] as const);
+    const flipBits = (): void => offsets.forEach(([file, offset]) => this.disk.flipBit(file, offset, 0));
+    flipBits();
+    return flipBits;
+  }
+
   listOrphans(): BodyId[] {
     return this.store.listUnreferenced(0).flatMap((body) => (body.key === null ? body.bodyId : []));
   }
@@ -162,6 +172,34 @@ describe('the inventory', () => {
     walk.mockRestore();
     await f.step(40, 1000);
     expect(f.listOrphans()).toEqual([id(4)]);
+  });
+
+  test('checks the files around a lost index block, and deletes nothing until the block is back', async () => {
+    const numbers = Array.from({ length: 12 }, (_, n) => n + 1);
+    const f = await Fixture.create();
+    await f.restart(undefined, TINY_INDEX);
+    for (const n of numbers) await f.put(n);
+    await f.open(13);
+    for (const n of [2, 11]) {
+      f.disk.flipBit(path(n), CONTENT.size / 2, 0);
+      await f.store.readBody(key(n), id(n), 0, CONTENT.size);
+    }
+    await f.store.close();
+    const restoreBlock = f.loseIndexBlock(2);
+    f.disk.loseFile(path(12));
+    f.reports.length = 0;
+    await f.restart(undefined, TINY_INDEX);
+    await f.step(100, 1000);
+    expect(f.reports).toContain(`the file of body ${id(11)} is corrupt`);
+    expect(f.reports).toContain(`the file of body ${id(12)} is missing`);
+    expect([f.store.hasIndexGap, f.store.isTakingInventory, ...f.listOrphans()]).toEqual([true, true]);
+    const walk = jest.spyOn(KeyIndex.prototype, 'walk');
+    await f.step(20, 3_600_000);
+    expect(walk).not.toHaveBeenCalled();
+    restoreBlock();
+    await f.store.recheckIndexGaps();
+    await f.step(100, 1000);
+    expect([f.store.isTakingInventory, f.has(1), f.has(2), ...f.listOrphans()]).toEqual([false, true, false, id(13)]);
   });
 
   test('reports many orphans in rounds, as the earlier ones are swept', async () => {
@@ -293,8 +331,10 @@ describe('after a torn write, orphans are set aside', () => {
     );
   }
 
-  async function tearWrite(orphans = [2]): Promise<Fixture> {
-    const f = await Fixture.create(1);
+  async function tearWrite(orphans = [2], objects = [1]): Promise<Fixture> {
+    const f = await Fixture.create(...objects);
+    f.store.requestCheckpoint();
+    await tick();
     await f.store.adoptLayout({ ...makeSingleNodeLayout(1), minVersion: 11 }, []);
     for (const n of orphans) await f.open(n);
     const [segment = ''] = f.disk.files().findLast(([name]) => name.endsWith('.seg')) ?? [];
@@ -322,6 +362,14 @@ describe('after a torn write, orphans are set aside', () => {
     expect(f.disk.list(`${DIRECTORY}/salvaged/files`)).toEqual(orphans.map(id));
     expect(Math.max(...runExclusively.mock.calls.map(([bodyIds]) => bodyIds.length))).toBe(2);
     expect(f.disk.isIntact(path(1))).toBe(true);
+  });
+
+  test('but not the files of a lost index block', async () => {
+    const f = await tearWrite([], [1, 2, 3]);
+    f.loseIndexBlock(1);
+    await f.restart(undefined, { bodies: { ...LIMITS, inventoryOrphansMax: 1 } });
+    await f.step(40, 1000);
+    expect([f.store.hasIndexGap, ...[1, 2, 3].map((n) => f.disk.isIntact(path(n)))]).toEqual([true, true, true, true]);
   });
 
   test('even if the first start fails to write the identity file', async () => {
