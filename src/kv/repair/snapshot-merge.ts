@@ -6,8 +6,8 @@
  * only moves to a higher ballot, so the members can merge concurrently, and can start over after a crash.
  *
  * A coded record needs k shards on the snapshots. If a recent one has fewer, the register is rolled back to the highest
- * accepted or pinned record that is readable, or removed (snapshot-shards.ts). No pin is released meanwhile, so all
- * members decide alike.
+ * accepted or pinned record that is readable, or removed (snapshot-shards.ts). No pin that this needs is released
+ * meanwhile, so all members decide alike.
  *
  * The result is not a consistent cut across registers. Wherever snapshots disagree, a salvage row tells the object
  * model to reconcile the partition, and keeps a head that is about to be replaced. Source: protocol#snapshot-restore.
@@ -269,7 +269,7 @@ export class SnapshotMerge {
    * @param isRollback - Raises the ballot above all those of the snapshots, to the same one on every member.
    */
   async #mergeKey(candidate: Candidate, range: TokenRange, isReplica: boolean, isRollback = false): Promise<void> {
-    const { store, log } = this.#deps;
+    const { log } = this.#deps;
     const { key, holders } = candidate;
     for (let attempt = 0; attempt < COPY_ATTEMPTS; attempt++) {
       for (const holder of holders) {
@@ -282,11 +282,24 @@ export class SnapshotMerge {
         }
         const ballot = isRollback ? { ...fetched.ballot, epoch: this.#mergeEpoch } : fetched.ballot;
         await this.#salvage({ ...fetched, ballot });
-        if (isReplica) await store.accept(key, fetched.name, ballot, fetched.record);
+        if (isReplica) await this.#accept({ ...fetched, ballot });
         return;
       }
     }
     log.error('The newest record of a register is corrupt in every snapshot that has it; run dht fsck', { key });
+  }
+
+  /**
+   * An outdated snapshot can have millions of replaced shards. Nothing is rolled back past a record that predates the
+   * backup, so beyond the limit its predecessor is left to the body sweeper, which also waits for the restore (C9).
+   */
+  async #accept({ key, name, ballot, record }: FetchedRecord): Promise<void> {
+    const { store } = this.#deps;
+    const replacedId = store.getSummary(key)?.bodyId ?? null;
+    await store.accept(key, name, ballot, record);
+    if (replacedId === null || this.#isRecent(ballot) || store.totals().pinnedShards <= store.pinsMax) return;
+    // A placeholder may not know which body its record references.
+    if (!isLostRecord(record)) await store.releasePin(key, replacedId, 'retain');
   }
 
   /** Returns whether the record may be accepted. */
