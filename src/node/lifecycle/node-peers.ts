@@ -18,7 +18,7 @@ import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import { PeerServer } from '../../rpc/peer/peer-server.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { ClusterConflicts, type ClusterConflictsDeps } from './monitoring/cluster-conflicts.ts';
-import { createDetachedNode } from './startup/detached-node.ts';
+import { CLIENT_ONLY_HANDLER, createDetachedNode } from './startup/detached-node.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 
 /** No peer dials this address or has this ID, so a handshake with it changes nothing that a peer trusts. */
@@ -88,7 +88,7 @@ export function createNodePeers(
   const shared = { clock, network, dialer, failedDials: new FailedDials(), meters, local, handler, dialBacks };
   const caller = new PeerClient({ ...shared, random: random.fork('peer') }, tuning.peer);
   const discovery = new AddressDiscovery({ clock, caller, book: addressBook, getLayout }, tuning.membership);
-  const anonymousCaller = createAnonymousCaller(deps, options, handler);
+  const anonymousCaller = createAnonymousCaller(deps, options);
   // On Kubernetes, the installation already denies a second bootstrap. A claim there comes from a pod of a previous
   // installation that is terminating, and so would never be withdrawn.
   const isGuarded = options.transport === 'tls-psk' && options.hasPlannedPeers === undefined;
@@ -119,16 +119,12 @@ export function createNodePeers(
   };
 }
 
-function createAnonymousCaller(
-  { clock, network, random, rules }: NodeDeps,
-  options: NodeOptions,
-  handler: RequestHandler,
-): PeerClient {
+export function createAnonymousCaller({ clock, network, random, rules }: NodeDeps, options: NodeOptions): PeerClient {
   const local = createDetachedNode(ANONYMOUS, options.versions);
   const meters = new PeerMeters(NO_METER);
   const dialer = new Dialer({ clock, network, rules });
   return new PeerClient(
-    { clock, dialer, random: random.fork('anonymous'), meters, local, handler },
+    { clock, dialer, random: random.fork('anonymous'), meters, local, handler: CLIENT_ONLY_HANDLER },
     options.tuning.peer,
   );
 }

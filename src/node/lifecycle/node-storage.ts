@@ -1,8 +1,9 @@
 /** Opens the node's store and monitors its data volume for failures and stalls. */
-import type { NodeAddress } from '../../common/domain/cluster/node-address.ts';
+import { formatAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { isInUseError, LOCK_WAIT_REASON } from '../../common/domain/drives/lock-files.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
@@ -13,6 +14,7 @@ import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './metrics/node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 import { openNodeStore } from './startup/open-store.ts';
+import { deferRemoval } from './startup/removal-deferral.ts';
 
 export interface NodeStorageDeps {
   readonly counters: NodeCounters;
@@ -44,7 +46,11 @@ export async function openStorage(
   const { diskMonitor, onFailure } = startDiskMonitor(deps, options, directory, operations, events);
   // This reason stays until the node has started, so that no probe fails between the build and the start.
   let finalReason: string | null = null;
+  const building = new TaskScope(deps.clock, deps.log);
   const onIndexBuild = (): void => {
+    const name = formatAddress(address);
+    const isStalled = (): boolean => diskMonitor.stall !== null;
+    if (finalReason === null) deferRemoval(building, deps, options, { name, directory, isStalled });
     finalReason = INDEX_BUILD_REASON;
     events.onStartupWait(finalReason);
   };
@@ -64,10 +70,12 @@ export async function openStorage(
   const guard = new DirectoryGuard({ ...deps, ...callbacks, disk: diskMonitor.disk, random }, directory);
   const { disk } = guard;
   const context = { deps, options, address, directory, disk, meters, counters, onFailure, onWait, ...listeners };
-  store = await openNodeStore({ ...context, onIndexBuild }).catch(async (error: unknown) => {
-    await diskMonitor.stop();
-    throw error;
-  });
+  store = await openNodeStore({ ...context, onIndexBuild })
+    .finally(() => building.stop())
+    .catch(async (error: unknown) => {
+      await diskMonitor.stop();
+      throw error;
+    });
   diskMonitor.enableProbe(directory);
   events.onStartupWait(finalReason);
   return { store, diskMonitor, guard, operations };

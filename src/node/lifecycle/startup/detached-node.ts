@@ -2,6 +2,11 @@ import type { ClusterId } from '../../../common/domain/ids.ts';
 import type { PeerIdentity } from '../../../common/domain/cluster/peer-identity.ts';
 import type { VersionSpan } from '../../../common/domain/cluster/protocol-versions.ts';
 import type { LocalNode } from '../../../rpc/peer/local-node.ts';
+import type { RequestHandler } from '../../../rpc/peer/peer-caller.ts';
+
+export const CLIENT_ONLY_HANDLER: RequestHandler = {
+  handle: () => Promise.reject(new Error('Unexpected request to a client-only peer.')),
+};
 
 /** Presents a node to its peers before it starts: it reports no epoch or log position. */
 export function createDetachedNode(

@@ -11,7 +11,6 @@ import type { BodyId, NodeId } from '../../../common/domain/ids.ts';
 import { formatAddress, type NodeAddress } from '../../../common/domain/cluster/node-address.ts';
 import { getMinVersion } from '../../../common/domain/cluster/protocol-versions.ts';
 import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
-import type { RequestHandler } from '../../../rpc/peer/peer-caller.ts';
 import { Dialer } from '../../../rpc/peer/dialer.ts';
 import { PeerClient } from '../../../rpc/peer/peer-client.ts';
 import type { PeerMeters } from '../../../rpc/peer/peer-meters.ts';
@@ -24,7 +23,7 @@ import { describeUnmigrated } from '../../../storage/volume/identity-file.ts';
 import { renewIdentity } from '../../../storage/volume/identity-renewal.ts';
 import { LocalStore, type OpenOutcome } from '../../../storage/local-store.ts';
 import { decideCorruptLogStartup, type CorruptLogDecision } from './corrupt-log-startup.ts';
-import { createDetachedNode } from './detached-node.ts';
+import { CLIENT_ONLY_HANDLER, createDetachedNode } from './detached-node.ts';
 import { findPendingRestore } from './pending-restore.ts';
 import type { NodeCounters } from '../metrics/node-counters.ts';
 import type { NodeDeps, NodeOptions } from '../node-options.ts';
@@ -254,11 +253,15 @@ async function queryCluster(
   // The fork labels only name independent random streams.
   const nodeId = random.fork('question').hex(16) as NodeId;
   const local = createDetachedNode({ nodeId, name, advertise }, options.versions);
-  const handler: RequestHandler = {
-    handle: () => Promise.reject(new Error('Unexpected request to a client-only peer.')),
-  };
   const caller = new PeerClient(
-    { clock, random: random.fork('question peers'), dialer: new Dialer(deps), meters, local, handler },
+    {
+      clock,
+      random: random.fork('question peers'),
+      dialer: new Dialer(deps),
+      meters,
+      local,
+      handler: CLIENT_ONLY_HANDLER,
+    },
     tuning.peer,
   );
   // A corrupt store yields addresses without node IDs, so `hasNodeMoved` does not apply.
