@@ -48,7 +48,8 @@ export class IndexBuilder {
   #hasRuns = false;
   #freeBytes = Infinity;
   #isAnnounced = false;
-  #reportedAt: MonotonicMs;
+  /** Null if a report is due at once. */
+  #reportedAt: MonotonicMs | null;
   #failure: { readonly error: unknown } | null = null;
 
   /** @param state - Must have new tables. */
@@ -67,18 +68,20 @@ export class IndexBuilder {
     if (this.#isAnnounced) return;
     this.#isAnnounced = true;
     this.#deps.onIndexBuild?.();
-    this.#deps.log.info('Building the index', { directory: this.#options.directory, keys: 0 });
+    this.#reportedAt = null;
   }
 
-  /** Flushes, reports progress and yields when due. `fraction` is the finished share of the work, if it is known. */
-  pace(fraction?: number): Promise<void> | null {
+  /** Flushes, reports progress and yields when due. `totalKeys` is known only for a checkpoint. */
+  pace(totalKeys?: number): Promise<void> | null {
     const { clock, log } = this.#deps;
     const { tables, totals } = this.#state.index;
     if (tables.memtableBytes >= this.#options.memtableBytesMax) return this.#flush();
-    if (elapsedMs(this.#reportedAt, clock.monotonicNow()) >= PROGRESS_INTERVAL_MS) {
+    if (this.#reportedAt === null || elapsedMs(this.#reportedAt, clock.monotonicNow()) >= PROGRESS_INTERVAL_MS) {
       this.#reportedAt = clock.monotonicNow();
-      const progress = fraction === undefined ? {} : { percent: Math.floor(100 * fraction) };
-      log.info('Building the index', { directory: this.#options.directory, keys: totals.registers, ...progress });
+      const keys = totals.registers;
+      const progress =
+        totalKeys === undefined ? {} : { totalKeys, percent: Math.floor((100 * keys) / Math.max(1, totalKeys)) };
+      log.info('Building the index', { directory: this.#options.directory, keys, ...progress });
     }
     return yieldIfDue(clock);
   }

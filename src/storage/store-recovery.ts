@@ -158,7 +158,7 @@ export async function loadReplayBase(
   for (const file of files) {
     const { state, builder } = createTables(deps, options, true, CONVERSION_CACHE_FRACTION);
     builder.announce();
-    const target = { state, now: clock.monotonicNow(), pace: (fraction: number) => builder.pace(fraction) };
+    const target = { state, now: clock.monotonicNow(), pace: (totalKeys: number) => builder.pace(totalKeys) };
     const start = await loadLegacyCheckpoint(
       { disk, retryDelay: createRetryDelay(clock) },
       file,

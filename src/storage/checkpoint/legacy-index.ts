@@ -21,8 +21,8 @@ import { keyToBucket } from '../index/bucket-table.ts';
 import { COMPACT_FORMAT, FULL_FORMAT, readEntry, type EntryFormat } from '../index/entry-format.ts';
 import type { KeyIndex } from '../index/key-index.ts';
 
-/** Awaited often. `fraction` is the share of the entries that have been copied. */
-export type Pace = (fraction: number) => Promise<void> | null;
+/** Awaited often. `totalKeys` is the number of entries to copy. */
+export type Pace = (totalKeys: number) => Promise<void> | null;
 
 /** Sorted items of one bucket and format. */
 interface ItemGroup {
@@ -65,7 +65,7 @@ export class LegacyIndex {
     while (block.remaining > 0) {
       if (kind === 'names') this.#addName(block.text(MAX_NAME_BYTES), block.hex(KEY_BYTES) as ObjectKey);
       else this.#addNameBlock(new BinaryReader(block.bytes(block.remaining)));
-      await this.#pause();
+      await this.#pace(this.#entryCount);
     }
   }
 
@@ -79,12 +79,8 @@ export class LegacyIndex {
           if (!isCopied(group, at))
             this.#copy(group, at, (prefix + bytes.toString('hex', at, at + SUFFIX_BYTES)) as ObjectKey, '');
       }
-      await this.#pause();
+      await this.#pace(this.#entryCount);
     }
-  }
-
-  #pause(): Promise<void> | null {
-    return this.#pace(this.#index.totals.registers / Math.max(1, this.#entryCount));
   }
 
   #addGroup(bucket: number, group: ItemGroup): void {

@@ -2,6 +2,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import { checkIndexSpace } from '../../../src/storage/index-space.ts';
 import type { SimDisk, SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
+import { silentLog } from '../../support/silent-log.ts';
 import { expectLegacyContents, LEGACY, LEGACY_OPTIONS, readFiles, restoreFiles } from './legacy-directory.ts';
 import { ballot, buildKeyAt, DIRECTORY, openStore, openStoreOrThrow } from './store-fixture.ts';
 import { createTestDisk } from './test-disk.ts';
@@ -60,6 +61,13 @@ test('is announced before the checkpoint is read', async () => {
   disk.watchNext({ operation: 'read', pathFilter: '.ckpt', run: () => events.push('read') });
   await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS, { onIndexBuild: () => events.push('announced') });
   expect(events).toEqual(['announced', 'read']);
+});
+
+test('states the total in its first progress report', async () => {
+  const info = jest.fn();
+  await openStoreOrThrow(createDisk().boot(), LEGACY_OPTIONS, { log: { ...silentLog, info } });
+  const progress = { keys: expect.any(Number), totalKeys: expect.any(Number), percent: expect.any(Number) };
+  expect(info.mock.calls[0]).toMatchObject(['Building the index', progress]);
 });
 
 test.each<[string, Fault]>([
