@@ -35,6 +35,8 @@ export interface SalvageResult {
   readonly needsPeers: boolean;
   /** Null if nothing was written. */
   readonly reportFile: string | null;
+  /** Holds the old log and index, or the originals of corrected files. Null if nothing was written. */
+  readonly keptDirectory: string | null;
 }
 
 export interface SalvageOptions {

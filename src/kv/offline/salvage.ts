@@ -126,11 +126,13 @@ class NodeSalvage {
 
   async run(): Promise<SalvageResult> {
     const { disk } = this.#deps;
-    const { directory, corrections, isLossy } = this.#store;
+    const { directory, identity, corrections, isLossy } = this.#store;
     if (!isLossy && corrections.size === 0)
-      return { directory, outcome: 'intact', needsPeers: false, reportFile: null };
+      return { directory, outcome: 'intact', needsPeers: false, reportFile: null, keptDirectory: null };
     const keepDirectory = `${getSalvagedDirectory(directory)}/${this.#id}`;
     const reportFile = this.#options.isDryRun ? null : `${keepDirectory}/report.jsonl`;
+    const keptDirectory = reportFile && (isLossy ? `${directory}/${identity.logName}` : keepDirectory);
+    const written = { directory, reportFile, keptDirectory };
     if (reportFile !== null) {
       // The node reserves this space again when it starts.
       await removeBallast(disk, directory);
@@ -141,12 +143,11 @@ class NodeSalvage {
     try {
       for (const [file, list] of corrections)
         for (const { offset } of list) this.#report({ status: 'corrected', file, offset });
-      if (isLossy)
-        return { directory, outcome: 'rewritten', needsPeers: await this.#rewrite(keepDirectory), reportFile };
+      if (isLossy) return { ...written, outcome: 'rewritten', needsPeers: await this.#rewrite(keepDirectory) };
       await this.#flushReport();
       if (reportFile !== null)
         for (const [file, list] of corrections) await correctFile(disk, file, list, keepDirectory);
-      return { directory, outcome: 'corrected', needsPeers: false, reportFile };
+      return { ...written, outcome: 'corrected', needsPeers: false };
     } finally {
       await this.#output.close();
       await this.#reportFile?.close();

@@ -88,7 +88,7 @@ function describeRegister(name: string): string {
 }
 
 function describeResult(result: SalvageResult, counts: Counts, isDryRun: boolean): readonly string[] {
-  const { directory, outcome, needsPeers, reportFile } = result;
+  const { directory, outcome, needsPeers, reportFile, keptDirectory } = result;
   if (outcome === 'intact') return [`${directory}: nothing to repair. To check the objects, run "dht fsck".`];
   const isLossless = outcome === 'corrected' || [...LOSS_STATUSES].every((status) => counts[status] === undefined);
   const loss = isLossless
@@ -102,7 +102,7 @@ function describeResult(result: SalvageResult, counts: Counts, isDryRun: boolean
     : 'Start the node, and run "dht fsck".';
   if (isDryRun)
     return [`${directory}: would be repaired ${loss}. Nothing was changed.`, 'To repair it, omit --dry-run.'];
-  const kept = reportFile === null ? '' : ` The damaged files were kept. Report: ${reportFile}`;
+  const kept = reportFile === null ? '' : ` The old files were kept in ${keptDirectory}. Report: ${reportFile}`;
   return [
     `${directory}: repaired ${loss}.${kept}`,
     ...(counts['set-aside'] === undefined ? [] : [`Files that may hold missing objects: ${directory}/salvaged/files`]),

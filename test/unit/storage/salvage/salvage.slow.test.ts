@@ -160,11 +160,11 @@ describe('a flipped bit', () => {
       const damaged = Buffer.from(original);
       damaged.writeUInt8(damaged.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);
       const disk = mount(files, (copies) => copies.set(path, damaged));
-      const { outcome, reportFile } = await salvage(disk);
+      const { outcome, keptDirectory } = await salvage(disk);
       const after = disk.snapshot();
       // The identity file's last newline carries no information.
       if (path === IDENTITY && outcome === 'intact') continue;
-      const kept = after.get(reportFile?.replace('report.jsonl', `${path.split('/').at(-1)}.damaged`) ?? '');
+      const kept = after.get(`${keptDirectory}/${path.split('/').at(-1)}.damaged`);
       expect([bit, outcome, after.get(path)?.equals(original), kept?.equals(damaged)]).toEqual([
         bit,
         'corrected',
@@ -293,7 +293,11 @@ describe('damage that cannot be corrected', () => {
     const disk = mount(await createFiles(writeHistory), (copies) =>
       damage === 'empty' ? copies.set(IDENTITY, Buffer.alloc(0)) : copies.delete(IDENTITY),
     );
-    expect(await salvage(disk)).toMatchObject({ outcome: 'rewritten', findings: [] });
+    expect(await salvage(disk)).toMatchObject({
+      outcome: 'rewritten',
+      findings: [],
+      keptDirectory: `${DIRECTORY}/log`,
+    });
     expect(await readAll(disk)).toEqual(EXPECTED);
   });
 

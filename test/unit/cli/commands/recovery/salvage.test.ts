@@ -14,7 +14,13 @@ async function run(...args: string[]): Promise<string[]> {
   const adapters = new FakeAdapters();
   const salvage: Salvage = async function* (directory, { onFinding }) {
     FINDINGS.forEach(onFinding);
-    yield await Promise.resolve({ directory, outcome: 'rewritten', needsPeers: false, reportFile: 'r' } as const);
+    yield await Promise.resolve({
+      directory,
+      outcome: 'rewritten',
+      needsPeers: false,
+      reportFile: 'r',
+      keptDirectory: 'd/log',
+    } as const);
   };
   const loadOfflineExport = () => Promise.resolve({ salvage } as never);
   const deps = { ...adapters.createDeps(), loadOfflineExport };
@@ -34,4 +40,8 @@ test('dht salvage names the rows of a key once, and ends with the losses and the
 
 test('dht salvage --json prints every finding', async () => {
   expect((await run('--json')).filter((line) => line.includes('"status"'))).toHaveLength(FINDINGS.length);
+});
+
+test('dht salvage names the directory of the old files', async () => {
+  expect(await run()).toContainEqual(expect.stringContaining('The old files were kept in d/log.'));
 });
