@@ -8,8 +8,9 @@
  * step. The method resolves once the change is fsynced, and a handler must reply only after that (R1). Reads use
  * `whenDurable` to wait for earlier changes to the key.
  *
- * A change rejected with DHT_ERR_DISK_FULL or DHT_ERR_OVERLOADED had no effect. Any other rejection
- * is a disk failure and the process exits, because the on-disk state is unknown after a failed fsync.
+ * A change rejected with DHT_ERR_DISK_FULL or DHT_ERR_OVERLOADED had no effect. A closed store rejects with
+ * DHT_ERR_NOT_READY. Any other rejection is a disk failure and the process exits, because the on-disk state is unknown
+ * after a failed fsync.
  *
  * Source: protocol#registers, protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */

@@ -673,7 +673,9 @@ function buildExpiredFault(): FaultReply {
 }
 
 function classifyReadError(error: unknown): ReadFailure {
-  const isTransient = error instanceof DhtError && error.code === 'DHT_ERR_DISK_FAILED' && !isUnreadable(error);
+  const code = error instanceof DhtError ? error.code : null;
+  // The store is not ready once it has been closed, which says nothing about the record.
+  const isTransient = code === 'DHT_ERR_NOT_READY' || (code === 'DHT_ERR_DISK_FAILED' && !isUnreadable(error));
   return isTransient ? 'read-failed' : 'unreadable';
 }
 

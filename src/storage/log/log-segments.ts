@@ -10,6 +10,7 @@
  * Source: protocol#log.
  */
 import { assert, assertDefined } from '../../common/domain/errors/assert.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
 import { readWithRetry } from '../unreadable.ts';
@@ -112,7 +113,7 @@ export class LogSegments {
   /** Returns fewer bytes if the file is truncated, and none if it is missing or foreign. */
   async read(position: number, length: number): Promise<Buffer> {
     const segment = assertDefined(findSegment(this.#segments, position), 'segment for log position');
-    if (this.#isClosed) throw new Error('the log is closed');
+    if (this.#isClosed) throw new DhtError('DHT_ERR_NOT_READY', 'the log is closed');
     const handle = this.#handles.get(segment.number) ?? { file: this.#open(segment), references: 1 };
     handle.references++;
     this.#cache(segment.number, handle);

@@ -262,7 +262,7 @@ export class WriteAheadLog {
   async close(): Promise<void> {
     await this.commit().catch(() => undefined);
     await this.#flushing;
-    this.#failure ??= new Error('the log is closed');
+    this.#failure ??= new DhtError('DHT_ERR_NOT_READY', 'the log is closed');
     await this.#segments.close();
   }
 

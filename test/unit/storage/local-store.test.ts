@@ -496,6 +496,23 @@ describe('opening a store', () => {
     },
   );
 
+  test('a request that outlasts the store fails with an expected error', async () => {
+    await put(await openStoreOrThrow(disk.boot()));
+    const store = await openStoreOrThrow(disk.boot());
+    const results = await store.hold(key, async () => {
+      const summary = assertDefined(store.getSummary(key), 'the register');
+      await store.close();
+      return Promise.allSettled([
+        store.load(key, summary),
+        store.readBody(key, bodyId(1), 0, 1),
+        store.verify(key, () => Promise.resolve()),
+        store.whenDurable(key),
+        store.promise(key, 'name 1', ballot(2), null),
+      ]);
+    });
+    expect(results).toMatchObject(results.map(() => ({ reason: { code: 'DHT_ERR_NOT_READY' } })));
+  });
+
   test('reopens a store that was closed before its first write', async () => {
     const store = await openStoreOrThrow(disk.boot());
     await store.close();
