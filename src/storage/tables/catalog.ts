@@ -124,7 +124,8 @@ export class Catalog {
   }
 
   #reportManifestDamage(): void {
-    this.directory.reportDamage(`a manifest in ${this.directory.options.directory} is damaged or missing`, false);
+    const detail = `a manifest in ${this.directory.options.directory} is damaged or missing; rewriting it`;
+    this.directory.reportDamage(detail, false);
   }
 
   #createFile(created: NewFile[]): NewFile {

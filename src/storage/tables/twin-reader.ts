@@ -106,7 +106,8 @@ export class TwinReader {
   markDamaged(file: PagedFile, name: string): void {
     if (this.isDeleted(file) || this.damagedCopies.has(name)) return;
     this.damagedCopies.set(name, file);
-    this.#directory.reportDamage(`${this.#directory.getPath(name)} is damaged or missing`, false);
+    const detail = `${this.#directory.getPath(name)} is damaged or missing; repairing it from its twin`;
+    this.#directory.reportDamage(detail, false);
     this.onRepairNeeded();
   }
 
