@@ -8,7 +8,7 @@
  * A run ends when its main routine returns. It fails on an invariant violation, an exception in an event, a deadlock,
  * an exceeded time or event limit, or a failed assertion, even if that is caught.
  */
-import { AssertionFailure } from '../../../src/common/domain/errors/assert.ts';
+import { observeAssertions } from './assertion-observer.ts';
 import { EventQueue } from './event-queue.ts';
 import { SimClock } from './sim-clock.ts';
 import { SimRandom } from './sim-random.ts';
@@ -135,7 +135,7 @@ export class Simulation {
     if (this.#hasEnded) return;
     const run = event.run as () => void;
     event.run = null;
-    AssertionFailure.observer = this.#onAssertionFailure;
+    observeAssertions(this.#onAssertionFailure);
     try {
       run();
     } catch (error) {
@@ -143,7 +143,7 @@ export class Simulation {
     }
   };
 
-  readonly #onAssertionFailure = (failure: AssertionFailure): void => {
+  readonly #onAssertionFailure = (failure: Error): void => {
     this.fail(`an assertion failed: ${formatErrorStack(failure)}`);
   };
 
@@ -155,7 +155,7 @@ export class Simulation {
 
   #finish(): void {
     this.#hasEnded = true;
-    AssertionFailure.observer = null;
+    observeAssertions(null);
     this.#resolveCompletion();
   }
 }

@@ -4,14 +4,7 @@
  * Source: [TigerStyle] "Safety".
  */
 export class AssertionFailure extends Error {
-  /** Test only: sees every failure, even one that is then caught. */
-  static observer: ((failure: AssertionFailure) => void) | null = null;
   override readonly name = 'AssertionFailure';
-
-  constructor(message: string) {
-    super(message);
-    AssertionFailure.observer?.(this);
-  }
 }
 
 export function assert(condition: unknown, message: string): asserts condition {
