@@ -577,6 +577,7 @@ describe('error outcomes', () => {
       'unknown',
     ],
   ] as const)('%p reports whether the write may have been applied', async (outcome, status, code, expectedOutcome) => {
+    await put('x', '0');
     fixture.node.nextUpdate = outcome;
     for (const response of [await put('x', '1'), await fixture.fetchObject('x', { method: 'DELETE' })]) {
       expect(response.headers.get('retry-after')).toBe(status === 503 ? '1' : null);
