@@ -99,7 +99,13 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/volume/deletion-budget.ts',
     ['test/unit/storage/volume/full-volume.slow.test.ts'],
-    [['deletes that free nothing take the ballast', 'EXHAUSTED_FRACTION = 1 / 2', 'EXHAUSTED_FRACTION = 0']],
+    [
+      [
+        'deletes that free nothing take the ballast',
+        'const { availableBytes, floorBytes } = this.#sample;',
+        'const { availableBytes } = this.#sample; const floorBytes = 0; this.#isExhausted = false;',
+      ],
+    ],
   ),
   ...createMutants(
     'src/storage/tables/merge-policy.ts',

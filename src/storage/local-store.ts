@@ -35,7 +35,7 @@ import {
   type Position,
   type TokenRange,
 } from '../common/domain/cluster/ring-position.ts';
-import { SYSTEM_POSITION } from '../common/domain/registers/partition.ts';
+import { findPartitionKey, SYSTEM_POSITION } from '../common/domain/registers/partition.ts';
 import type { Rules } from '../common/domain/rules.ts';
 import { type RecordBody, type ObjectRecord } from '../common/domain/registers/stored-object.ts';
 import type { Clock, Timer } from '../common/ports/clock.ts';
@@ -1304,16 +1304,23 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (record.kind !== 'promise' && record.kind !== 'accept' && record.kind !== 'stage') return null;
     const rejection = this.#checkAdmission(bodyBytes > 0, origin);
     if (rejection !== null || getKeyPosition(record.key, this.#options.keyBits) === SYSTEM_POSITION) return rejection;
-    const shortage = this.#maintenance.checkDeletionBudget();
-    if (shortage !== null && !this.#bypassesBudget(record)) return shortage;
-    return origin === 'frees-space' && bodyBytes > 0 ? this.#spaceGuard.admitCopy(bodyBytes) : null;
+    const isCopy = origin === 'frees-space' && bodyBytes > 0;
+    const shortage = record.kind === 'stage' ? null : this.#checkDeletionBudget(record, origin);
+    return shortage ?? (isCopy ? this.#spaceGuard.admitCopy(bodyBytes) : null);
   }
 
-  /** Deleting a body file frees more than it takes. Rejecting a promised ACCEPT would leave its outcome unknown. */
-  #bypassesBudget(record: Extract<LogRecord, { kind: 'promise' | 'accept' | 'stage' }>): boolean {
+  /**
+   * A deletion is stopped at its first step, the PREPARE of an object's head, so that nothing stays half done. The
+   * coordinator sends that with the origin `replica` if the deletion frees files (`UpdateRequest.freesFiles`).
+   */
+  #checkDeletionBudget(record: LogRecord & { kind: 'promise' | 'accept' }, origin: WriteOrigin): DhtError | null {
+    if (!this.#spaceGuard.isUnderPressure) return null;
     const entry = this.#state.index.find(record.key);
-    if (entry === null) return false;
-    return entry.bodyAt === BODY_IN_FILE || (record.kind === 'accept' && equalBallots(entry.promised, record.ballot));
+    if (entry?.bodyAt === BODY_IN_FILE) return null;
+    if (record.kind === 'accept')
+      return this.#maintenance.checkDeletionBudget(entry !== null && equalBallots(entry.promised, record.ballot));
+    const isIdleHead = entry?.kind === 'object' && !entry.hasWork && findPartitionKey(record.name) === null;
+    return this.#maintenance.checkDeletionBudget(!isIdleHead || origin !== 'frees-space');
   }
 
   #appendPeerPositions(): void {

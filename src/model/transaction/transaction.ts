@@ -14,6 +14,7 @@ import { hash } from 'node:crypto';
 import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { getLostRecord, ignoreLost, isDataLost, isLostRecord } from '../../common/domain/registers/lost-record.ts';
 import { createNoSuchBucketError } from '../../common/domain/errors/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/registers/object-operation.ts';
@@ -255,7 +256,7 @@ class Transaction {
   async #commit(onConflict: () => Promise<void>): Promise<Commit | null> {
     try {
       const mayRunInRound = this.#bucket.versioning === 'off' && this.#request.readsRows !== true;
-      const inRound = mayRunInRound ? await this.#commitInRound() : RESTART;
+      const inRound = mayRunInRound ? await this.#commitInRoundUnlessFull() : RESTART;
       return inRound === RESTART ? await this.#retry(onConflict) : inRound;
     } catch (error) {
       if (!isDataLost(error)) throw error;
@@ -266,6 +267,17 @@ class Transaction {
       if (this.#bucket.versioning !== 'off') return await this.#commitBehindLost(lost, onConflict);
       if (this.#request.replacesLost !== true) throw error;
       return (await this.#replaceLost(lost)) ?? (await this.#retry(onConflict));
+    }
+  }
+
+  /** Only a plan that precedes the Paxos round can tell an exhausted volume that the change frees files. */
+  async #commitInRoundUnlessFull(): Promise<Commit | null | typeof RESTART> {
+    try {
+      return await this.#commitInRound();
+    } catch (error) {
+      const isFull = error instanceof DhtError && error.code === 'DHT_ERR_DISK_FULL';
+      if (isFull && this.#request.freesSpace === true) return RESTART;
+      throw error;
     }
   }
 
@@ -438,7 +450,8 @@ class Transaction {
     );
     const swap: UpdateRequest['change'] = (state, ballot) =>
       mayPropose && isUnchanged(getLiveRecord(state), snapshot) ? this.#propose(head, change, ballot) : KEEP;
-    const outcome = await this.#update(body, swap, { after }).finally(() => after);
+    const freesFiles = releasesFiles(change);
+    const outcome = await this.#update(body, swap, { after, freesFiles }).finally(() => after);
     if (outcome.kind === 'written') return await this.#finish(outcome);
     try {
       const fence = (await archive) ?? null;
@@ -483,7 +496,11 @@ class Transaction {
   async #update(
     body: StagedBody | null | undefined,
     change: UpdateRequest['change'],
-    { replacesLost = false, after }: Pick<UpdateRequest, 'replacesLost' | 'after'> = {},
+    {
+      replacesLost = false,
+      after,
+      freesFiles = false,
+    }: Pick<UpdateRequest, 'replacesLost' | 'after' | 'freesFiles'> = {},
   ): Promise<Extract<UpdateOutcome, { kind: 'written' | 'kept' }>> {
     const { name, identity, isClientWaiting, freesSpace = false } = this.#request;
     const outcome = await this.#deps.registers.update({
@@ -493,6 +510,7 @@ class Transaction {
       change,
       body: body ?? null,
       freesSpace,
+      freesFiles,
       replacesLost,
       after,
       ...(isClientWaiting && { isClientWaiting }),
@@ -618,6 +636,13 @@ function needsReads(plan: Plan<unknown>): boolean {
 function needsConfirmation(bucket: Bucket, change: Change | null): boolean {
   if (isBuiltIn(bucket)) return false;
   return change === null || change.current.kind === 'added' || bucket.subscriptions.length > 0;
+}
+
+/** Whether the change destroys a large version, or releases the parts of a multipart upload. */
+function releasesFiles({ destroyed, destroyedBatch = [], pending }: Change): boolean {
+  const isLarge = (version: Version | null): boolean =>
+    version?.kind === 'object' && version.content.size > MAX_INLINE_BODY_BYTES;
+  return isLarge(destroyed) || destroyedBatch.some(isLarge) || pending.some(({ row }) => row.table === 'upload');
 }
 
 function needsRows(change: Change | null): boolean {

@@ -66,6 +66,7 @@ export interface LogMaintenanceDeps extends CheckpointerDeps {
     | 'freeBytes'
     | 'ballastBytes'
     | 'availableBytes'
+    | 'neededBallastBytes'
     | 'measureFreeBytes'
     | 'makeRoom'
     | 'releaseBallast'
@@ -123,6 +124,8 @@ const BACKLOG_FRACTION = 1 / 2;
 const TOMBSTONE_GROWTH_FACTOR = 3 / 2;
 /** The margin of the deletion budget, as a multiple of the space that a checkpoint and a merge need. */
 const MARGIN_FACTOR = 3;
+/** Its floor, as a fraction of the ballast. */
+const FLOOR_FRACTION = 1 / 4;
 /** The longest that a change waits for reclamation. It is well below the request timeouts. */
 const MAX_CATCH_UP_WAIT_MS = 1_000;
 /** After deletes and under pressure, the index is merged if this fraction of it is obsolete. */
@@ -155,7 +158,8 @@ export class LogMaintenance {
   #task: Promise<void> | null = null;
   /** The end of the last round under pressure, or the start of the pressure. `bytes` is `#usedBytes`. */
   #lastReclaim: { readonly bytes: number; readonly at: MonotonicMs } | null = null;
-  #budget = new DeletionBudget();
+  /** Null until it is needed under pressure. */
+  #currentBudget: DeletionBudget | null = null;
   /** The reclamation that changes are waiting for. */
   #catchUpTask: Promise<void> | null = null;
   readonly #sleeper: Sleeper;
@@ -243,10 +247,11 @@ export class LogMaintenance {
   }
 
   /**
-   * Returns null if there is room for a change that frees nothing at once. Otherwise returns DHT_ERR_OVERLOADED and
-   * starts to reclaim space, or DHT_ERR_DISK_FULL if that has not helped.
+   * Under pressure, returns null if there is room for a change. Otherwise returns DHT_ERR_OVERLOADED and starts to
+   * reclaim space, or DHT_ERR_DISK_FULL if that has not helped.
    */
-  checkDeletionBudget(): DhtError | null {
+  checkDeletionBudget(hasPriority: boolean): DhtError | null {
+    if (hasPriority && this.#budget.admitsPriority(this.#usedBytes)) return null;
     const state = this.#budgetState;
     if (state === 'exhausted')
       return new DhtError('DHT_ERR_DISK_FULL', 'small deletes free too little; delete large objects or other files');
@@ -303,7 +308,7 @@ export class LogMaintenance {
   onSpaceSample(): void {
     const { clock, space } = this.#deps;
     if (!space.isUnderPressure) {
-      this.#budget = new DeletionBudget();
+      this.#currentBudget = null;
       return;
     }
     this.#budget.recordSample(this.#budgetSample);
@@ -417,6 +422,10 @@ export class LogMaintenance {
     return this.#deps.log.bytes + this.#indexBytes;
   }
 
+  get #budget(): DeletionBudget {
+    return (this.#currentBudget ??= new DeletionBudget(this.#budgetSample));
+  }
+
   get #budgetState(): BudgetState {
     return this.#deps.space.isUnderPressure ? this.#budget.getState(this.#usedBytes) : 'ample';
   }
@@ -424,7 +433,8 @@ export class LogMaintenance {
   get #budgetSample(): BudgetSample {
     const { space, state } = this.#deps;
     const marginBytes = MARGIN_FACTOR * (this.estimateHeadroomBytes() + state.index.tables.estimateMergeBytes());
-    return { usedBytes: this.#usedBytes, availableBytes: space.availableBytes, marginBytes };
+    const floorBytes = FLOOR_FRACTION * space.neededBallastBytes;
+    return { usedBytes: this.#usedBytes, availableBytes: space.availableBytes, marginBytes, floorBytes };
   }
 
   get #garbageBytes(): number {

@@ -3,8 +3,8 @@
  * and index rows first, so on a full volume it could otherwise block the log for good.
  *
  * Changes may take only a fraction of what is left, and then wait until reclamation has caught up, however slow it is.
- * If it keeps freeing less than the changes take, as with tiny objects that have long names, the budget shrinks to a
- * trickle, which is enough to delete large objects one by one.
+ * If it keeps freeing less than the changes take, as with tiny objects that have long names, they stop at the floor.
+ * That is left to changes with priority, such as deletes of large objects. No state needs to survive a restart.
  */
 export interface BudgetSample {
   /** The size of the log and the index. */
@@ -13,52 +13,60 @@ export interface BudgetSample {
   readonly availableBytes: number;
   /** While this much is available, every sample renews the budget. */
   readonly marginBytes: number;
+  readonly floorBytes: number;
 }
 
 /**
  * - `low`: changes are admitted, but their replies wait for reclamation.
  * - `spent`: changes are rejected until `renew`.
- * - `exhausted`: changes are rejected until space is freed in another way, apart from the trickle.
+ * - `exhausted`: changes are rejected until space is freed in another way.
  */
 export type BudgetState = 'ample' | 'low' | 'spent' | 'exhausted';
 
 /** The fraction of the available space that changes may take between two renewals. The second half counts as `low`. */
 const STEP_FRACTION = 1 / 4;
-/** The same between two samples, once the budget is exhausted. */
-const TRICKLE_FRACTION = 1 / 512;
-/** The budget is exhausted, and the trickle ends, once these fractions of the net loss are available. */
-const EXHAUSTED_FRACTION = 1 / 2;
-const FINAL_FRACTION = 1 / 16;
+/** Changes that have priority must leave this fraction of the floor. */
+const LAST_FRACTION = 1 / 4;
 
 export class DeletionBudget {
-  #maxUsedBytes = Infinity;
-  #stepBytes = 0;
-  /** The net loss is the growth from here: the lowest use since the last sample above the margin. */
-  #baseBytes = Infinity;
+  #sample: BudgetSample;
+  /** Where the current step ends, in `usedBytes`. */
+  #stepEndBytes = Infinity;
   #isExhausted = false;
 
+  constructor(sample: BudgetSample) {
+    this.#sample = sample;
+    this.recordSample(sample);
+  }
+
   getState(usedBytes: number): BudgetState {
-    const leftBytes = this.#maxUsedBytes - usedBytes;
-    if (this.#isExhausted) return leftBytes < 0 ? 'exhausted' : 'ample';
-    if (leftBytes < 0) return 'spent';
-    return leftBytes < this.#stepBytes / 2 ? 'low' : 'ample';
+    const { availableBytes, floorBytes } = this.#sample;
+    const stepLeftBytes = this.#stepEndBytes - usedBytes;
+    if (this.#isExhausted) return 'exhausted';
+    if (stepLeftBytes < 0 || this.#estimateAvailableBytes(usedBytes) < floorBytes) return 'spent';
+    return stepLeftBytes < (STEP_FRACTION * availableBytes) / 2 ? 'low' : 'ample';
   }
 
-  recordSample({ usedBytes, availableBytes, marginBytes }: BudgetSample): void {
-    this.#stepBytes = STEP_FRACTION * availableBytes;
-    if (availableBytes >= marginBytes) this.#baseBytes = this.#maxUsedBytes = Infinity;
-    this.#baseBytes = Math.min(this.#baseBytes, usedBytes);
-    const lostBytes = usedBytes - this.#baseBytes;
-    this.#isExhausted &&= availableBytes < EXHAUSTED_FRACTION * lostBytes;
-    this.#maxUsedBytes = this.#isExhausted
-      ? usedBytes + TRICKLE_FRACTION * (availableBytes - FINAL_FRACTION * lostBytes)
-      : Math.min(this.#maxUsedBytes, usedBytes + this.#stepBytes);
+  admitsPriority(usedBytes: number): boolean {
+    return this.#estimateAvailableBytes(usedBytes) >= LAST_FRACTION * this.#sample.floorBytes;
   }
 
-  /** Reclamation has freed what it can. Only now does a sample show a loss, rather than copies in progress. */
+  recordSample(sample: BudgetSample): void {
+    const { usedBytes, availableBytes, marginBytes, floorBytes } = sample;
+    const stepEndBytes = usedBytes + STEP_FRACTION * availableBytes;
+    this.#sample = sample;
+    this.#stepEndBytes = availableBytes >= marginBytes ? stepEndBytes : Math.min(this.#stepEndBytes, stepEndBytes);
+    this.#isExhausted &&= availableBytes < floorBytes;
+  }
+
+  /** Reclamation has freed what it can. Only now is a shortage more than that of copies in progress. */
   renew(sample: BudgetSample): void {
-    this.#maxUsedBytes = Infinity;
+    this.#stepEndBytes = Infinity;
     this.#isExhausted = true;
     this.recordSample(sample);
+  }
+
+  #estimateAvailableBytes(usedBytes: number): number {
+    return this.#sample.availableBytes - (usedBytes - this.#sample.usedBytes);
   }
 }

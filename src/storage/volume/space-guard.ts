@@ -221,6 +221,11 @@ export class SpaceGuard {
     return this.#ballastBytes;
   }
 
+  /** The part of the full ballast that deleting the stored keys could need. */
+  get neededBallastBytes(): number {
+    return Math.min(this.#getBallastTarget(), this.#reclaimer?.estimateDeletionBytes() ?? 0);
+  }
+
   /** The ballast, and this node's share of the free bytes. */
   get availableBytes(): number {
     return this.freeBytes / (this.#options.directoryCount ?? 1) + this.#ballastBytes;
@@ -455,7 +460,7 @@ export class SpaceGuard {
     const { level } = this;
     this.#updatePressure(level);
     this.#reclaimer?.onSpaceSample();
-    const neededBytes = Math.min(this.#getBallastTarget(), this.#reclaimer?.estimateDeletionBytes() ?? 0);
+    const neededBytes = this.neededBallastBytes;
     this.#updateCopyBudget(neededBytes / 2);
     this.#startBallastWrite(Math.floor(neededBytes / MIB) * MIB, 0);
     if (missingBallastBytes > 0) this.#scheduleBallastWrite();

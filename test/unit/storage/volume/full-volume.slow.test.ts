@@ -534,7 +534,8 @@ describe('a volume that is full of small objects', () => {
     const space = { ...storeOptions.space, ballastBytes: 768 * 1024, ballastChunkBytes: 64 * 1024 };
     // Blocks are scaled down with the ballast, if nothing else is left.
     const tables = { blockBytes: isExhausted && nameBytes < 100 ? 512 : 4096, fileBytes: MIB, mergeWidth: 8 };
-    const store = await openStoreOrThrow(disk.boot(), { maintenance, space, tables }, { clock });
+    const open = (): Promise<LocalStore> => openStoreOrThrow(disk.boot(), { maintenance, space, tables }, { clock });
+    let store = await open();
     const random = createTestRandom('names');
     const pass = async (ms: number): Promise<void> => {
       clock.advance(ms);
@@ -557,12 +558,12 @@ describe('a volume that is full of small objects', () => {
     const remove = async (key: ObjectKey, name: string): Promise<void> => {
       const version = ballot(++hlc);
       try {
-        await store.promise(key, name, version, null);
+        await store.promise(key, name, version, null, 'frees-space');
       } catch (error) {
         if ((error as DhtError).code !== 'DHT_ERR_OVERLOADED') throw error;
         return await sleep(100).then(() => remove(key, name));
       }
-      await store.accept(key, name, version, tombstone(version));
+      await store.accept(key, name, version, tombstone(version), 'frees-space');
       await sleep(10);
     };
     const results = { deleted: 0, rejected: 0 };
@@ -580,7 +581,11 @@ describe('a volume that is full of small objects', () => {
       }
     };
     await run(objects.sort((a, b) => a.name.localeCompare(b.name)));
-    return { store, objects, results, run, pass };
+    const restart = async (): Promise<LocalStore> => {
+      disk.kill();
+      return (store = await open());
+    };
+    return { store, objects, results, run, pass, restart };
   }
 
   test.each([
@@ -592,15 +597,18 @@ describe('a volume that is full of small objects', () => {
     expect([results.deleted, store.spaceView().isStalled]).toEqual([objects.length, false]);
   });
 
-  test('stops deletes that free less than they take, and still deletes a large object', async () => {
-    const { store, objects, results, run, pass } = await deleteAtFullSpeed(1000, 10, true);
+  test('stops deletes that free less than they take, also after restarts, but deletes a large object', async () => {
+    const { objects, results, run, pass, restart } = await deleteAtFullSpeed(1000, 10, true);
     expect(results.rejected).toBeGreaterThan(0);
-    for (let i = 0; i < 300; i++) {
-      await run(objects.slice(-3));
-      await pass(2000);
+    for (let i = 0; i < 8; i++) {
+      await restart();
+      await run(objects.slice(-200));
     }
+    const store = await restart();
     expect(store.spaceView().isStalled).toBe(false);
-    await store.promise(buildKeyAt(1e8), 'large', ballot(1e7), null);
+    // This is how the deletion of a multipart object begins.
+    await store.promise(buildKeyAt((objects.at(-1)?.n ?? 0) * 1000), 'head', ballot(1e7), null, 'replica');
+    await store.promise(buildKeyAt(1e8), 'large', ballot(1e7), null, 'frees-space');
     await store.accept(buildKeyAt(1e8), 'large', ballot(1e7), tombstone(ballot(1e7)));
     await pass(2000);
     await pass(2000);

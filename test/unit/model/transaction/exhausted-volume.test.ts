@@ -1,0 +1,42 @@
+/** An exhausted volume admits the first write of a deletion only if that deletion frees files. */
+import { expect, jest, test } from '@jest/globals';
+import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
+import { BUCKET, StoreFixture } from '../../../support/store-fixture.ts';
+
+const LARGE_BODY = 'x'.repeat(MAX_INLINE_BODY_BYTES + 1);
+
+function exhaustVolume({ registers }: StoreFixture): void {
+  const update = registers.update.bind(registers);
+  jest
+    .spyOn(registers, 'update')
+    .mockImplementation((request) =>
+      request.name === `${BUCKET}/a` && request.freesFiles !== true
+        ? Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_DISK_FULL', detail: 'exhausted' })
+        : update(request),
+    );
+}
+
+test('a small object is not deleted', async () => {
+  const fixture = await StoreFixture.create();
+  await fixture.put('small');
+  exhaustVolume(fixture);
+  await expect(fixture.delete()).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+  expect(await fixture.read()).toBe('small');
+});
+
+test('a multipart object is deleted', async () => {
+  const fixture = await StoreFixture.create();
+  await fixture.complete(await fixture.startUpload('part'));
+  exhaustVolume(fixture);
+  await fixture.delete();
+  expect(await fixture.read()).toBeNull();
+});
+
+test('a large version behind a delete marker is deleted', async () => {
+  const fixture = await StoreFixture.create({ versioning: 'enabled' });
+  const versionId = await fixture.put(LARGE_BODY);
+  await fixture.delete();
+  exhaustVolume(fixture);
+  await fixture.deleteVersion(versionId);
+  expect(await fixture.listVersionBodies()).toEqual(['marker']);
+});
