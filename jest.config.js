@@ -15,7 +15,7 @@ const SLOW = '\\.slow\\.test\\.ts$';
 
 const SUITES = {
   fast: { files: ['test/**/*.test.ts'], excluded: [SLOW] },
-  slow: { files: ['test/**/*.slow.test.ts'] },
+  slow: { files: ['test/**/*.slow.test.ts'], testTimeout: 180_000 },
   chaos: { files: ['test/**/*.chaos.ts'], isSerial: true },
   clients: { files: ['test/**/*.clients.ts'], isSerial: true, testTimeout: 600_000 },
   browser: { files: ['test/**/*.browser.ts'], isSerial: true, testTimeout: 120_000 },

@@ -121,9 +121,9 @@ install_python_requests() {
   export PYTHONPATH="$cache/python"
 }
 
-# run_suite SECONDS JEST_PROJECT
+# run_suite SECONDS JEST_PROJECT [JEST_OPTION...]
 run_suite() {
-  timeout "$1" npm run --silent test:suite -- "$2" --json --outputFile="$reports/$step.json"
+  timeout "$1" npm run --silent test:suite -- "$2" --json --outputFile="$reports/$step.json" "${@:3}"
 }
 
 # count_results EXIT_CODE. Prints "PASSED FAILED" for the current step; one without a Jest report counts as one test.

@@ -65,6 +65,10 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/e2e/minio-go/main.ts', '--suite', minioGoDir, '--tls'],
     ],
   },
+  slow: {
+    description: 'the whole slow suite, of which CI omits the longest files; needs Prometheus and Helm',
+    commands: [[...JEST, '--selectProjects', 'slow']],
+  },
   'long-forms': {
     description: 'the tests that CI shortens; needs Prometheus, Helm, Chromium, aws, mc, rclone and restic',
     checkPrerequisites: () => {
