@@ -33,6 +33,8 @@ export class LoadDelays {
   scan<T>(read: () => T | Promise<T>): Promise<T> {
     return this.#delay(() => {
       const result = read();
+      // The caller gets the rejection only after the delay.
+      if (result instanceof Promise) result.catch(() => undefined);
       return this.#delay(() => result);
     });
   }
