@@ -18,7 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     [
       'the current version is not archived before the commit',
-      'const outcome = await this.#update(body, swap, { after, freesFiles }).finally(() => after);',
+      'const outcome = await this.#update(body, swap, { after, isHighYield }).finally(() => after);',
       'mayPropose = true; const outcome = await this.#update(body, swap);',
     ],
     ['a commit follows a failed archive', 'let mayPropose = archive === undefined;', 'let mayPropose = true;'],

@@ -91,7 +91,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/storage/log/log-maintenance.ts',
     ['test/unit/storage/volume/full-volume.slow.test.ts'],
     [
-      ['deletes outpace compaction and merges', 'this.#budget.getState(this.#usedBytes)', "'ample'"],
+      ['deletes outpace compaction and merges', 'this.#budget.getState(this.#usedBytes, hasPriority)', "'ample'"],
       ['compaction takes the room for merges', 'lostBytes <= 0 ||', 'true ||'],
       ['no space is kept for tombstones', 'TOMBSTONE_GROWTH_FACTOR = 3 / 2', 'TOMBSTONE_GROWTH_FACTOR = 0'],
     ],
@@ -99,13 +99,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/volume/deletion-budget.ts',
     ['test/unit/storage/volume/full-volume.slow.test.ts'],
-    [
-      [
-        'deletes that free nothing take the ballast',
-        'const { availableBytes, floorBytes } = this.#sample;',
-        'const { availableBytes } = this.#sample; const floorBytes = 0; this.#isExhausted = false;',
-      ],
-    ],
+    [['deletes that free nothing take the ballast', '(hasPriority ? LAST_FRACTION : 1)', '0']],
   ),
   ...createMutants(
     'src/storage/tables/merge-policy.ts',

@@ -1311,14 +1311,16 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   /**
    * A deletion is stopped at its first step, the PREPARE of an object's head, so that nothing stays half done. The
-   * coordinator sends that with the origin `replica` if the deletion frees files (`UpdateRequest.freesFiles`).
+   * coordinator sends that with the origin `replica` if the deletion has a high yield (`UpdateRequest`).
    */
   #checkDeletionBudget(record: LogRecord & { kind: 'promise' | 'accept' }, origin: WriteOrigin): DhtError | null {
     if (!this.#spaceGuard.isUnderPressure) return null;
     const entry = this.#state.index.find(record.key);
     if (entry?.bodyAt === BODY_IN_FILE) return null;
-    if (record.kind === 'accept')
-      return this.#maintenance.checkDeletionBudget(entry !== null && equalBallots(entry.promised, record.ballot));
+    if (record.kind === 'accept') {
+      const isPromised = entry !== null && equalBallots(entry.promised, record.ballot);
+      return isPromised ? null : this.#maintenance.checkDeletionBudget(false);
+    }
     const isIdleHead = entry?.kind === 'object' && !entry.hasWork && findPartitionKey(record.name) === null;
     return this.#maintenance.checkDeletionBudget(!isIdleHead || origin !== 'frees-space');
   }

@@ -204,7 +204,7 @@ export class RegisterWriter {
       intent,
       body: location && (location.kind === 'inline' ? location.bytes : location),
       origin: getOrigin(request),
-      freesFiles: request.freesFiles === true,
+      isHighYield: request.isHighYield === true,
       deadline,
       firstSent,
       isClientWaiting,

@@ -14,7 +14,6 @@ import { hash } from 'node:crypto';
 import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
-import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { getLostRecord, ignoreLost, isDataLost, isLostRecord } from '../../common/domain/registers/lost-record.ts';
 import { createNoSuchBucketError } from '../../common/domain/errors/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/registers/object-operation.ts';
@@ -111,6 +110,8 @@ export interface Commit extends CommitStamp {
 const MAX_ATTEMPTS = 64;
 /** Success without a change, as for a delete of an absent key, is correct after any earlier attempt. */
 const NO_OP = { kind: 'keep', ignoresEarlierAttempt: true } as const;
+/** A deletion writes about ten index rows and log records, each of this size plus the name. */
+const HIGH_YIELD = { factor: 16, rowBytes: 100 };
 const RESTART = Symbol('restart');
 const CONFLICT = Symbol('conflict');
 
@@ -270,7 +271,7 @@ class Transaction {
     }
   }
 
-  /** Only a plan that precedes the Paxos round can tell an exhausted volume that the change frees files. */
+  /** Only a plan that precedes the Paxos round can tell an exhausted volume that the change has a high yield. */
   async #commitInRoundUnlessFull(): Promise<Commit | null | typeof RESTART> {
     try {
       return await this.#commitInRound();
@@ -450,8 +451,8 @@ class Transaction {
     );
     const swap: UpdateRequest['change'] = (state, ballot) =>
       mayPropose && isUnchanged(getLiveRecord(state), snapshot) ? this.#propose(head, change, ballot) : KEEP;
-    const freesFiles = releasesFiles(change);
-    const outcome = await this.#update(body, swap, { after, freesFiles }).finally(() => after);
+    const isHighYield = hasHighYield(change, this.#request.name);
+    const outcome = await this.#update(body, swap, { after, isHighYield }).finally(() => after);
     if (outcome.kind === 'written') return await this.#finish(outcome);
     try {
       const fence = (await archive) ?? null;
@@ -499,8 +500,8 @@ class Transaction {
     {
       replacesLost = false,
       after,
-      freesFiles = false,
-    }: Pick<UpdateRequest, 'replacesLost' | 'after' | 'freesFiles'> = {},
+      isHighYield = false,
+    }: Pick<UpdateRequest, 'replacesLost' | 'after' | 'isHighYield'> = {},
   ): Promise<Extract<UpdateOutcome, { kind: 'written' | 'kept' }>> {
     const { name, identity, isClientWaiting, freesSpace = false } = this.#request;
     const outcome = await this.#deps.registers.update({
@@ -510,7 +511,7 @@ class Transaction {
       change,
       body: body ?? null,
       freesSpace,
-      freesFiles,
+      isHighYield,
       replacesLost,
       after,
       ...(isClientWaiting && { isClientWaiting }),
@@ -638,10 +639,10 @@ function needsConfirmation(bucket: Bucket, change: Change | null): boolean {
   return change === null || change.current.kind === 'added' || bucket.subscriptions.length > 0;
 }
 
-/** Whether the change destroys a large version, or releases the parts of a multipart upload. */
-function releasesFiles({ destroyed, destroyedBatch = [], pending }: Change): boolean {
-  const isLarge = (version: Version | null): boolean =>
-    version?.kind === 'object' && version.content.size > MAX_INLINE_BODY_BYTES;
+/** Whether the change destroys a version that is far larger than its tombstones, or releases an upload's parts. */
+function hasHighYield({ destroyed, destroyedBatch = [], pending }: Change, name: string): boolean {
+  const minBytes = HIGH_YIELD.factor * (Buffer.byteLength(name) + HIGH_YIELD.rowBytes);
+  const isLarge = (version: Version | null): boolean => version?.kind === 'object' && version.content.size >= minBytes;
   return isLarge(destroyed) || destroyedBatch.some(isLarge) || pending.some(({ row }) => row.table === 'upload');
 }
 

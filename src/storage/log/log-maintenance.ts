@@ -247,14 +247,13 @@ export class LogMaintenance {
   }
 
   /**
-   * Under pressure, returns null if there is room for a change. Otherwise returns DHT_ERR_OVERLOADED and starts to
-   * reclaim space, or DHT_ERR_DISK_FULL if that has not helped.
+   * Returns null if there is room for a change. Otherwise returns DHT_ERR_OVERLOADED and starts to reclaim space,
+   * or DHT_ERR_DISK_FULL if that has not helped.
    */
   checkDeletionBudget(hasPriority: boolean): DhtError | null {
-    if (hasPriority && this.#budget.admitsPriority(this.#usedBytes)) return null;
-    const state = this.#budgetState;
+    const state = this.#getBudgetState(hasPriority);
     if (state === 'exhausted')
-      return new DhtError('DHT_ERR_DISK_FULL', 'small deletes free too little; delete large objects or other files');
+      return new DhtError('DHT_ERR_DISK_FULL', 'small deletes free too little; delete larger objects or other files');
     if (state !== 'spent') return null;
     void this.#startCatchUp();
     return new DhtError('DHT_ERR_OVERLOADED', 'the volume is full, and deletes are waiting for compaction');
@@ -262,7 +261,7 @@ export class LogMaintenance {
 
   /** Returns what a writer must wait for after its change, or null. Never rejects. */
   getBackpressure(): Promise<void> | null {
-    const state = this.#budgetState;
+    const state = this.#getBudgetState(true);
     if (state !== 'low' && state !== 'spent') return this.checkpointer.getBackpressure();
     const catchUp = this.#sleeper.withTimeout(this.#startCatchUp(), MAX_CATCH_UP_WAIT_MS);
     return catchUp.then(() => this.checkpointer.getBackpressure() ?? undefined);
@@ -426,8 +425,8 @@ export class LogMaintenance {
     return (this.#currentBudget ??= new DeletionBudget(this.#budgetSample));
   }
 
-  get #budgetState(): BudgetState {
-    return this.#deps.space.isUnderPressure ? this.#budget.getState(this.#usedBytes) : 'ample';
+  #getBudgetState(hasPriority: boolean): BudgetState {
+    return this.#deps.space.isUnderPressure ? this.#budget.getState(this.#usedBytes, hasPriority) : 'ample';
   }
 
   get #budgetSample(): BudgetSample {

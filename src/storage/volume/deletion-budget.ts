@@ -4,7 +4,7 @@
  *
  * Changes may take only a fraction of what is left, and then wait until reclamation has caught up, however slow it is.
  * If it keeps freeing less than the changes take, as with tiny objects that have long names, they stop at the floor.
- * That is left to changes with priority, such as deletes of large objects. No state needs to survive a restart.
+ * Changes with priority, such as deletes of larger objects, have a lower floor. No state needs to survive a restart.
  */
 export interface BudgetSample {
   /** The size of the log and the index. */
@@ -32,41 +32,35 @@ export class DeletionBudget {
   #sample: BudgetSample;
   /** Where the current step ends, in `usedBytes`. */
   #stepEndBytes = Infinity;
-  #isExhausted = false;
+  /** The most that has been available since the last renewal. */
+  #peakBytes = Infinity;
 
   constructor(sample: BudgetSample) {
     this.#sample = sample;
     this.recordSample(sample);
   }
 
-  getState(usedBytes: number): BudgetState {
-    const { availableBytes, floorBytes } = this.#sample;
+  getState(usedBytes: number, hasPriority: boolean): BudgetState {
+    const sample = this.#sample;
+    const floorBytes = sample.floorBytes * (hasPriority ? LAST_FRACTION : 1);
+    if (this.#peakBytes < floorBytes) return 'exhausted';
     const stepLeftBytes = this.#stepEndBytes - usedBytes;
-    if (this.#isExhausted) return 'exhausted';
-    if (stepLeftBytes < 0 || this.#estimateAvailableBytes(usedBytes) < floorBytes) return 'spent';
-    return stepLeftBytes < (STEP_FRACTION * availableBytes) / 2 ? 'low' : 'ample';
-  }
-
-  admitsPriority(usedBytes: number): boolean {
-    return this.#estimateAvailableBytes(usedBytes) >= LAST_FRACTION * this.#sample.floorBytes;
+    if (stepLeftBytes < 0 || sample.availableBytes - (usedBytes - sample.usedBytes) < floorBytes) return 'spent';
+    return stepLeftBytes < (STEP_FRACTION * sample.availableBytes) / 2 ? 'low' : 'ample';
   }
 
   recordSample(sample: BudgetSample): void {
-    const { usedBytes, availableBytes, marginBytes, floorBytes } = sample;
+    const { usedBytes, availableBytes, marginBytes } = sample;
     const stepEndBytes = usedBytes + STEP_FRACTION * availableBytes;
     this.#sample = sample;
     this.#stepEndBytes = availableBytes >= marginBytes ? stepEndBytes : Math.min(this.#stepEndBytes, stepEndBytes);
-    this.#isExhausted &&= availableBytes < floorBytes;
+    this.#peakBytes = Math.max(this.#peakBytes, availableBytes);
   }
 
   /** Reclamation has freed what it can. Only now is a shortage more than that of copies in progress. */
   renew(sample: BudgetSample): void {
     this.#stepEndBytes = Infinity;
-    this.#isExhausted = true;
+    this.#peakBytes = 0;
     this.recordSample(sample);
-  }
-
-  #estimateAvailableBytes(usedBytes: number): number {
-    return this.#sample.availableBytes - (usedBytes - this.#sample.usedBytes);
   }
 }

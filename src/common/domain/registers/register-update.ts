@@ -93,8 +93,8 @@ export interface UpdateRequest extends WriteIdentity {
   readonly replacesLost?: boolean;
   /** The update is a step of freeing space or revoking access, so the disk space limits do not apply. */
   readonly freesSpace?: boolean;
-  /** With `freesSpace`: it leads to the deletion of body files, so it may use the very last of the space. */
-  readonly freesFiles?: boolean;
+  /** With `freesSpace`: it frees far more than it writes, so it may use the very last of the space. */
+  readonly isHighYield?: boolean;
   readonly isClientWaiting?: IsClientWaiting;
 }
 

@@ -1,4 +1,4 @@
-/** An exhausted volume admits the first write of a deletion only if that deletion frees files. */
+/** An exhausted volume admits the first write of a deletion only if it frees far more than it writes. */
 import { expect, jest, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import { BUCKET, StoreFixture } from '../../../support/store-fixture.ts';
@@ -10,7 +10,7 @@ function exhaustVolume({ registers }: StoreFixture): void {
   jest
     .spyOn(registers, 'update')
     .mockImplementation((request) =>
-      request.name === `${BUCKET}/a` && request.freesFiles !== true
+      request.name === `${BUCKET}/a` && request.isHighYield !== true
         ? Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_DISK_FULL', detail: 'exhausted' })
         : update(request),
     );
@@ -22,6 +22,14 @@ test('a small object is not deleted', async () => {
   exhaustVolume(fixture);
   await expect(fixture.delete()).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
   expect(await fixture.read()).toBe('small');
+});
+
+test('an object that is stored in the log is deleted, if it is far larger than its name', async () => {
+  const fixture = await StoreFixture.create();
+  await fixture.put('x'.repeat(4096));
+  exhaustVolume(fixture);
+  await fixture.delete();
+  expect(await fixture.read()).toBeNull();
 });
 
 test('a multipart object is deleted', async () => {
