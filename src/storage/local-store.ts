@@ -1303,8 +1303,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       return this.#maintenance.checkpointer.checkBacklog('frees-space');
     if (record.kind !== 'promise' && record.kind !== 'accept' && record.kind !== 'stage') return null;
     const rejection = this.#checkAdmission(bodyBytes > 0, origin);
-    if (rejection !== null || getKeyPosition(record.key, this.#options.keyBits) === SYSTEM_POSITION) return rejection;
     const isCopy = origin === 'frees-space' && bodyBytes > 0;
+    if (rejection !== null || (!isCopy && !this.#spaceGuard.isUnderPressure)) return rejection;
+    if (getKeyPosition(record.key, this.#options.keyBits) === SYSTEM_POSITION) return null;
     const shortage = record.kind === 'stage' ? null : this.#checkDeletionBudget(record, origin);
     return shortage ?? (isCopy ? this.#spaceGuard.admitCopy(bodyBytes) : null);
   }

@@ -1,6 +1,6 @@
 /**
  * Keeps deletes from taking the space that compaction and merges need in order to free any. A delete writes log records
- * and index rows first, so on a full volume it could otherwise block the log for good.
+ * and index rows first, so on a full volume it could otherwise block the log permanently.
  *
  * Changes may take only a fraction of what is left, and then wait until reclamation has caught up, however slow it is.
  * If it keeps freeing less than the changes take, as with tiny objects that have long names, they stop at the floor.
