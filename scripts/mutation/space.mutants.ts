@@ -141,7 +141,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/local-store.ts',
     ['test/unit/storage/volume/full-volume.slow.test.ts'],
-    [['segments do not fit the volume', 'space.fitSegmentBytes(options.segmentBytes)', 'options.segmentBytes']],
+    [
+      ['segments do not fit the volume', "space.fitSize('segment', options.segmentBytes)", 'options.segmentBytes'],
+      ['a merge takes the space of a checkpoint', ' - this.#maintenance.claimedBytes', ''],
+    ],
   ),
   ...createMutants(
     'src/storage/log/segment-usage.ts',

@@ -302,7 +302,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         nodeId: identity.nodeId,
         keyBits: identity.keyBits,
         salt,
-        segmentBytes: space.fitSegmentBytes(options.segmentBytes),
+        segmentBytes: space.fitSize('segment', options.segmentBytes),
       },
       segments,
       end,
@@ -328,7 +328,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         nodeId: identity.nodeId,
         keyBits: identity.keyBits,
         salt,
-        memtableBytesMax: space.fitSegmentBytes(getMemtableLimit(options)),
+        memtableBytesMax: space.fitSize('memtable', getMemtableLimit(options)),
         memtableBudgetBytes: getMemtableLimit(options),
       },
       recovered.checkpoint,
@@ -382,7 +382,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     };
     index.tables.start({
       verifyOwnership: () => this.#ownership.verifyOwnership(),
-      getFreeBytes: () => this.#spaceGuard.freeBytes,
+      getFreeBytes: () => Math.max(0, this.#spaceGuard.freeBytes - this.#maintenance.claimedBytes),
       onFailure: this.#deps.onFailure,
       onDamage: (detail, isLost) =>
         this.#deps.onCorruption(isLost ? `${detail}; see docs/operations/salvage.md` : detail, null),

@@ -45,7 +45,7 @@ import {
   selectShrinkSegments,
 } from './shrink-policy.ts';
 import { MAX_SPACE_FRACTION } from '../tables/table-directory.ts';
-import { DeletionBudget, type BudgetSample, type BudgetState } from '../volume/deletion-budget.ts';
+import { computeFloorBytes, DeletionBudget, type BudgetSample, type BudgetState } from '../volume/deletion-budget.ts';
 import type { SpaceGuard } from '../volume/space-guard.ts';
 
 export interface LogMaintenanceTuning {
@@ -124,8 +124,6 @@ const BACKLOG_FRACTION = 1 / 2;
 const TOMBSTONE_GROWTH_FACTOR = 3 / 2;
 /** The margin of the deletion budget, as a multiple of the space that a checkpoint and a merge need. */
 const MARGIN_FACTOR = 3;
-/** Its floor, as a fraction of the ballast. */
-const FLOOR_FRACTION = 1 / 4;
 /** The longest that a change waits for reclamation. It is well below the request timeouts. */
 const MAX_CATCH_UP_WAIT_MS = 1_000;
 /** After deletes and under pressure, the index is merged if this fraction of it is obsolete. */
@@ -181,6 +179,8 @@ export class LogMaintenance {
   #collectionMs = 0;
   /** The log's garbage that the last pass has seen and kept. */
   #measuredGarbageBytes = 0;
+  /** The space that the compaction in progress has planned with. */
+  #plannedCopyBytes = 0;
   #compactedSegments = 0;
   #copiedBytes = 0;
   /** `#copiedBytes` when a merge was last offered the ballast. */
@@ -217,6 +217,11 @@ export class LogMaintenance {
       indexWrittenBytes: writtenBytes,
       isShrinking: this.#shrinkTimer !== null,
     };
+  }
+
+  /** The free bytes that merges must leave, because only a checkpoint frees what compaction has copied. */
+  get claimedBytes(): number {
+    return this.#plannedCopyBytes + this.#checkpointBytes;
   }
 
   /** Returns the free bytes that the index needs before compaction can free anything. */
@@ -414,7 +419,7 @@ export class LogMaintenance {
 
   /** The free bytes that a full merge needs in order to start. */
   get #mergeRoomBytes(): number {
-    return this.#deps.state.index.tables.estimateMergeBytes() / MAX_SPACE_FRACTION;
+    return this.#deps.state.index.tables.estimateMergeBytes() / MAX_SPACE_FRACTION + this.#checkpointBytes;
   }
 
   get #usedBytes(): number {
@@ -432,7 +437,7 @@ export class LogMaintenance {
   get #budgetSample(): BudgetSample {
     const { space, state } = this.#deps;
     const marginBytes = MARGIN_FACTOR * (this.estimateHeadroomBytes() + state.index.tables.estimateMergeBytes());
-    const floorBytes = FLOOR_FRACTION * space.neededBallastBytes;
+    const floorBytes = computeFloorBytes(space.neededBallastBytes);
     return { usedBytes: this.#usedBytes, availableBytes: space.availableBytes, marginBytes, floorBytes };
   }
 
@@ -607,11 +612,17 @@ export class LogMaintenance {
     const minFreeBytes = (freeBytes - copyBytes + this.#checkpointBytes) / 2;
     const throttle = async (bytes: number): Promise<void> => {
       await this.#throttle(bytes);
-      if ((await space.measureFreeBytes()) < minFreeBytes) throw new OutOfHeadroomError();
+      const leftBytes = await space.measureFreeBytes();
+      if (leftBytes < minFreeBytes || !this.#canCheckpoint(leftBytes)) throw new OutOfHeadroomError();
     };
-    await this.#compact(segments, throttle).catch((error: unknown) => {
+    this.#plannedCopyBytes = copyBytes;
+    try {
+      await this.#compact(segments, throttle);
+    } catch (error) {
       if (!(error instanceof OutOfHeadroomError)) throw error;
-    });
+    } finally {
+      this.#plannedCopyBytes = 0;
+    }
   }
 
   /** Returns the segments that one pass under pressure should compact. */

@@ -28,6 +28,15 @@ const STEP_FRACTION = 1 / 4;
 /** Changes that have priority must leave this fraction of the floor. */
 const LAST_FRACTION = 1 / 4;
 
+/** The floor is this fraction of the ballast. */
+const FLOOR_FRACTION = 1 / 16;
+/** That would not hold a checkpoint on a small volume, whose floor is up to this much. */
+const SMALL_FLOOR = { fraction: 1 / 4, maxBytes: 2 * 2 ** 20 };
+
+export function computeFloorBytes(ballastBytes: number): number {
+  return Math.max(FLOOR_FRACTION * ballastBytes, Math.min(SMALL_FLOOR.fraction * ballastBytes, SMALL_FLOOR.maxBytes));
+}
+
 export class DeletionBudget {
   #sample: BudgetSample;
   /** Where the current step ends, in `usedBytes`. */

@@ -113,8 +113,9 @@ const TINY_BALLAST = { divisor: 16, maxBytes: 16 * 2 ** 20 };
 /** A release frees this fraction of the ballast, and at least one chunk. */
 const RELEASE_FRACTION = 1 / 16;
 const MIB = 2 ** 20;
-const SEGMENTS_PER_BALLAST = 4;
-const MIN_SEGMENT_BYTES = 256 * 1024;
+/** How many of each the ballast must hold. Compaction needs room for one segment, also once most of it is gone. */
+const UNITS_PER_BALLAST = { segment: 8, memtable: 4 };
+const MIN_UNIT_BYTES = 256 * 1024;
 /** Smallest block size that file systems deduplicate. */
 const PAGE_BYTES = 4096;
 /** The deletes that relieved the pressure may still be running, and their space should come back too. */
@@ -252,10 +253,10 @@ export class SpaceGuard {
   }
 
   /** Limits the size of log segments and memtables, so that the ballast suffices for a flush and some compaction. */
-  fitSegmentBytes(maxBytes: number): number {
+  fitSize(unit: keyof typeof UNITS_PER_BALLAST, maxBytes: number): number {
     const { totalBytes } = this.#space;
     const ballastBytes = Math.min(totalBytes / BALLAST_DIVISOR, this.#reserveBytes);
-    const fittingBytes = Math.max(MIN_SEGMENT_BYTES, Math.floor(ballastBytes / SEGMENTS_PER_BALLAST));
+    const fittingBytes = Math.max(MIN_UNIT_BYTES, Math.floor(ballastBytes / UNITS_PER_BALLAST[unit]));
     return totalBytes === 0 ? maxBytes : Math.min(maxBytes, fittingBytes);
   }
 

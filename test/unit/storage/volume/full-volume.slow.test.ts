@@ -175,6 +175,29 @@ describe('a shared volume', () => {
     expect(store.spaceView().ballastBytes).toBeGreaterThan(MIB / 2);
   });
 
+  test('does not give the space of the next checkpoint to a merge', async () => {
+    const { store } = await openShared(14_000);
+    const { tables } = store.state.index;
+    const write = (n: number, hlc: number): Promise<void> =>
+      store.accept(buildKeyAt(n), `${n}`.repeat(100), ballot(hlc), tombstone(ballot(hlc)));
+    for (const hlc of [1, 2]) {
+      await write(hlc, hlc);
+      store.requestCheckpoint();
+      await new Promise(setImmediate);
+    }
+    await Promise.all(Array.from({ length: 2000 }, (_, n) => write(n + 3, 3)));
+    const mergeWith = async (freeBytes: number): Promise<number> => {
+      const { merges } = tables.stats();
+      const sample = jest.spyOn(SpaceGuard.prototype, 'freeBytes', 'get').mockReturnValue(freeBytes);
+      tables.requestFullMerge([0, 0, 0]);
+      await tables.whenIdle();
+      sample.mockRestore();
+      return tables.stats().merges - merges;
+    };
+    expect(await mergeWith(tables.estimateFlushBytes())).toBe(0);
+    expect(await mergeWith(2 * tables.estimateFlushBytes())).toBeGreaterThan(0);
+  });
+
   test('logs deletes although another program takes the released space again and again', async () => {
     const clock = createTestClock();
     const disk = createDisk(16 * MIB).boot();
