@@ -21,8 +21,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['a restart is ignored', 'await store.hasRestarted()', 'false'],
     ['a copy of a node counts twice', 'checkDistinct(stores);', ''],
     ['a replica that missed its return counts', '>= (startEpochs?.get(nodeId) ?? 0)', '>= 0'],
-    ['a majority suffices during a recovery', 'isRecoveryLayout(this.layout) ?', 'false ?'],
-    ['new replicas count toward the quorum', 'old.includes(store.identity.nodeId)).length', 'true).length'],
+    ['a majority suffices during a recovery', 'if (!isRecoveryLayout(layout)) return false;', 'return false;'],
+    ['a majority suffices before the merge', "identity.restore?.stage ?? 'running'", "'running'"],
+    ['new replicas count toward the quorum', 'old.includes(store.identity.nodeId));', 'true);'],
   ]),
   ...createMutants('src/kv/offline/offline-registers.ts', TESTS, [
     ['a previous replica resurrects a key', 'if (hasQuorum) return candidates;', ''],

@@ -7,6 +7,7 @@ import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
+import { getRestoreId } from '../../common/domain/cluster/restore.ts';
 import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { RingCoverage } from '../../common/ports/offline-export.ts';
@@ -63,6 +64,7 @@ export class StoppedNodes {
       }
       const nodes = new StoppedNodes(stores);
       warnIfRecovered(deps, nodes);
+      warnIfRecovering(deps, nodes);
       return nodes;
     } catch (error) {
       for (const store of stores) await store.close();
@@ -100,11 +102,12 @@ export class StoppedNodes {
     const { old } = findReplicaSets(this.layout, position);
     const reads = this.getReplicas(position)
       .current.filter((store) => isComplete(store) && old.includes(store.identity.nodeId))
+      .filter((store) => !isRecovering(store, this.layout))
       .map((store) => catchDamaged(store.readSummary(key).then((summary) => summary?.accepted ?? ZERO_BALLOT)));
     const behind = (await Promise.all(reads)).filter(
       (accepted) => accepted !== null && compareBallots(accepted, ballot) < 0,
     );
-    return !isRecoveryLayout(this.layout) && behind.length >= majoritySize(old.length);
+    return behind.length >= majoritySize(old.length);
   }
 
   measureCoverage(): RingCoverage {
@@ -136,10 +139,15 @@ export class StoppedNodes {
       ({ identity: { nodeId }, state }) =>
         all.includes(nodeId) && (state.node.layout?.epoch ?? 0) >= (startEpochs?.get(nodeId) ?? 0),
     );
-    // Every write reaches a majority of `old` (R4). During a recovery, any survivor may hold the only copy (L12).
-    const needed = isRecoveryLayout(this.layout) ? old.length : old.length - majoritySize(old.length) + 1;
-    const isQuorum = (stores: readonly ReadOnlyStore[]): boolean =>
-      stores.filter((store) => isComplete(store) && old.includes(store.identity.nodeId)).length >= Math.max(needed, 1);
+    const isQuorum = (stores: readonly ReadOnlyStore[]): boolean => {
+      const complete = stores.filter((store) => isComplete(store) && old.includes(store.identity.nodeId));
+      const recovered = complete.filter((store) => !isRecovering(store, this.layout));
+      // Every write reaches a majority of `old` (R4). During a recovery, any survivor may hold the only copy (L12).
+      return (
+        complete.length > 0 &&
+        (recovered.length > old.length - majoritySize(old.length) || complete.length === old.length)
+      );
+    };
     // A lost record may claim a ballot that was never accepted, so it counts only where its store is needed.
     const intact = replicas.filter(({ isLossy }) => !isLossy);
     const current = isQuorum(intact) ? intact : replicas;
@@ -157,6 +165,18 @@ export class StoppedNodes {
 /** Whether the store knows of every change that it has acknowledged. */
 function isComplete({ gapEnd, identity }: ReadOnlyStore): boolean {
   return gapEnd === 0 && identity.rolledBackAfter === undefined;
+}
+
+/**
+ * Whether the store may lack records that only a minority has kept. A forced recovery ends with the next layout, but
+ * the layout of a restore stays after the members have merged their snapshots.
+ */
+function isRecovering({ state, identity }: ReadOnlyStore, layout: Layout): boolean {
+  if (!isRecoveryLayout(layout)) return false;
+  const isRestore = layout.recoveries.some((record) => record.epoch === layout.epoch && getRestoreId(record) !== null);
+  // A node saves its progress before it adopts the layout, and removes it when the restore is complete.
+  const stage = identity.restore?.stage ?? 'running';
+  return !isRestore || state.node.layout?.epoch !== layout.epoch || (stage !== 'merged' && stage !== 'running');
 }
 
 export async function findDirectories(disk: Disk, path: string): Promise<readonly string[]> {
@@ -210,6 +230,13 @@ function warnIfRecovered({ log }: StoppedNodesDeps, { stores, layout }: StoppedN
       log.warn('This directory predates a recovery; export it separately to get the objects that were lost', {
         directory,
       });
+}
+
+function warnIfRecovering({ log }: StoppedNodesDeps, nodes: StoppedNodes): void {
+  if (!nodes.stores.some((store) => isRecovering(store, nodes.layout))) return;
+  const { noQuorumShare, missingNodes } = nodes.measureCoverage();
+  if (noQuorumShare > 0 && missingNodes.length > 0)
+    log.warn('A recovery or restore is unfinished, so a majority is not enough: any node may have the only copy');
 }
 
 /** Two copies of one node must not count as two replicas. */

@@ -11,6 +11,7 @@ import { CHUNK_BYTES } from '../../../src/common/domain/limits.ts';
 import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import type { ClusterId, NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout, LayoutRange } from '../../../src/common/domain/cluster/layout.ts';
+import { formatRestoreAuthor } from '../../../src/common/domain/cluster/restore.ts';
 import { isSystemName } from '../../../src/common/domain/registers/partition.ts';
 import type { Position } from '../../../src/common/domain/cluster/ring-position.ts';
 import { getDigestAlgorithm } from '../../../src/common/encoding/body-digest.ts';
@@ -282,8 +283,26 @@ test('during a recovery, every source is needed, and a directory from before it 
   await changeRange([0, 1, 2], {}, { phase: 'moving', recoveries: [recovery] });
   await stopNodes();
   expect(await runExport([0, 1], ['--dry-run'])).toMatchObject({ code: 1 });
+  expect(JSON.stringify(ports.log.lines)).toContain('recovery or restore is unfinished');
   expect(await runExport([0, 1, 2, 3], ['--dry-run'])).toMatchObject({ code: 0, summary: { exported: 1 } });
   expect(JSON.stringify(ports.log.lines)).toMatch(/predates a recovery[^}]*node_3/);
+});
+
+test.each([
+  ['gathering', 1],
+  ['adopted', 1],
+  ['merged', 0],
+  ['running', 0],
+  ['finished', 0],
+] as const)('after a restore, two of three directories suffice once both have merged (%s)', async (stage, code) => {
+  await fixture.put('data');
+  await replicate([0, 1, 2]);
+  const restore = { epoch: layout.epoch + 1, fromEpoch: layout.epoch, atMs: 0, by: formatRestoreAuthor('a'), lost: [] };
+  await changeRange(stage === 'gathering' ? [0] : [0, 1], {}, { recoveries: [restore] });
+  if (stage !== 'gathering' && stage !== 'finished')
+    await stores[1]?.saveRestoreProgress({ id: 'a', stage, lastWriteMs: 0 });
+  await stopNodes();
+  expect(await runExport([0, 1], ['--dry-run'])).toMatchObject({ code, summary: { exported: 1 } });
 });
 
 test('notices a node that was started after its directory was opened', async () => {
