@@ -38,13 +38,14 @@ import {
 import { findPartitionKey, SYSTEM_POSITION } from '../common/domain/registers/partition.ts';
 import type { Rules } from '../common/domain/rules.ts';
 import { type RecordBody, type ObjectRecord } from '../common/domain/registers/stored-object.ts';
+import { Sleeper } from '../common/pacing/sleeper.ts';
 import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import type { InventoryStatus } from './bodies/body-inventory.ts';
 import { listAtStartup, type StartupListing } from './bodies/body-listing.ts';
-import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
+import { isOutOfSpace, isResourceExhausted, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
 import { isFullyStored, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
@@ -206,6 +207,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   #isHasLogRequested = false;
   #isDroppingDiscarded = false;
   #discardTimer: Timer | null = null;
+  readonly #retrySleeper: Sleeper;
   #isClosing = false;
   /** Commits the open batch if no change does so first. */
   #commitTimer: Timer | null = null;
@@ -273,6 +275,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#state = state;
     this.#identity = identity;
     this.#lock = lock;
+    this.#retrySleeper = new Sleeper(deps.clock);
     this.#logEndFile = new LogEndFile(deps.disk, options.directory, identity);
     this.#ownership = new OwnershipMonitor(deps, options.directory, identity);
     const verifyOwnership = (): Promise<void> => this.#ownership.verifyOwnership();
@@ -465,19 +468,35 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   #updateIdentity(changes: Partial<Identity>): Promise<void> {
     const update = this.#identityUpdate.then(async () => {
       const identity = { ...this.#identity, ...changes };
-      await this.#ownership.verifyOwnership();
-      await writeIdentity(this.#deps.disk, this.#options.directory, identity);
+      await this.retryWhileExhausted(async () => {
+        await this.#ownership.verifyOwnership();
+        await writeIdentity(this.#deps.disk, this.#options.directory, identity);
+      });
       this.#identity = identity;
     });
     this.#identityUpdate = update.catch(() => undefined);
     return update;
   }
 
+  /** Repeats an idempotent write of a state file while file descriptors or memory are exhausted, as the log does. */
+  async retryWhileExhausted(write: () => Promise<void>): Promise<void> {
+    for (let isFirst = true; ; isFirst = false) {
+      try {
+        return await write();
+      } catch (error) {
+        if (!isResourceExhausted(error) || this.#retrySleeper.isStopped) throw error;
+        if (isFirst) this.#deps.log.warn('Failed to write a state file; retrying', { detail: String(error) });
+      }
+      await this.#retrySleeper.wait(this.#options.space.retryMs);
+    }
+  }
+
   /**
-   * Stops waiting for disk space. Changes that are blocked on a full volume, now or later, fail with an unknown
-   * outcome.
+   * Stops waiting for disk space and file descriptors. Changes that are blocked on them, now or later, fail with an
+   * unknown outcome.
    */
   abortSpaceWaits(): Promise<void> {
+    this.#retrySleeper.stop();
     return this.#spaceGuard.close();
   }
 
@@ -1165,7 +1184,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   get rolledBackAfter(): string | null {
     return this.#identity.rolledBackAfter ?? null;
   }
+  /** The node exits next, and must not wait for descriptors that only its exit may free. */
   markRolledBack(restoreId: string): Promise<void> {
+    this.#retrySleeper.stop();
     return this.#updateIdentity({ rolledBackAfter: restoreId });
   }
   layout(): Layout | null {

@@ -36,7 +36,16 @@ import { computeScanPenalties, findScanOwner, type ScanPenalties } from './scan-
 export interface NodeReplicaDeps {
   readonly store: Pick<
     LocalStore,
-    'scanWork' | 'subscribeToWork' | 'walkNames' | 'hold' | 'getSummary' | 'totals' | 'load' | 'bulkReader' | 'revision'
+    | 'scanWork'
+    | 'subscribeToWork'
+    | 'walkNames'
+    | 'hold'
+    | 'getSummary'
+    | 'totals'
+    | 'load'
+    | 'bulkReader'
+    | 'revision'
+    | 'retryWhileExhausted'
   >;
   /** Returns null before the node has joined a cluster, and after it has terminated. */
   readonly getView: () => ClusterView | null;
@@ -54,6 +63,7 @@ export class NodeReplica implements LocalReplica {
   readonly #deps: NodeReplicaDeps;
   /** Only this class creates state files, so a missing one need not be looked up for every request. */
   readonly #exists = new Map<StateFile, boolean>();
+  readonly #lastWrites = new Map<StateFile, Promise<void>>();
   #penalties: ScanPenalties = new Map();
   /** As of the last reports. The view knows that only of ping neighbors. */
   #hasFullMember = false;
@@ -162,15 +172,27 @@ export class NodeReplica implements LocalReplica {
     throw new DhtError('DHT_ERR_DATA_DAMAGED', `Checksum mismatch in ${this.#getPath(name)}`);
   }
 
-  async writeState(name: StateFile, text: string): Promise<void> {
-    const { disk, directory } = this.#deps;
-    const bytes = Buffer.from(`${text}\n${crc32(text)}\n`);
+  /** Follows any earlier write of the file, whose retry would otherwise undo this one. */
+  writeState(name: StateFile, text: string): Promise<void> {
     this.#exists.set(name, true);
-    const existing = await openIfExists(disk, this.#getPath(name), 'update');
-    const file = existing ?? (await disk.open(this.#getPath(name), 'create'));
+    const run = (): Promise<void> => this.#writeFile(name, text);
+    const write = this.#lastWrites.get(name)?.then(run, run) ?? run();
+    this.#lastWrites.set(name, write);
+    return write;
+  }
+
+  async #writeFile(name: StateFile, text: string): Promise<void> {
+    const { store, disk, directory } = this.#deps;
+    const bytes = Buffer.from(`${text}\n${crc32(text)}\n`);
     const padding = Buffer.alloc(Math.max(0, MIN_FILE_BYTES - bytes.length), ' ');
-    await file.writeDurably(0, [Buffer.concat([bytes, padding])]).finally(() => file.close());
-    if (existing === null) await disk.syncDirectory(directory);
+    let isNew = false;
+    await store.retryWhileExhausted(async () => {
+      const existing = await openIfExists(disk, this.#getPath(name), 'update');
+      isNew ||= existing === null;
+      const file = existing ?? (await disk.open(this.#getPath(name), 'create'));
+      await file.writeDurably(0, [Buffer.concat([bytes, padding])]).finally(() => file.close());
+      if (isNew) await disk.syncDirectory(directory);
+    });
   }
 
   /** Returns no reports, and sends no request, unless some member is known to be full. */

@@ -5,6 +5,7 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
+import { NodeReplica } from '../../../src/node/lifecycle/node-replica.ts';
 import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { DiskMonitor } from '../../../src/storage/volume/disk-monitor.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
@@ -113,6 +114,34 @@ test.each(OPERATIONS)(
     }
   },
 );
+
+test.each(['open', 'write', 'sync-directory'] as const)(
+  'the last write of a state file is durable after resource exhaustion during its "%s"',
+  async (operation) => {
+    const clock = createTestClock();
+    const disk = createTestDisk(operation);
+    const handle = disk.boot();
+    const store = await openStoreOrThrow(handle, OPTIONS, { clock });
+    const files = new NodeReplica({ store, disk: handle, directory: '/state', getView: () => null });
+    await handle.makeDirectory('/state');
+    disk.failNext(operation, EXHAUSTION_CODE, 0, '/state');
+    await runWithClock(clock, Promise.all(['old', 'saved'].map((text) => files.writeState('auth-mode', text))));
+    expect(disk.faultCount()).toBe(1);
+    expect(String(new Map(disk.takeSnapshot().files).get('/state/auth-mode'))).toMatch(/^saved\n/);
+    await runWithClock(clock, store.close());
+  },
+);
+
+test('a store closes while its identity file waits for descriptors', async () => {
+  const clock = createTestClock();
+  const disk = createTestDisk('close');
+  const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
+  for (let i = 0; i < 1000; i++) disk.failNext('open', EXHAUSTION_CODE, 0, 'node.json.tmp');
+  const outcome = store.saveRestoreProgress(null).catch((error: unknown) => error);
+  await tick();
+  await store.close();
+  expect(await outcome).toMatchObject({ code: EXHAUSTION_CODE });
+});
 
 test('resource exhaustion during a health probe of an idle disk is not a disk failure', async () => {
   const clock = createTestClock();

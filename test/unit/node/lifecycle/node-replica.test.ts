@@ -2,6 +2,7 @@ import { describe, expect, jest, test } from '@jest/globals';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
+import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { NodeReplica, type NodeReplicaDeps } from '../../../../src/node/lifecycle/node-replica.ts';
 import { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import { buildLayout } from '../../../support/builders.ts';
@@ -101,17 +102,22 @@ describe('a state file', () => {
   const latency = { minMs: 0, maxMs: 0 };
   const options = { capacityBytes: 2 ** 20, syncLatency: latency, otherLatency: latency };
 
+  function createReplica(disk: Disk): NodeReplica {
+    const store = { retryWhileExhausted: (write: () => Promise<void>) => write() };
+    return new NodeReplica({ store, disk, directory: '/data' } as NodeReplicaDeps);
+  }
+
   async function boot(volume: SimDisk): Promise<NodeReplica> {
     const disk = volume.boot();
     await disk.makeDirectory('/data');
-    return new NodeReplica({ disk, directory: '/data' } as NodeReplicaDeps);
+    return createReplica(disk);
   }
 
   test('that is missing is looked up only once', async () => {
     const disk = new SimDisk({ clock: createTestClock(), random: createTestRandom('disk') }, options).boot();
     await disk.makeDirectory('/data');
     const open = jest.spyOn(disk, 'open');
-    const replica = new NodeReplica({ disk, directory: '/data' } as NodeReplicaDeps);
+    const replica = createReplica(disk);
     for (let i = 0; i < 3; i++) expect(await replica.readState('auth-state')).toBeNull();
     expect(open).toHaveBeenCalledTimes(1);
     await replica.writeState('auth-state', 'saved');
@@ -148,7 +154,7 @@ describe('a state file', () => {
   ])('that fails with %s is not reported as missing', async (errno, code) => {
     const disk = new SimDisk({ clock: createTestClock(), random: createTestRandom('disk') }, options).boot();
     jest.spyOn(disk, 'open').mockRejectedValue(Object.assign(new Error(errno), { code: errno }));
-    const replica = new NodeReplica({ disk, directory: '/data' } as NodeReplicaDeps);
+    const replica = createReplica(disk);
     await expect(replica.readState('auth-state')).rejects.toMatchObject({ code });
   });
 });
