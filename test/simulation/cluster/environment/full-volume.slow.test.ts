@@ -1,6 +1,7 @@
 /** Tests cluster behavior on nearly full volumes, and automatic recovery once space is freed. */
 import { describe, expect, test } from '@jest/globals';
 import type { SimNode } from '../../harness/sim-node.ts';
+import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';
 import type { Scenario } from '../../../support/scenario.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
 import { buildStreamingPut } from '../../../support/builders.ts';
@@ -50,6 +51,25 @@ describe('a cluster with nearly full volumes', () => {
       expect(scenario.getInstance(c).service.ring().repair.underReplicatedObjects).toBe(0);
       await scenario.waitUntilQuiescent();
     });
+  });
+
+  test('serves a read whose write-back needs a full replica that is behind', async () => {
+    const scenario = new CodedScenario('2+1', { isReplicated: true });
+    const bodies = { small: 'content', large: generateText('large') };
+    await runOnThreeNodes(async (_, [a, b, c]) => {
+      c.disk.foreignBytes = 2 ** 34;
+      c.fillVolume(0.97);
+      await scenario.sleep(PROPAGATION_MS);
+      expect(scenario.getInstance(c).service.view().storage.level).toBe('full');
+      const hold = scenario.hold((_request, from, to) => from === c.name || to === c.name);
+      for (const [name, body] of Object.entries(bodies)) expect(await scenario.put(a, name, body)).toBe('stored');
+      b.crash();
+      hold.drop();
+      for (const [name, body] of Object.entries(bodies)) {
+        expect(scenario.getSummary(c, name)).toBeNull();
+        expect(await scenario.get(a, name)).toBe(body);
+      }
+    }, scenario);
   });
 
   test('with two nearly full volumes, rejects uploads immediately but serves reads and deletes', async () => {
