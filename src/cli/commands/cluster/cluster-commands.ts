@@ -50,7 +50,7 @@ const statusSchema = ringSchema
     repair: ringSchema.shape.repair.pick({ underReplicatedObjects: true }).optional(),
     isSafe: z.boolean().optional(),
     safety: z.string(),
-    causes: z.array(z.object({ summary: z.string(), nextStep: z.string() })).optional(),
+    causes: z.array(z.object({ code: z.string().optional(), summary: z.string(), nextStep: z.string() })).optional(),
     usableCapacity: ringSchema.shape.usableCapacity.optional(),
     tolerance: ringSchema.shape.tolerance.optional(),
     coding: ringSchema.shape.coding,
@@ -279,7 +279,9 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
   const drives = hosts?.flatMap((host) => host.drives) ?? [];
   const getName = (member: string): string => drives.find((drive) => drive.member === member)?.name ?? member;
   const capacity = ring.usableCapacity;
-  const affected = ring.repair?.underReplicatedObjects ?? 0;
+  // Nothing can count the keys in the lost part of an index.
+  const isCountKnown = ring.causes?.some(({ code }) => code === 'index-damaged') !== true;
+  const affected = isCountKnown ? (ring.repair?.underReplicatedObjects ?? 0) : 0;
   const lines = [
     ring.safety,
     ...(ring.causes ?? []).flatMap(({ summary, nextStep }, i) => [

@@ -197,7 +197,7 @@ export function findUnverifiedMembers(layout: Layout, reports: HealthInput['repo
   });
 }
 
-/** In order of severity. Those that make the cluster unavailable come first. */
+/** In order of severity. */
 const CHECKS: readonly ((cluster: Cluster) => HealthCause | HealthCause[] | null)[] = [
   checkMaintenance,
   checkOwnDisk,
@@ -226,7 +226,10 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | HealthCause[] | null
 
 function listCauses(cluster: Cluster): HealthCause[] {
   const { upgradeObstacle = null } = cluster;
-  if (upgradeObstacle === null) return CHECKS.flatMap((check) => check(cluster) ?? []);
+  if (upgradeObstacle === null) {
+    const rank = ({ health }: HealthCause): number => (health === 'unavailable' ? 0 : 1);
+    return CHECKS.flatMap((check) => check(cluster) ?? []).sort((a, b) => rank(a) - rank(b));
+  }
   // Outdated members only seem to be down, and the checks would advise replacing them.
   const summary = `This node serves no clients: ${upgradeObstacle}.`;
   const nextStep = 'Keep all nodes and disks. A member that is listed as down may be running.';
@@ -486,17 +489,22 @@ function checkIndexGaps(cluster: Cluster): HealthCause | null {
     cluster.layout.members.length === 1
       ? 'Then stop the node and run "dht salvage".'
       : 'The node restarts and is rebuilt once undamaged nodes have a quorum. If they cannot, use "dht salvage".';
-  return checkReports(
+  const cause = checkReports(
     cluster,
     'index-damaged',
     ({ hasIndexGap }) => hasIndexGap === true,
     (nodes) => ({
       summary:
         `${formatSubject(cluster.names, nodes, 'has', 'have')} lost part of the index. ` +
-        'Some keys and listings may fail, and older data may keep its space when deleted.',
+        'Requests may fail, and older data may keep its space when deleted.',
       nextStep: `Check the disk, and keep its data. ${remedy} See docs/operations/salvage.md.`,
     }),
   );
+  if (cause === null) return null;
+  // A gap may hold any keys, including the records of buckets and users.
+  const isIntact = (id: NodeId): boolean => cluster.isUp(id) && cluster.reports.get(id)?.hasIndexGap !== true;
+  const isAvailable = getAllReplicaSets(cluster.layout).every((sets) => hasQuorum(sets, isIntact));
+  return isAvailable ? cause : { ...cause, health: 'unavailable' };
 }
 
 function checkCorruption(cluster: Cluster): HealthCause | null {

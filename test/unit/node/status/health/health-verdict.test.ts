@@ -205,6 +205,13 @@ test('a member with a damaged index is not told to wait for its inventory, which
   expect(verdict).toMatchObject({ isSafe: false, causes: [{ code: 'index-damaged' }] });
 });
 
+test.each([
+  ['degraded', [{ hasIndexGap: true }]],
+  ['unavailable', [{ hasIndexGap: true }, { hasIndexGap: true }]],
+] as const)('a damaged index makes the cluster %s with %j', (health, reports) => {
+  expect(assess(reports)).toMatchObject({ health, causes: [{ code: 'index-damaged', health }] });
+});
+
 test('members that may lack files keep the cluster available, but let no other stop', () => {
   const checking = { inventory: { progress: 0, mayLackFiles: true } };
   expect(assess([checking, checking])).toMatchObject({
