@@ -392,7 +392,7 @@ export const settingsSchema = z.object({
     help:
       'Size of the index cache, in MiB. It affects speed, and does not limit the number of objects. The drives of a ' +
       'host share it, and each gets at least 16.',
-    defaultText: 'a third of the memory that the processes leave',
+    defaultText: 'a third of the remaining host or container memory',
   }),
   diskReserve: setting(integer(64, 99_999_999, 'MIB'), null, {
     help:

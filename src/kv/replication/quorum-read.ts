@@ -112,6 +112,7 @@ export class QuorumRead {
   readonly #onComplete: (outcome: GetOutcome) => void;
   #round: Round | null = null;
   #attempt = 0;
+  #timeoutDetail = 'too few replicas replied before the deadline';
   /** The last body that was missing on every replica, and in how many rounds. */
   #missingBody: { readonly bodyId: BodyId; readonly rounds: number } | null = null;
 
@@ -147,7 +148,7 @@ export class QuorumRead {
       this.#onComplete(
         view === null
           ? { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' }
-          : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas replied before the deadline' },
+          : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: this.#timeoutDetail },
       );
       return;
     }
@@ -287,6 +288,8 @@ export class QuorumRead {
         return;
       }
       if (isUnreachable(outcome)) round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
+      if (reply?.kind === 'fault' && reply.code === 'DHT_ERR_DATA_DAMAGED')
+        this.#timeoutDetail = 'too few replicas replied, and one has a damaged index or record; run "dht status"';
       if (id === round.bodyReplicaId) {
         round.isBodyPending = false;
         round.bodyReply = reply?.kind === 'read-reply' ? reply : null;

@@ -40,7 +40,7 @@ export async function loadGaplessBase(deps: StoreRecoveryDeps, options: StoreRec
   if (base.builder !== null || !(await scanForGaps(base.state.index.tables))) return base;
   await base.state.index.tables.close();
   const { directory, salt } = options;
-  deps.log.warn('Part of the index is lost; refilling it', { directory });
+  deps.log.warn('Part of the index is lost; reading the log instead', { directory });
   const source = await TableSet.open(deps, buildTableOptions(directory, salt, options));
   assert(source.kind === 'opened', 'the index has just been opened');
   const { state, builder } = createTables(deps, options, true);

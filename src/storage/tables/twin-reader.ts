@@ -106,7 +106,7 @@ export class TwinReader {
   markDamaged(file: PagedFile, name: string): void {
     if (this.isDeleted(file) || this.damagedCopies.has(name)) return;
     this.damagedCopies.set(name, file);
-    const detail = `${this.#directory.getPath(name)} is damaged or missing; repairing it from its twin`;
+    const detail = `${this.#directory.getPath(name)} is damaged or missing; trying to repair it from its twin`;
     this.#directory.reportDamage(detail, false);
     this.onRepairNeeded();
   }

@@ -59,7 +59,7 @@ test('requests for a key in a gap fail early, and never find it absent', async (
     jest.spyOn(getStore(scenario, node), 'hold').mockRejectedValue(new DhtError('DHT_ERR_DATA_DAMAGED', 'a gap'));
     const startedAt = scenario.sim.clock.monotonicNow();
     const read = await scenario.getInstance(node).service.objects.get({ name: 'first', wantBody: true });
-    expect(read.kind).toBe('unavailable');
+    expect(read).toMatchObject({ kind: 'unavailable', detail: expect.stringContaining('damaged index') });
     expect(await scenario.put(node, 'first', 'new')).not.toBe('stored');
     expect(scenario.sim.clock.monotonicNow() - startedAt).toBeLessThan(25_000);
   });
