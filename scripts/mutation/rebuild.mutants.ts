@@ -7,11 +7,19 @@ const STORE = ['test/unit/storage/bodies/body-links.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/local-bodies.ts', SIMULATION, [
-    ['a corrupt file serves nothing', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'this.#marks.get(bodyId)'],
+    [
+      'a corrupt file serves nothing',
+      "if (this.getMark(key, bodyId)?.kind === 'mismatch')",
+      'if (this.getMark(key, bodyId))',
+    ],
   ]),
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
-    ['a file with a wrong digest is served', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'false'],
-    ['links keep the corrupt file', 'await this.links.replaceLinks(corruptFileId, bodyId, content);', 'void content;'],
+    ['a file with a wrong digest is served', "if (this.getMark(key, bodyId)?.kind === 'mismatch')", 'if (false)'],
+    [
+      'links keep the corrupt file',
+      'await this.links.replaceLinks(corruptFileId, { key, bodyId }, content);',
+      'void content;',
+    ],
     ['a restart forgets the corruption', 'this.#marks.restore(bodyId, mark);', 'void [bodyId, mark];'],
   ]),
   ...createMutants('src/storage/bodies/body-inventory.ts', STORE, [

@@ -355,6 +355,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         clearTornWrite: () => this.#updateIdentity({ hasTornWrite: undefined }),
         mayHaveShards: () => this.#identity.isCoded === true && (options.rules?.keepPrevious ?? true),
         readLog: (position, length) => this.#log.read(position, length),
+        logMark: async (record) => {
+          this.#apply(record, null, 'none');
+          await this.#log.commit();
+        },
         logBodyFile: (record, isDeferred) =>
           isDeferred ? this.#deferChange(record) : this.#commitChange(record, null, record.key),
       },
@@ -1257,7 +1261,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       return Promise.reject(error as Error);
     }
     const commitPromise = joinsNextCommit ? this.#joinNextCommit() : this.#log.commit();
-    this.#bodies.updateInlineMarks(record);
+    this.#bodies.updateMarks(record);
     this.#bodies.unlinkUnreferenced(this.#options.unlinkBeforeSync ? Promise.resolve() : commitPromise);
     if (record.kind === 'adopt-layout') this.#dropDiscarded();
     if (this.#options.resolveBeforeSync) return Promise.resolve();
@@ -1322,6 +1326,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   #admitRecord(record: LogRecord, bodyBytes: number, origin: WriteOrigin): DhtError | null {
     if (record.kind === 'drop-registers' || record.kind === 'drop-discarded' || record.kind === 'purge')
       return this.#maintenance.checkpointer.checkBacklog('frees-space');
+    if (record.kind === 'mark-body' && record.damage !== null) return this.#checkAdmission(false, origin);
     if (record.kind !== 'promise' && record.kind !== 'accept' && record.kind !== 'stage') return null;
     const rejection = this.#checkAdmission(bodyBytes > 0, origin);
     const isCopy = origin === 'frees-space' && bodyBytes > 0;

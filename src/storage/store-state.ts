@@ -37,7 +37,7 @@ import {
 } from './index/bucket-table.ts';
 import type { DiscardedSpan } from './index/discards.ts';
 import { WatermarkMap } from './index/watermark-map.ts';
-import type { IndexEntry } from './index/entry-format.ts';
+import type { DamageKind, IndexEntry } from './index/entry-format.ts';
 import { KeyIndex } from './index/key-index.ts';
 import type { AppendResult } from './log/write-ahead-log.ts';
 import { CompactionDebt } from './log/compaction-debt.ts';
@@ -82,6 +82,8 @@ export class StoreState {
   readonly watermarks = new WatermarkMap();
   readonly node = new NodeState();
   readonly debt = new CompactionDebt();
+  /** The marks of the bodies that have left the index to become staged or pinned. `LocalBodies` takes them. */
+  readonly stagedMarks = new Map<BodyId, { readonly key: ObjectKey; readonly damage: DamageKind }>();
   readonly #workListeners = new Set<() => void>();
   readonly #stagedBodies: StagedBodies;
   /** Body files that are no longer referenced. */
@@ -116,10 +118,12 @@ export class StoreState {
         if (at === BODY_IN_FILE) this.#forgottenBodyFiles.add(hashBodyId(bodyId));
       },
       onOverflow: (bodyId) => {
+        this.stagedMarks.delete(bodyId);
         this.#forgottenBodyFiles.add(hashBodyId(bodyId));
         this.onShardOverflow?.();
       },
       onDrop: (bodyId, { at }) => {
+        this.stagedMarks.delete(bodyId);
         if (at === BODY_IN_FILE) this.#unreferencedBodyFiles.add(bodyId);
       },
     });
@@ -167,6 +171,7 @@ export class StoreState {
         this.debt.onCopied(at.recordBytes + bodyBytes);
         return;
       case 'stage':
+        this.stagedMarks.delete(record.bodyId);
         this.#stagedBodies.add(record.key, record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
         return;
       case 'watermark':
@@ -212,6 +217,9 @@ export class StoreState {
       case 'body-file':
         this.#addBodyFile(record, now);
         return;
+      case 'mark-body':
+        this.#markBody(record);
+        return;
       case 'pin':
         this.#pin(record, now);
         return;
@@ -229,11 +237,30 @@ export class StoreState {
 
   #addBodyFile({ key, bodyId, size, shard }: LogRecord & { kind: 'body-file' }, now: MonotonicMs): void {
     this.#unreferencedBodyFiles.delete(bodyId);
+    this.stagedMarks.delete(bodyId);
     const entry = this.index.find(key);
     if (entry?.bodyId === bodyId && (entry.shard === undefined || shard !== undefined))
       this.index.setBodyPosition(key, BODY_IN_FILE, shard);
     else this.#stagedBodies.add(key, bodyId, { at: BODY_IN_FILE, size, shard }, now);
     this.onBodyReference?.(key, bodyId);
+  }
+
+  #markBody({ key, bodyId, damage }: LogRecord & { kind: 'mark-body' }): void {
+    if (this.hasAcceptedBody(key, bodyId)) this.index.setDamage(key, damage ?? undefined);
+  }
+
+  /** Must precede the step that stages or pins the entry's body. */
+  #keepMark(key: ObjectKey, { bodyId, damage }: IndexEntry): void {
+    if (bodyId !== null && damage !== undefined) this.stagedMarks.set(bodyId, { key, damage });
+  }
+
+  /** Returns the damage of the body that an accept finds at `bodyAt`. */
+  #takeMark(previous: IndexEntry | null, body: RecordBody | null, bodyAt: number): DamageKind | undefined {
+    if (body === null || bodyAt === 0) return undefined;
+    if (previous?.bodyId === body.bodyId && previous.bodyAt === bodyAt) return previous.damage;
+    const mark = this.stagedMarks.size === 0 ? undefined : this.stagedMarks.get(body.bodyId);
+    if (mark !== undefined) this.stagedMarks.delete(body.bodyId);
+    return mark?.damage;
   }
 
   #pin(pin: Omit<PinRecord, 'kind'>, pinnedAt: MonotonicMs): void {
@@ -527,11 +554,13 @@ export class StoreState {
       shard: missingShard ?? shard,
       hasWork,
       isHidden: value.kind === 'object' && value.isHidden === true,
+      damage: this.#takeMark(previous, body, bodyAt),
     };
     this.index.setAccepted(key, record.name, entry);
     this.debt.onEntryReplaced(previous, entry);
     if (!record.name.startsWith(SYSTEM_PREFIX)) this.revision++;
     if (hasWork && previous?.hasWork !== true) for (const listener of this.#workListeners) listener();
+    if (recordPin !== null && previous !== null) this.#keepMark(key, previous);
     if (recordPin !== null) this.#pin(recordPin, now);
     // An intact inline body replaces the file of its partial copy.
     else if (hasFile(previous) && (previous.bodyId !== body?.bodyId || bodyAt > BODY_IN_FILE))
@@ -565,8 +594,9 @@ export class StoreState {
   #retireFile({ key, name, ballot }: AcceptRecord, previous: FileEntry, now: MonotonicMs): void {
     const { bodyId } = previous;
     const { size, shard } = toBodyLocation(previous);
-    if (shard === undefined || !this.#rules.retainShard) this.#unreferencedBodyFiles.add(bodyId);
-    else this.#pin({ key, name, bodyId, size, shard, ...FILE_WITHOUT_RECORD, wasAccepted: true, ballot }, now);
+    if (shard === undefined || !this.#rules.retainShard) return void this.#unreferencedBodyFiles.add(bodyId);
+    this.#keepMark(key, previous);
+    this.#pin({ key, name, bodyId, size, shard, ...FILE_WITHOUT_RECORD, wasAccepted: true, ballot }, now);
   }
 
   #moveBody({ key, bodyId, from }: LogRecord & { kind: 'move-body' }, to: number): void {
@@ -604,8 +634,11 @@ export class StoreState {
   #dropIfDiscarded(key: ObjectKey, now: MonotonicMs): void {
     const entry = this.index.findStored(key);
     if (entry === null || this.index.find(key) !== null) return;
+    // The mark of an inline body would outlive its expiry.
+    const isReusable = entry.bodyAt === BODY_IN_FILE || (entry.bodyAt !== 0 && entry.damage === undefined);
     // An inline copy that was staged since the discard may be the repair of this one.
-    if (entry.bodyId !== null && entry.bodyAt !== 0 && (this.findStaged(entry.bodyId)?.at ?? 0) <= BODY_IN_FILE) {
+    if (entry.bodyId !== null && isReusable && (this.findStaged(entry.bodyId)?.at ?? 0) <= BODY_IN_FILE) {
+      this.#keepMark(key, entry);
       this.#stagedBodies.add(key, entry.bodyId, toBodyLocation(entry), now, this.#rules.keepPrevious);
       this.onBodyReference?.(key, entry.bodyId);
     }

@@ -240,7 +240,7 @@ class NodeSalvage {
     const { key, name, accepted: ballot } = entry;
     const store = this.#store;
     await this.#replayPinnedRecords(key);
-    const { bodyId = null, bodyAt: storedAt = 0, shard: indexed } = (await store.readEntry(key)) ?? {};
+    const { bodyId = null, bodyAt: storedAt = 0, shard: indexed, damage } = (await store.readEntry(key)) ?? {};
     const record = entry.kind === 'tombstone' ? await this.#loadTombstone(entry) : await this.#load(key);
     let bodyAt = storedAt === BODY_IN_FILE ? BODY_IN_FILE : 0;
     const shard = storedAt === BODY_IN_FILE ? indexed : undefined;
@@ -251,6 +251,7 @@ class NodeSalvage {
         ? { ...buildLostRecord(key, name, { ...entry, bodyId, dataShards: indexed?.dataShards }), bodyAt, shard }
         : { kind: 'accept', key, name, ballot, bodyAt, shard, record };
     await this.#output.append(copy);
+    if (bodyId !== null && damage !== undefined) await this.#output.append({ kind: 'mark-body', key, bodyId, damage });
     if (record === null) this.#report({ status: 'lost', name });
     else if (entry.size > 0 && bytes === null && bodyAt === 0) this.#report({ status: 'body-lost', name });
     else if (await store.mayBeOutdated(key)) this.#report({ status: 'may-be-outdated', name });

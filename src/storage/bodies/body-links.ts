@@ -19,8 +19,9 @@ import type { StoreState } from '../store-state.ts';
 import { catchUnreadable, readWithRetry } from '../unreadable.ts';
 import type { BodyFiles } from './body-files.ts';
 import { getWholeSize, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
+import type { BodyReference } from './body-references.ts';
 import { BodyVerifier } from './body-verifier.ts';
-import { CORRUPT, type DamageMarks } from './damage-marks.ts';
+import { CORRUPT, type DamageMark, type DamageMarks } from './damage-marks.ts';
 import { isOutOfSpace, withFile } from './disk-errors.ts';
 import type { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from './staged-bodies.ts';
@@ -32,11 +33,14 @@ export interface BodyLinksDeps {
   readonly self: NodeId;
   readonly chunkBytes: number;
   readonly files: BodyFiles;
+  /** Lacks the marks in the index, which only `bodies.getMark` finds. */
   readonly marks: DamageMarks;
   readonly sharedFiles: SharedFiles;
   /** See `LocalBodies`. */
   readonly bodies: {
     readonly locate: (key: ObjectKey, bodyId: BodyId) => BodyLocation | null;
+    readonly getMark: (key: ObjectKey, bodyId: BodyId) => DamageMark | undefined;
+    readonly clearMark: (key: ObjectKey, bodyId: BodyId) => void;
     readonly has: RegisterStore['hasBody'];
     readonly hasPartial: RegisterStore['hasPartialBody'];
     readonly read: RegisterStore['readBody'];
@@ -78,6 +82,11 @@ export class BodyLinks {
     return index === undefined ? null : { size, digest, shard: { dataShards, index } };
   }
 
+  /** Whether no chunk of a body whose key is unknown can be trusted. Any may be, while the index has such marks. */
+  mayMismatch(bodyId: BodyId): boolean {
+    return this.#deps.marks.get(bodyId)?.kind === 'mismatch' || this.#deps.state.index.totals.mismatches > 0;
+  }
+
   /** Call it when a file of this data turns out to be corrupt. */
   forgetVerified(bodyId: BodyId): void {
     this.#verifiedFiles.delete(getLinkPrefix(bodyId));
@@ -88,14 +97,15 @@ export class BodyLinks {
   }
 
   /** Points the links of a corrupt file at the rebuilt one. The scrub finds any that this misses. Never rejects. */
-  async replaceLinks(corruptFileId: string, sourceId: BodyId, { size, shard }: BodyContent): Promise<void> {
+  async replaceLinks(corruptFileId: string, source: BodyReference, { size, shard }: BodyContent): Promise<void> {
+    const { key, bodyId: sourceId } = source;
     for (const bodyId of await this.#deps.files.listSiblings(sourceId).catch(() => [])) {
       // A body that was deleted meanwhile must not get its file back, nor a rebuilt one a partial copy.
       const isUsable = async (): Promise<boolean> => (await this.#deps.files.getFileId(bodyId)) === corruptFileId;
       if (!(await isUsable())) continue;
       const request = { key: null, shard, isUsable, onCommit: null, isReferenced: () => true };
       if (!(await this.#deps.files.relink(sourceId, bodyId, request).catch(() => false))) continue;
-      this.#deps.marks.reset(bodyId, this.#deps.marks.get(sourceId) !== undefined);
+      this.#deps.marks.reset(bodyId, this.#deps.bodies.getMark(key, sourceId) !== undefined);
       this.#deps.sharedFiles.add(sourceId, bodyId, getShardSize(size, shard?.dataShards));
     }
   }
@@ -111,9 +121,11 @@ export class BodyLinks {
     const verified = this.#verifiedFiles.get(getLinkPrefix(bodyId));
     const isRecent = verified && elapsedMs(verified.at, this.#deps.clock.monotonicNow()) < VERIFICATION_MAX_AGE_MS;
     const verifiedId = isRecent === true ? verified.bodyId : bodyId;
-    const isCorrupt = this.#deps.marks.get(bodyId) !== undefined;
+    const isCorrupt = this.#deps.bodies.getMark(key, bodyId) !== undefined;
     if (verifiedId !== bodyId && !isCorrupt && (await this.#linkTo(key, body, verifiedId, true))) return true;
-    const triedFiles = new Set([null, isCorrupt ? await this.#deps.files.getFileId(bodyId) : null]);
+    const ownFileId = isCorrupt ? await this.#deps.files.getFileId(bodyId) : null;
+    if (triesMarked && ownFileId !== null && (await this.#verifyIfReplaced(key, body, ownFileId))) return true;
+    const triedFiles = new Set([null, ownFileId]);
     const { unmarked = [], marked = [] } = Object.groupBy(await this.#deps.files.listSiblings(bodyId), (id) =>
       this.#deps.marks.get(id) === undefined ? 'unmarked' : 'marked',
     );
@@ -130,6 +142,15 @@ export class BodyLinks {
     return false;
   }
 
+  /** `replaceLinks` cannot clear a mark in the index, because it does not know the keys of the links. */
+  async #verifyIfReplaced(key: ObjectKey, body: BodyIdentity, ownFileId: string): Promise<boolean> {
+    const { bodies, files, marks, verifyFile } = this.#deps;
+    const verifiedId = this.#verifiedFiles.peek(getLinkPrefix(body.bodyId))?.bodyId;
+    if (verifiedId === undefined || marks.get(body.bodyId) !== undefined) return false;
+    const isReplaced = (await files.getFileId(verifiedId)) === ownFileId;
+    return isReplaced && (await verifyFile(key, body)) && bodies.has(key, body.bodyId);
+  }
+
   /**
    * Returns false after a failure, such as a deleted source or the link limit of the file system. Rejects if there is
    * no space to link a shard, which a restore must not mistake for its absence.
@@ -142,6 +163,8 @@ export class BodyLinks {
     const mark = this.#deps.marks.get(sourceId);
     // A crash just after a rebuild leaves a stale mark, so check a file that has not failed since the restart.
     if (mark !== undefined && (isVerified || mark.kind === 'mismatch' || mark.offset > 0)) return false;
+    // Only a full copy can be checked against the digest.
+    if (content.shard !== undefined && this.mayMismatch(sourceId)) return false;
     const isUsable = async (path: string): Promise<boolean> =>
       this.#deps.files.isSettled(sourceId) &&
       (await withFile(this.#deps.disk, path, async (file) => {
@@ -151,7 +174,7 @@ export class BodyLinks {
         return isVerified || (await new BodyVerifier(file, { bodyId, chunkBytes }, source).check()) === 'intact';
       })) === true;
     const onCommit = (): Promise<void> => {
-      this.#deps.marks.delete(bodyId);
+      this.#deps.bodies.clearMark(key, bodyId);
       if (!isVerified) this.setVerified(bodyId);
       if (this.#deps.files.isSettled(sourceId))
         this.#deps.sharedFiles.add(sourceId, bodyId, getShardSize(body.size, body.dataShards));
@@ -171,7 +194,7 @@ export class BodyLinks {
    * and one that is known to be wrong only by others.
    */
   async #mayReplaceShard(key: ObjectKey, bodyId: BodyId, source: BodyFileMetadata): Promise<boolean> {
-    const mark = this.#deps.marks.get(bodyId);
+    const mark = this.#deps.bodies.getMark(key, bodyId);
     const isWrong = mark?.kind === 'mismatch';
     if (!isWrong && !this.#deps.bodies.has(key, bodyId)) return true;
     const own = await catchUnreadable(this.#deps.files.readMetadata(bodyId));
@@ -233,7 +256,7 @@ export class BodyLinks {
     if (location.at !== BODY_IN_FILE)
       return this.#copyCorruptInline(key, sourceKey, { bodyId: sourceId, size: location.size }, bodyId);
     const { size, shard } = location;
-    const sourceMark = this.#deps.marks.get(sourceId);
+    const sourceMark = this.#deps.bodies.getMark(sourceKey, sourceId);
     const metadata = await readWithRetry(() => this.#deps.files.readMetadata(sourceId));
     const digest = isSameShard(metadata?.shard, shard) ? metadata?.digest : undefined;
     // A download may have finished meanwhile, and its file must not be replaced.
@@ -241,7 +264,8 @@ export class BodyLinks {
     const linking = this.#deps.files.link(sourceId, bodyId, { key, shard }, () => {
       if (isSourceStored()) this.#deps.sharedFiles.add(sourceId, bodyId, size);
       // A corrupt file is linked too, because its intact chunks must outlive the source.
-      const mark = this.#deps.marks.get(sourceId) ?? sourceMark ?? (digest === undefined ? CORRUPT : null);
+      const mark =
+        this.#deps.bodies.getMark(sourceKey, sourceId) ?? sourceMark ?? (digest === undefined ? CORRUPT : null);
       if (mark === null) this.#deps.marks.delete(bodyId);
       else this.#deps.marks.add(bodyId, mark);
       // The log needs only the size of the file, so the padding does not matter.

@@ -5,17 +5,21 @@
  * Each mark is also an empty file, `repair/<body ID>.<kind>`, so that a restart resumes the repair. Writing it is best
  * effort: the next read or scrub restores a lost mark, and verification clears a stale one.
  *
+ * Memory and `repair/` hold a limited number of marks, which can be found without a key. No mark may be dropped, or a
+ * partial copy would count as a replica, so `LocalBodies` moves the excess into the index entries. A staged body has no
+ * entry, but their number is limited too.
+ *
  * Source: protocol#corruption.
  */
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
+import type { DamageKind } from '../index/entry-format.ts';
 import { getRepairDirectory } from './body-format.ts';
 import { removeIfExists } from './disk-errors.ts';
 
 export interface DamageMark {
-  /** `mismatch`: the chunk checksums match but the digest does not, so no chunk of the file can be trusted. */
-  readonly kind: 'corrupt' | 'mismatch';
-  /** Offset of the read that failed. 0 after a restart. */
+  readonly kind: DamageKind;
+  /** Offset of the read that failed. 0 after a restart, and for a mark in the index. */
   readonly offset: number;
 }
 
@@ -40,6 +44,10 @@ export async function loadDamageMarks(
 }
 
 export const CORRUPT: DamageMark = { kind: 'corrupt', offset: 0 };
+export const MARKS: Readonly<Record<DamageKind, DamageMark>> = {
+  corrupt: CORRUPT,
+  mismatch: { kind: 'mismatch', offset: 0 },
+};
 
 export class DamageMarks {
   readonly #disk: Disk;
@@ -86,9 +94,11 @@ export class DamageMarks {
     if (isPartial) this.add(bodyId, CORRUPT);
   }
 
-  delete(bodyId: BodyId): void {
+  /** @param whenMoved - Resolves when the index has the mark durably. The file stays until then. */
+  delete(bodyId: BodyId, whenMoved?: Promise<void>): void {
     if (!this.#marks.delete(bodyId)) return;
     this.#update(async () => {
+      if (whenMoved !== undefined) await whenMoved;
       for (const kind of ['corrupt', 'mismatch'])
         await removeIfExists(this.#disk, `${this.#directory}/${bodyId}.${kind}`);
       await this.#disk.syncDirectory(this.#directory);

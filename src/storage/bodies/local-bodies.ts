@@ -21,7 +21,7 @@ import { BodyHasher, computeBodyDigest, matchesDigest } from '../../common/encod
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { IndexEntry } from '../index/entry-format.ts';
+import type { DamageKind, IndexEntry } from '../index/entry-format.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles, type BodyWriteRequest } from './body-files.ts';
 import { getWholeSize, listLinkIds } from './body-format.ts';
@@ -30,7 +30,7 @@ import { BodyInventory, type BodyInventoryDeps, type BodyInventoryOptions } from
 import type { StartupListing } from './body-listing.ts';
 import { BodyReferences, type BodyReference } from './body-references.ts';
 import { BodyLinks } from './body-links.ts';
-import { CORRUPT, DamageMarks, type DamageMark } from './damage-marks.ts';
+import { CORRUPT, DamageMarks, MARKS, type DamageMark } from './damage-marks.ts';
 import { DisplacedShards } from './displaced-shards.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
@@ -74,6 +74,8 @@ export interface LocalBodiesDeps extends Pick<BodyInventoryDeps, 'random' | 'onI
    * once if it is deferred to the log's next commit.
    */
   readonly logBodyFile: (record: Extract<LogRecord, { kind: 'body-file' }>, isDeferred: boolean) => Promise<void>;
+  /** Applies the record at once, unless the log has no room for a new mark. Resolves when it is durable. */
+  readonly logMark: (record: Extract<LogRecord, { kind: 'mark-body' }>) => Promise<void>;
 }
 
 export interface LocalBodiesOptions extends BodyInventoryOptions {
@@ -120,15 +122,16 @@ export class LocalBodies {
   readonly #directory: string;
   readonly #sharedFiles = new SharedFiles();
   readonly #marks: DamageMarks;
+  readonly #marksMax: number;
   readonly #storedFiles: StoredFileReader;
   /** For each link that is damaged on some replica, the local bodies with the same data. */
   readonly #remains = new LRUCache<BodyId, readonly BodyReference[]>({
     maxSize: MAX_SHARED_REMAINS,
     sizeCalculation: ({ length }) => length,
   });
-  /** The marked inline bodies. */
+  /** The inline bodies with a mark in memory. */
   readonly #corruptInline = new Map<ObjectKey, BodyId>();
-  /** The shards that have been marked. `countCorruptShards` removes those that no longer are. */
+  /** The shards that have been marked in memory. `countCorruptShards` removes those that no longer are. */
   readonly #corruptShards = new Set<BodyId>();
   /** The body ID and offset of each read whose last attempt failed with EIO. */
   readonly #readErrors = new LRUCache<string, true>({ max: MAX_READ_ERRORS });
@@ -137,7 +140,7 @@ export class LocalBodies {
     this.#deps = deps;
     const beforeReplace = async (key: ObjectKey | null, bodyId: BodyId, incoming: ShardId): Promise<void> => {
       // Without its mark, a file with wrong bytes would be served again.
-      const mark = this.#marks.get(bodyId);
+      const mark = key === null ? this.#marks.get(bodyId) : this.getMark(key, bodyId);
       if (mark?.kind === 'mismatch' || !options.keepsDisplaced) return;
       await this.displaced.keep(key, bodyId, incoming, key === null ? undefined : this.locate(key, bodyId)?.shard);
     };
@@ -150,6 +153,7 @@ export class LocalBodies {
     this.#directory = options.directory;
     const { chunkBytes } = options.bodies;
     this.#marks = new DamageMarks(deps.disk, options.directory);
+    this.#marksMax = options.bodies.damageMarksMax;
     this.#storedFiles = new StoredFileReader(deps.disk, chunkBytes);
     const syncDirectory = (path: string): Promise<void> => this.#files.syncDirectory(path);
     this.displaced = new DisplacedShards(
@@ -179,7 +183,7 @@ export class LocalBodies {
     };
     const onUnreadable = (key: ObjectKey | null, bodyId: BodyId): void => {
       this.inventory.recordDamage();
-      if (key === null) this.#addMark(bodyId, CORRUPT);
+      if (key === null) this.#addMark(null, bodyId, CORRUPT);
       else this.#markCorrupt(key, bodyId, CORRUPT, 'is unreadable');
     };
     const deps = { ...this.#deps, files: this.#files, sharedFiles: this.#sharedFiles, onMissing, onUnreadable };
@@ -196,14 +200,69 @@ export class LocalBodies {
     const { state, self } = this.#deps;
     const location = this.locate(key, bodyId);
     return (
-      location !== null && this.#marks.get(bodyId) === undefined && !state.isForeignShard(self, key, location.shard)
+      location !== null && this.getMark(key, bodyId) === undefined && !state.isForeignShard(self, key, location.shard)
     );
   }
 
+  getMark(key: ObjectKey, bodyId: BodyId): DamageMark | undefined {
+    const mark = this.#marks.get(bodyId);
+    const damage = this.#findIndexedDamage(key, bodyId);
+    return damage === undefined || (mark !== undefined && damage !== 'mismatch') ? mark : MARKS[damage];
+  }
+
+  clearMark(key: ObjectKey, bodyId: BodyId): void {
+    if (this.#findIndexedDamage(key, bodyId) !== undefined) void this.#logMark(key, bodyId, null);
+    this.#marks.delete(bodyId);
+  }
+
+  #findIndexedDamage(key: ObjectKey, bodyId: BodyId): DamageKind | undefined {
+    const { state } = this.#deps;
+    // A staged copy is read instead of the one that the entry describes.
+    if (state.index.totals.missingBodies === 0 || this.locate(key, bodyId) === state.findStaged(bodyId))
+      return undefined;
+    const entry = state.index.findStored(key);
+    return entry?.bodyId === bodyId ? entry.damage : undefined;
+  }
+
+  /** The caller need not await the result. */
+  #logMark(key: ObjectKey, bodyId: BodyId, damage: DamageKind | null): Promise<void> {
+    const commit = this.#deps.logMark({ kind: 'mark-body', key, bodyId, damage });
+    commit.catch(() => undefined);
+    return commit;
+  }
+
+  /** Moves the body's mark to the index if there are too many in memory. If that fails, the next scrub tries again. */
+  #moveExcessMark(key: ObjectKey, bodyId: BodyId): void {
+    const { state } = this.#deps;
+    const kind = this.#marks.get(bodyId) && this.getMark(key, bodyId)?.kind;
+    if (kind === undefined || state.findStaged(bodyId) !== null || !state.hasAcceptedBody(key, bodyId)) return;
+    // A mismatch in the index makes every link suspect (`BodyLinks.mayMismatch`), so those get more room.
+    if (this.#marks.size <= this.#marksMax * (kind === 'mismatch' ? 2 : 1) && !this.#findIndexedDamage(key, bodyId))
+      return;
+    const commit = this.#logMark(key, bodyId, kind);
+    if (this.#findIndexedDamage(key, bodyId) !== kind) return;
+    this.links.forgetVerified(bodyId);
+    this.#marks.delete(bodyId, commit);
+    this.#corruptShards.delete(bodyId);
+    if (this.#corruptInline.get(key) === bodyId) this.#corruptInline.delete(key);
+  }
+
+  #takeStagedMarks(): void {
+    const { state } = this.#deps;
+    if (state.stagedMarks.size === 0) return;
+    for (const [bodyId, { key, damage }] of state.stagedMarks) {
+      const at = state.findStaged(bodyId)?.at;
+      if (at !== undefined) this.#marks.add(bodyId, MARKS[damage]);
+      if (at !== undefined && at !== BODY_IN_FILE) this.#corruptInline.set(key, bodyId);
+    }
+    state.stagedMarks.clear();
+  }
+
   /** See `RegisterStore.scanSuspectBodies`. Needs no hold. */
-  isSuspect(key: ObjectKey, { bodyId, bodyAt, size, shard }: IndexEntry): boolean {
+  isSuspect(key: ObjectKey, { bodyId, bodyAt, size, shard, damage }: IndexEntry): boolean {
     const { state, self } = this.#deps;
     if (bodyId === null || size === 0) return false;
+    if (damage !== undefined) return true;
     if (bodyAt === 0 || this.#marks.get(bodyId) !== undefined || state.findStaged(bodyId) !== null) return true;
     const memberCount = state.node.layout?.members.length ?? Infinity;
     return shard !== undefined && (shard.dataShards > memberCount || state.isForeignShard(self, key, shard));
@@ -241,7 +300,7 @@ export class LocalBodies {
   }
 
   hasPartial(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#marks.get(bodyId) !== undefined && this.locate(key, bodyId) !== null;
+    return this.getMark(key, bodyId) !== undefined && this.locate(key, bodyId) !== null;
   }
 
   /** Returns null if the body is not on this node. A corrupt file still has a location. */
@@ -287,7 +346,7 @@ export class LocalBodies {
   ): Promise<BodyBytes | null> {
     const location = this.locate(key, bodyId);
     if (location === null && this.#deps.state.hasEmptyBody(key, bodyId)) return EMPTY_BODY;
-    if (this.#marks.get(bodyId)?.kind === 'mismatch') {
+    if (this.getMark(key, bodyId)?.kind === 'mismatch') {
       // Nothing but the other shards could show that another file of this shard is not just as wrong.
       const isCopy = location?.at === BODY_IN_FILE && location.shard === undefined;
       return isCopy ? this.#readOtherFiles(key, bodyId, location, offset, length) : null;
@@ -337,7 +396,7 @@ export class LocalBodies {
       const fileId = await this.#files.getFileId(bodyId);
       if (fileId !== null && fileId === (await this.#files.getFileId(link.bodyId))) return false;
     }
-    const mark = this.#marks.get(bodyId);
+    const mark = this.getMark(key, bodyId);
     const own = mark?.kind === 'mismatch' ? null : { logged: this.locate(key, bodyId)?.shard };
     await this.displaced.inherit(link, bodyId, own);
     this.#remains.set(link.bodyId, [...listSources(), source]);
@@ -382,7 +441,7 @@ export class LocalBodies {
     if (state.getSummary(key)?.bodyId !== bodyId) return null;
     const linkIds = (await readWithRetry(() => listLinkIds(disk, this.#directory, bodyId))) ?? [];
     // A mark names one link, but the others may share its file.
-    if (linkIds.length === 0 || linkIds.some((id) => this.#marks.get(id)?.kind === 'mismatch')) return null;
+    if (linkIds.length === 0 || linkIds.some((id) => this.links.mayMismatch(id))) return null;
     const { recordAt = 0, recordBytes = 0 } = state.index.find(key) ?? {};
     const stored = recordBytes === 0 ? null : await readWithRetry(() => readLog(recordAt, recordBytes));
     const record = stored && parseAcceptedRecord(stored, recordBytes)?.record;
@@ -451,14 +510,16 @@ export class LocalBodies {
         // The index entries of the other links keep their shard number.
         const mayReplaceLinks = isSameShard(shard, this.locate(key, bodyId)?.shard ?? shard);
         this.#sharedFiles.remove(bodyId);
-        this.#marks.reset(bodyId, check === 'partial');
+        if (check !== 'partial' || this.getMark(key, bodyId)?.kind === 'mismatch') this.clearMark(key, bodyId);
+        if (check === 'partial') this.#marks.add(bodyId, CORRUPT);
         if (check === 'SHA256' || check === 'BLAKE3' || check === 'shard') this.links.setVerified(bodyId);
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
         // A new body counts only once its pin (C1) or accept (R6) is durable, and that commit covers this record.
         const isNew = !isReplacement && this.#deps.state.isReplaced(key, bodyId);
         await this.#logFile(key, bodyId, content, isNew && (check === 'upload' || check === 'single-chunk'));
-        if (corruptFileId !== null && mayReplaceLinks) await this.links.replaceLinks(corruptFileId, bodyId, content);
+        if (corruptFileId !== null && mayReplaceLinks)
+          await this.links.replaceLinks(corruptFileId, { key, bodyId }, content);
       },
       isReferenced: () => this.locate(key, bodyId) !== null,
       mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId) || this.links.mayBeSource(bodyId),
@@ -488,6 +549,7 @@ export class LocalBodies {
   /** Restores what is known about damage, and starts the inventory. See `BodyInventory.run` for the result. */
   start(listing: StartupListing, corruptInline: readonly BodyReference[]): Promise<void> {
     this.#deps.state.onBodyReference = (key, bodyId) => {
+      this.#takeStagedMarks();
       this.references.onReference(key, bodyId);
       this.inventory.onReference(key, bodyId);
     };
@@ -495,6 +557,7 @@ export class LocalBodies {
     this.displaced.restore(listing.repairFiles);
     const marks = new Map(listing.marks);
     for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);
+    this.#takeStagedMarks();
     for (const { key, bodyId } of corruptInline) {
       marks.delete(bodyId);
       this.#marks.add(bodyId, CORRUPT);
@@ -525,9 +588,10 @@ export class LocalBodies {
       await state.index.hold(key, () => {
         if (this.inventory.isStopped || this.#marks.get(bodyId) === undefined) return;
         if (!state.hasAcceptedBody(key, bodyId)) return deleteUnlessStaged(bodyId);
-        if (!state.isBodyAt(key, bodyId, BODY_IN_FILE)) return this.#reportMarkedInline(key, bodyId);
         this.#trackIfCorruptShard(key, bodyId);
-        this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
+        if (!state.isBodyAt(key, bodyId, BODY_IN_FILE)) this.#reportMarkedInline(key, bodyId);
+        else this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
+        this.#moveExcessMark(key, bodyId);
       });
   }
 
@@ -556,7 +620,7 @@ export class LocalBodies {
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       this.#recordReadError(key, bodyId, offset);
-      const isCorrupt = location !== null && this.#marks.get(bodyId) !== undefined;
+      const isCorrupt = location !== null && this.getMark(key, bodyId) !== undefined;
       const other = isCorrupt ? await this.#readOtherFiles(key, bodyId, location, offset, length) : null;
       if (other === null) throw error;
       return other;
@@ -613,7 +677,7 @@ export class LocalBodies {
       const body = stored === null ? null : verifyInlineBody(stored, size);
       if (this.locate(key, bodyId)?.at !== at) return true;
       if (body !== null && matchesDigest(body, digest)) {
-        this.#marks.delete(bodyId);
+        this.clearMark(key, bodyId);
         return true;
       }
       this.#cache.delete(at);
@@ -637,7 +701,8 @@ export class LocalBodies {
       if (read === null) this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
       return read?.kind === 'read' && read.isTrailerIntact && isSameShard(read.shard, shard) ? read.bytes : null;
     };
-    const mark = this.#marks.get(bodyId);
+    this.#moveExcessMark(key, bodyId);
+    const mark = this.getMark(key, bodyId);
     // Only the other shards can verify this one.
     if (shard !== undefined && mark?.kind === 'mismatch') return false;
     // A cached handle would hide a deleted file or a damaged footer.
@@ -656,11 +721,11 @@ export class LocalBodies {
       return false;
     }
     // Another version may have been rebuilt while this file counted as corrupt. Shards wait for the scrub.
-    if (mark !== undefined && shard === undefined && this.#marks.get(bodyId) === mark)
+    if (mark !== undefined && shard === undefined && this.getMark(key, bodyId) === mark)
       await this.links.linkIdentical(key, body, false).catch(() => false);
     if (mark === undefined) await this.links.shareRebuiltFile(key, body).catch(() => undefined);
-    if (this.#marks.get(bodyId) === mark) this.#marks.delete(bodyId);
-    return this.#marks.get(bodyId) === undefined;
+    if (this.getMark(key, bodyId) === mark) this.clearMark(key, bodyId);
+    return this.getMark(key, bodyId) === undefined;
   }
 
   #dropExpired(): readonly BodyId[] {
@@ -681,7 +746,7 @@ export class LocalBodies {
   #markCorrupt(key: ObjectKey, bodyId: BodyId, mark: DamageMark, problem: string): void {
     if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return;
     this.links.forgetVerified(bodyId);
-    const isNew = this.#addMark(bodyId, mark);
+    const isNew = this.#addMark(key, bodyId, mark);
     this.#trackIfCorruptShard(key, bodyId);
     if (isNew) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
   }
@@ -694,19 +759,32 @@ export class LocalBodies {
       state.markBodyLost(key, bodyId, at);
       return true;
     }
-    this.#corruptInline.set(key, bodyId);
-    return this.#addMark(bodyId, mark);
+    const isNew = this.#addMark(key, bodyId, mark);
+    if (this.#marks.get(bodyId) !== undefined) this.#corruptInline.set(key, bodyId);
+    return isNew;
   }
 
   /** Returns whether the damage is new. */
-  #addMark(bodyId: BodyId, mark: DamageMark): boolean {
-    const isNew = this.#marks.add(bodyId, mark);
+  #addMark(key: ObjectKey | null, bodyId: BodyId, mark: DamageMark): boolean {
+    const damage = key === null ? undefined : this.#findIndexedDamage(key, bodyId);
+    const isIndexed = damage === mark.kind || damage === 'mismatch';
+    const isNew = !isIndexed && this.#marks.add(bodyId, mark) && damage === undefined;
+    if (key !== null) this.#moveExcessMark(key, bodyId);
     if (isNew) this.#deps.onBodyDamaged(bodyId);
     return isNew;
   }
 
-  /** Removes the marks of the inline bodies that a log record has just replaced or deleted. */
-  updateInlineMarks(record: LogRecord): void {
+  /** Call it after a log record has been applied. It may have given a marked body an index entry. */
+  updateMarks(record: LogRecord): void {
+    if (this.#marks.size === 0 && this.#corruptInline.size === 0) return;
+    this.#updateInlineMarks(record);
+    if (record.kind === 'body-file') this.#moveExcessMark(record.key, record.bodyId);
+    if (record.kind === 'accept' && record.record.kind === 'object')
+      this.#moveExcessMark(record.key, record.record.body.bodyId);
+  }
+
+  /** Removes the marks of the inline bodies that the record has replaced or deleted. */
+  #updateInlineMarks(record: LogRecord): void {
     if (record.kind === 'stage') this.#marks.delete(record.bodyId);
     if (this.#corruptInline.size === 0) return;
     const hasKey = record.kind === 'accept' || record.kind === 'discard-body';

@@ -11,6 +11,7 @@
  *   watermarks  = (first bucket 2 | ballot)*            highest purged tombstone ballot per bucket range
  *   node-ids    = (nodeId 16)*                          referenced by number from index entries
  *   index       = measured position 8 | totals | discards | hash tree
+ *   mismatches  = count 8                               see index-totals.ts; omitted if 0
  *   staged      = (bodyId 16 | position 8 | size 8)*    uploaded but uncommitted bodies, oldest first
  *   segments    = (number 4 | position 8 | end 8)*      log segments that start before the checkpoint
  *   end         = preceding block count 4 | key count 8
@@ -50,7 +51,8 @@ export type BlockKind =
   | 'entries'
   | 'name-blocks'
   | 'work-names'
-  | 'index';
+  | 'index'
+  | 'mismatches';
 
 const BLOCK_TYPES: Readonly<Record<BlockKind, number>> = {
   records: 1,
@@ -65,6 +67,7 @@ const BLOCK_TYPES: Readonly<Record<BlockKind, number>> = {
   'name-blocks': 10,
   'work-names': 11,
   index: 12,
+  mismatches: 13,
 };
 
 const BLOCK_KINDS = new Map(Object.entries(BLOCK_TYPES).map(([kind, typeCode]) => [typeCode, kind as BlockKind]));

@@ -192,6 +192,9 @@ class CheckpointLoader {
         this.#measuredPosition = reader.u64();
         for (const part of [index.totals, index.discards, index.tree]) part.load(reader);
         return;
+      case 'mismatches':
+        index.totals.mismatches = reader.u64();
+        return;
       case 'staged':
         while (reader.remaining > 0)
           state.loadStaged(reader.hex(16) as BodyId, { ...decodeBodyPosition(reader.u64()), size: reader.u64() }, now);

@@ -104,6 +104,7 @@ class CheckpointEncoder {
       index.discards.write(writer);
       index.tree.write(writer);
     });
+    if (index.totals.mismatches > 0) this.#addBlock('mismatches', (writer) => writer.u64(index.totals.mismatches));
   }
 
   *finish(segments: readonly Segment[]): Steps<readonly Buffer[]> {

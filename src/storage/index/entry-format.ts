@@ -6,8 +6,8 @@
  *                 body ID 16 | size 6 | kind 1
  *
  * A Paxos ballot is epoch 4 | hybrid logical clock timestamp 7 | interned node number 2. Log position 0 means "none".
- * The upper half of the kind byte holds flags. A coded body is never in the log, so the last three bytes of its body
- * distance or position are k, the shard number, and 0 or BODY_IN_FILE.
+ * The kind byte has two bits for the kind, two for the damage, and four flags. A coded body is never in the log, so the
+ * last three bytes of its body distance or position are k, the shard number, and 0 or BODY_IN_FILE.
  *
  * An entry is compact if its three ballots are equal and its values fit, which is typical unless a write is in flight.
  */
@@ -20,6 +20,9 @@ import { BODY_IN_FILE } from '../log/log-format.ts';
 import type { NodeIdTable } from './node-id-table.ts';
 
 export type RegisterKind = 'none' | 'object' | 'tombstone';
+
+/** `mismatch`: the chunk checksums match but the digest does not, so no chunk of the body can be trusted. */
+export type DamageKind = 'corrupt' | 'mismatch';
 
 export interface AcceptedEntry {
   readonly accepted: Ballot;
@@ -37,6 +40,8 @@ export interface AcceptedEntry {
   readonly shard?: ShardId | undefined;
   readonly hasWork: boolean;
   readonly isHidden: boolean;
+  /** The mark of the stored body, unless that is in memory (bodies/damage-marks.ts). */
+  readonly damage?: DamageKind | undefined;
 }
 
 export interface IndexEntry extends AcceptedEntry {
@@ -87,6 +92,10 @@ const FULL_BODY_POSITION_OFFSET = 49;
 const FULL_SIZE_OFFSET = 71;
 
 const KINDS: readonly RegisterKind[] = ['none', 'object', 'tombstone'];
+const KIND_MASK = 0x03;
+const DAMAGES: readonly (DamageKind | undefined)[] = [undefined, 'corrupt', 'mismatch'];
+const DAMAGE_SHIFT = 2;
+const DAMAGE_MASK = 0x0c;
 /** Flag in the kind byte: the record references a body, possibly an empty one. */
 const HAS_BODY_ID = 0x10;
 const HAS_WORK = 0x20;
@@ -119,6 +128,7 @@ export function writeEntry(
   else setHex(bytes, offset + format.bodyId, bodyId, BODY_ID_BYTES);
   bytes[offset + format.kind] =
     KINDS.indexOf(entry.kind) |
+    (DAMAGES.indexOf(entry.damage) << DAMAGE_SHIFT) |
     (bodyId === null ? 0 : HAS_BODY_ID) |
     (entry.hasWork ? HAS_WORK : 0) |
     (entry.isHidden ? IS_HIDDEN : 0) |
@@ -144,7 +154,7 @@ export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, no
     promised: format === COMPACT_FORMAT ? accepted : readBallot(bytes, offset + FULL_PROMISED_OFFSET, nodeIds),
     accepted,
     version: format === COMPACT_FORMAT ? accepted : readBallot(bytes, offset + FULL_VERSION_OFFSET, nodeIds),
-    kind: assertDefined(KINDS[flags & 0x0f], 'index entry kind'),
+    kind: assertDefined(KINDS[flags & KIND_MASK], 'index entry kind'),
     recordAt: readU48(bytes, offset + format.recordAt),
     recordBytes: readRecordBytes(format, bytes, offset),
     bodyAt: readEntryBodyPosition(format, bytes, offset),
@@ -153,11 +163,12 @@ export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, no
     shard: readEntryShard(format, bytes, offset),
     hasWork: (flags & HAS_WORK) !== 0,
     isHidden: (flags & IS_HIDDEN) !== 0,
+    damage: DAMAGES[(flags & DAMAGE_MASK) >> DAMAGE_SHIFT],
   };
 }
 
 export function readEntryKind(format: EntryFormat, bytes: Buffer, offset: number): RegisterKind {
-  return assertDefined(KINDS[(bytes[offset + format.kind] ?? 0) & 0x0f], 'index entry kind');
+  return assertDefined(KINDS[(bytes[offset + format.kind] ?? 0) & KIND_MASK], 'index entry kind');
 }
 
 export function isEntryHidden(format: EntryFormat, bytes: Buffer, offset: number): boolean {

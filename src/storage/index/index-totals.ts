@@ -31,10 +31,12 @@ export class IndexTotals {
   fileBytes = 0;
   /** The size of the accepted records and their inline bodies. */
   logBytes = 0;
-  /** Non-empty bodies of any kind that are not stored. */
+  /** Non-empty bodies of any kind that are not stored, or whose entry marks them as damaged. */
   missingBodies = 0;
-  /** Coded bodies without a shard file. */
+  /** The coded ones among them. */
   missingShards = 0;
+  /** Entries whose damage is `mismatch`. The checkpoint stores it separately, and only if there are any. */
+  mismatches = 0;
   #fileBodies = Array.from({ length: MAX_CODE_WIDTH }, () => ({ count: 0, bytes: 0 }));
   readonly #codedBytesMin: number;
 
@@ -57,6 +59,10 @@ export class IndexTotals {
     if (!entry.isHidden) this.objects += sign;
     if (entry.hasWork) this.registersWithWork += sign;
     this.#updateBody(entry, isSystem, sign);
+    if (entry.damage === undefined) return;
+    this.missingBodies += sign;
+    if (entry.shard !== undefined) this.missingShards += sign;
+    if (entry.damage === 'mismatch') this.mismatches += sign;
   }
 
   #updateBody({ size, shard, bodyAt }: IndexEntry, isSystem: boolean, sign: 1 | -1): void {

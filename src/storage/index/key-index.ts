@@ -19,7 +19,7 @@ import { getU16, setHex, setU32 } from '../../common/encoding/bytes.ts';
 import type { BlockingRead, Row, ScanOptions, Table, TableSet } from '../tables/table-set.ts';
 import type { InclusiveSpan } from './bucket-table.ts';
 import { Discards } from './discards.ts';
-import { NOTHING_ACCEPTED, readU48, type AcceptedEntry, type IndexEntry } from './entry-format.ts';
+import { NOTHING_ACCEPTED, readU48, type AcceptedEntry, type DamageKind, type IndexEntry } from './entry-format.ts';
 import { computeEntryDigest, DIGEST_WORDS, HashTree } from './hash-tree.ts';
 import { HeldEntries, type Lookup } from './held-entries.ts';
 import { IndexTotals } from './index-totals.ts';
@@ -170,7 +170,14 @@ export class KeyIndex {
   /** Updates the position of the accepted record's body. 0 marks the body as not stored. */
   setBodyPosition(key: ObjectKey, bodyAt: number, shard?: ShardId): void {
     const entry = this.findStored(key);
-    if (entry !== null) this.put(key, { ...entry, bodyAt, shard: shard ?? entry.shard });
+    const damage = bodyAt === 0 ? undefined : entry?.damage;
+    if (entry !== null) this.put(key, { ...entry, bodyAt, shard: shard ?? entry.shard, damage });
+  }
+
+  /** Also updates the name table, from which salvage refills the key table. */
+  setDamage(key: ObjectKey, damage: DamageKind | undefined): void {
+    const { stored } = this.#held.get(key);
+    if (stored !== null) this.put(key, { ...stored.entry, damage }, stored.name);
   }
 
   /** Updates the log position of the accepted record, provided that it is still at `from`. */
@@ -312,5 +319,19 @@ function formatPosition(position: number): string {
 
 function withPromise(entry: AcceptedEntry, promised: Ballot): IndexEntry {
   const { accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size, shard, hasWork, isHidden } = entry;
-  return { promised, accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size, shard, hasWork, isHidden };
+  return {
+    promised,
+    accepted,
+    version,
+    kind,
+    recordAt,
+    recordBytes,
+    bodyAt,
+    bodyId,
+    size,
+    shard,
+    hasWork,
+    isHidden,
+    damage: entry.damage,
+  };
 }

@@ -31,6 +31,7 @@ import {
 } from '../../common/encoding/field-codecs.ts';
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
+import type { DamageKind } from '../index/entry-format.ts';
 import type { PinRelease } from '../register-store.ts';
 import { decodeBodyPosition, encodeBodyPosition } from './log-format.ts';
 
@@ -129,6 +130,8 @@ export type LogRecord =
     }
   /** Ends a pin (C4). The shard is deleted, or else becomes an ordinary staged body. */
   | { readonly kind: 'release-pin'; readonly key: ObjectKey; readonly bodyId: BodyId; readonly release: PinRelease }
+  /** Sets or clears the damage in the key's index entry, if that has the body. */
+  | { readonly kind: 'mark-body'; readonly key: ObjectKey; readonly bodyId: BodyId; readonly damage: DamageKind | null }
   /** The body file is complete, durable and at its final path. `size` excludes its trailer. */
   | {
       readonly kind: 'body-file';
@@ -223,6 +226,7 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   'release-pin': [42, struct({ key, bodyId, release: oneOf(['unpin', 'delete', 'retain']) })],
   'base-entry': [43, struct({ key, value: rowValue })],
   'drop-discarded': [44, struct({ keys: list(key, MAX_LIST_LENGTH, 20) })],
+  'mark-body': [45, struct({ key, bodyId, damage: optional(oneOf(['corrupt', 'mismatch'])) })],
 };
 
 const KINDS = new Map(Object.entries(FORMATS).map(([kind, [type]]) => [type, kind as Kind]));

@@ -28,6 +28,7 @@ export const SIM_BODIES: BodyLimits = {
   lingerMs: 1_000,
   stagingTtlMs: STAGING_TTL_MS,
   handlesMax: 64,
+  damageMarksMax: BODY_LIMITS.damageMarksMax,
   inventoryFilesMax: 4,
   inventoryOrphansMax: 1_000,
   inventoryPauseMs: 0,

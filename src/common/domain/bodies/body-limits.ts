@@ -29,6 +29,8 @@ export interface BodyLimits {
   readonly stagingTtlMs: number;
   /** Body files kept open between reads. The default suits the lowest open file limit (see `fitBodyHandles`). */
   readonly handlesMax: number;
+  /** Corrupt bodies with a mark in memory, at up to 300 bytes each. The index holds further marks. */
+  readonly damageMarksMax: number;
   /** Files that the inventory compares with one walk of the index, at 17 bytes of memory each. */
   readonly inventoryFilesMax: number;
   /** Orphans that one round of the inventory reports, at about 300 bytes of memory each. */
@@ -46,6 +48,7 @@ export const BODY_LIMITS: BodyLimits = {
   lingerMs: BODY_LINGER_MS,
   stagingTtlMs: STAGING_TTL_MS,
   handlesMax: 64,
+  damageMarksMax: 25_000,
   inventoryFilesMax: 1_000_000,
   inventoryOrphansMax: 50_000,
   inventoryPauseMs: 0,

@@ -583,6 +583,18 @@ test('a large log without an index is indexed in scratch space, which is then re
   await expect(salvage(disk, true, deps)).rejects.toThrow('TMPDIR');
 });
 
+test('the rewritten log keeps a damage mark that is in the index', async () => {
+  const write = async (store: LocalStore): Promise<void> => {
+    await put(store, 7, 'large', LARGE);
+    await store.hold(toKey('large'), () => store.markWrongShard(toKey('large'), bodyId(7)));
+    await writeHistory(store);
+  };
+  const files = await createFiles(write, false, { bodies: { ...storeOptions.bodies, damageMarksMax: 0 } });
+  const disk = mount(files, eraseBatch('record 4'));
+  await salvage(disk);
+  expect(await readAll(disk, ['large', 'kept'])).toEqual({ large: 'lost', kept: 'first' });
+});
+
 describe('system records', () => {
   const NAME = `${SYSTEM_PREFIX}key/revoked`;
 
