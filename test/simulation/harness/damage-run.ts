@@ -70,7 +70,7 @@ import {
   drawTinyIndex,
   codesSmallBodies,
   FAST_SWEEPERS,
-  getInventoryLimits,
+  drawBodyLimits,
   SMALL_CACHES,
   toRingOptions,
 } from './sim-tuning.ts';
@@ -755,7 +755,7 @@ function createCluster(
       // A previous replica's unlinked file would still have a chunk that the run has destroyed everywhere else.
       bodies: {
         ...BODY_LIMITS,
-        ...getInventoryLimits(sim.seed),
+        ...drawBodyLimits(sim.seed),
         inlineBytesMax,
         codedBytesMin: FILE_BYTES_MIN,
         chunkBytes,

@@ -87,10 +87,18 @@ export function codesSmallBodies(seed: number): boolean {
   return seed >= 10_000_000 && seed % 5 !== 0;
 }
 
-/** In most runs, a restarted node serves for a while before its inventory of body files is complete (R17). */
-export function getInventoryLimits(seed: number): Pick<BodyLimits, 'inventoryFilesMax' | 'inventoryPauseMs'> {
-  const inventoryPauseMs = pick(new SimRandom(`seed ${seed}`).fork('inventory'), [0, 20, 100, 300]);
-  return { inventoryFilesMax: SIM_BODIES.inventoryFilesMax, inventoryPauseMs };
+/**
+ * In most runs, a restarted node serves for a while before its inventory of body files is complete (R17). Half of the
+ * runs above the pinned seeds move damage marks to the index.
+ */
+export function drawBodyLimits(
+  seed: number,
+): Pick<BodyLimits, 'inventoryFilesMax' | 'inventoryPauseMs' | 'damageMarksMax'> {
+  const random = new SimRandom(`seed ${seed}`).fork('inventory');
+  const inventoryPauseMs = pick(random, [0, 20, 100, 300]);
+  const { inventoryFilesMax, damageMarksMax } = SIM_BODIES;
+  const marksMax = seed < 10_000_000 ? damageMarksMax : pick(random, [0, 1, damageMarksMax, damageMarksMax]);
+  return { inventoryFilesMax, inventoryPauseMs, damageMarksMax: marksMax };
 }
 
 /** Returns the size of a run's nth body that is coded under the default limits. */

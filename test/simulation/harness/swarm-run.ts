@@ -22,7 +22,7 @@ import {
   codesSmallBodies,
   FAST_RECODER,
   FAST_SWEEPERS,
-  getInventoryLimits,
+  drawBodyLimits,
   selectCode,
   SIM_BODIES,
   toRingOptions,
@@ -102,7 +102,7 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
   const tokensPerNode = pick(random, [1, 2, 4]);
   const bodies: BodyLimits = {
     ...SIM_BODIES,
-    ...getInventoryLimits(seed),
+    ...drawBodyLimits(seed),
     ...(codesSmallBodies(seed) && { codedBytesMin: 100 }),
     stagingTtlMs: pick(random, [STAGING_TTL_MS, STAGING_TTL_MS, STAGING_TTL_MS, SHORT_STAGING_TTL_MS]),
   };

@@ -17,7 +17,7 @@ import {
   codesSmallBodies,
   FAST_RECODER,
   FAST_SWEEPERS,
-  getInventoryLimits,
+  drawBodyLimits,
   SIM_BODIES,
   toRingOptions,
 } from '../sim-tuning.ts';
@@ -95,7 +95,7 @@ export class HostCluster {
         store: { ...tuning.store, ...drawTinyIndex(sim.seed, 0.5) },
         bodies: {
           ...BODIES,
-          ...getInventoryLimits(sim.seed),
+          ...drawBodyLimits(sim.seed),
           ...(codesSmallBodies(sim.seed) && { codedBytesMin: 128 }),
         },
       },
