@@ -7,7 +7,7 @@ import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
-import { fitBodyHandles, getOpenFileLimit } from '../../platform/runtime/network/connection-limits.ts';
+import { fitOpenFiles, getOpenFileLimit } from '../../platform/runtime/network/connection-limits.ts';
 import { planMemory } from '../../platform/runtime/process/memory-limit.ts';
 
 /** Converts user-facing settings to the options of a DhtNode. */
@@ -21,6 +21,7 @@ export function toNodeOptions(
   const { host, port, replicas, code, keyBits, tokens, candidates } = settings;
   const isExplicit = (key: keyof NodeSettings): boolean => settings.explicitKeys?.includes(key) === true;
   const isPlanned = command === 'server' && !isExplicit('code') && !isExplicit('replicas');
+  const openFilesMax = fitOpenFiles(getOpenFileLimit());
   return {
     address: { host, port },
     advertise: settings.advertise === null ? null : formatAddress(getAdvertisedAddress(settings)),
@@ -64,8 +65,8 @@ export function toNodeOptions(
     versions: { min: PROTOCOL_VERSIONS.min, max: settings.protocolMax },
     tuning: {
       ...NODE_TUNING,
-      store: toStoreTuning(settings, conversionKey !== undefined),
-      bodies: { ...NODE_TUNING.bodies, handlesMax: fitBodyHandles(getOpenFileLimit()) },
+      store: { ...toStoreTuning(settings, conversionKey !== undefined), openFilesMax },
+      bodies: { ...NODE_TUNING.bodies, handlesMax: openFilesMax },
       peer: { ...NODE_TUNING.peer, acceptedConnectionsMax },
     },
   };

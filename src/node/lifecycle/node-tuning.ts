@@ -37,6 +37,7 @@ export type StoreTuning = Pick<
   | 'bodyCacheBytes'
   | 'stagedBodiesMax'
   | 'indexBytesMax'
+  | 'openFilesMax'
   | 'tables'
   | 'maintenance'
   | 'space'

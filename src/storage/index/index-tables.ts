@@ -4,6 +4,8 @@ import { TABLE_TUNING, type TableSetOptions, type TableTuning } from '../tables/
 export interface IndexTuning {
   /** Memory for the block cache and the memtables. It does not limit the number of keys. */
   readonly indexBytesMax: number;
+  /** The files that the index, and the log, may each keep open between reads. */
+  readonly openFilesMax?: number | undefined;
   /** Test only: makes a small store flush and merge. */
   readonly tables?: TableTuning | undefined;
 }
@@ -26,6 +28,7 @@ export function buildTableOptions(logDirectory: string, salt: Buffer, tuning: In
     ...(tuning.tables ?? TABLE_TUNING),
     directory: getIndexDirectory(logDirectory),
     salt,
+    openFilesMax: tuning.openFilesMax,
     cacheBytes: tuning.indexBytesMax - 2 * getMemtableLimit(tuning),
     // By key, and by name.
     tables: [{ hasFilter: true }, { hasFilter: false }],

@@ -43,7 +43,7 @@ import {
   type SegmentHeader,
 } from './log-format.ts';
 import { readLogRecord, type LogRecord } from './log-record.ts';
-import { LogSegments } from './log-segments.ts';
+import { LogSegments, type SegmentFiles } from './log-segments.ts';
 import { readWithRetry } from '../unreadable.ts';
 
 export interface LogRecoveryDeps {
@@ -52,10 +52,8 @@ export interface LogRecoveryDeps {
   readonly retryDelay: () => Promise<void>;
 }
 
-export interface LogRecoveryOptions {
-  readonly directory: string;
+export interface LogRecoveryOptions extends Omit<SegmentFiles, 'disk'> {
   readonly keyBits: number;
-  readonly salt: Buffer;
 }
 
 /** Applies one replayed record. `bodyBytes` is the size of its inline body. A promise is awaited. */

@@ -41,6 +41,8 @@ export interface SegmentFiles {
   /** The log directory. */
   readonly directory: string;
   readonly salt: Buffer;
+  /** Lowers `MAX_OPEN_SEGMENTS`. At least 2. */
+  readonly openFilesMax?: number | undefined;
 }
 
 interface TrackedSegment extends Segment {
@@ -154,7 +156,7 @@ export class LogSegments {
   #cache(number: number, handle: Handle): void {
     this.#handles.delete(number);
     this.#handles.set(number, handle);
-    if (this.#handles.size <= MAX_OPEN_SEGMENTS) return;
+    if (this.#handles.size <= Math.min(MAX_OPEN_SEGMENTS, this.#files.openFilesMax ?? Infinity)) return;
     const oldest = this.#handles.keys().find((candidate) => candidate !== this.#active?.number);
     void this.#evict(assertDefined(oldest, 'segment to close'));
   }

@@ -11,11 +11,13 @@ interface Handle {
 
 export class ReadHandles {
   readonly #disk: Disk;
+  readonly #openFilesMax: number;
   /** Least recently used first. */
   readonly #handles = new Map<string, Handle>();
 
-  constructor(disk: Disk) {
+  constructor(disk: Disk, openFilesMax = Infinity) {
     this.#disk = disk;
+    this.#openFilesMax = Math.min(MAX_OPEN_FILES, openFilesMax);
   }
 
   async read(path: string, position: number, length: number): Promise<Buffer> {
@@ -49,7 +51,7 @@ export class ReadHandles {
     handle.readers++;
     this.#handles.delete(path);
     this.#handles.set(path, handle);
-    if (this.#handles.size > MAX_OPEN_FILES) void this.evict(this.#handles.keys().next().value as string);
+    if (this.#handles.size > this.#openFilesMax) void this.evict(this.#handles.keys().next().value as string);
     return handle;
   }
 }

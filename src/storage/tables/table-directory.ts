@@ -61,7 +61,7 @@ export class TableDirectory {
     this.deps = deps;
     this.options = options;
     this.cache = new PageCache(options.cacheBytes, options.blockBytes);
-    this.handles = new ReadHandles(deps.disk);
+    this.handles = new ReadHandles(deps.disk, options.openFilesMax);
     this.hashSeed = crc32(options.salt) | 0;
   }
 

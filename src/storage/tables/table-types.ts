@@ -18,6 +18,8 @@ export interface TableSetOptions extends TableTuning {
   readonly salt: Buffer;
   /** For data, fences and filters. May be 0. */
   readonly cacheBytes: number;
+  /** Lowers the limit of `ReadHandles`. */
+  readonly openFilesMax?: number | undefined;
   readonly tables: readonly { readonly hasFilter: boolean }[];
 }
 

@@ -165,6 +165,7 @@ async function openLocked(
     minEnd: await readMinLogEnd(disk, directory, previousIdentity),
     hasIndexTables: previousIdentity.hasIndexTables === true,
     indexBytesMax: options.indexBytesMax,
+    openFilesMax: options.openFilesMax,
     tables: options.tables,
   };
   const recovered = await recoverStore(deps, recoveryOptions);

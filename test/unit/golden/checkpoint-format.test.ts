@@ -91,6 +91,7 @@ const COMPACTION_RECORDS: readonly LogRecord[] = [
 const INDEX_RECORDS: readonly LogRecord[] = [
   { kind: 'base-entry', key: buildKeyAt(1), value: Buffer.from('a row') },
   { kind: 'drop-discarded', keys: [buildKeyAt(1), buildKeyAt(2)] },
+  { kind: 'mark-body', key: buildKeyAt(1), bodyId: bodyId(1), damage: 'mismatch' },
 ];
 
 function encodeRecord(record: LogRecord): string {

@@ -27,7 +27,7 @@ export interface BodyLimits {
   readonly lingerMs: number;
   /** How long an uploaded body is kept if no object record references it. */
   readonly stagingTtlMs: number;
-  /** Body files kept open between reads. The default suits the lowest open file limit (see `fitBodyHandles`). */
+  /** Body files kept open between reads. The default suits an open file limit of 1,024 (see `fitOpenFiles`). */
   readonly handlesMax: number;
   /** Corrupt bodies with a mark in memory, at up to 300 bytes each. The index holds further marks. */
   readonly damageMarksMax: number;

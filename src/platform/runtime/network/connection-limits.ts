@@ -18,7 +18,7 @@ export interface ConnectionLimits {
 /** Minimum descriptors reserved for log segments, object data files and outgoing peer connections. */
 const MIN_RESERVED_DESCRIPTORS = 96;
 const MIN_GATEWAY_CONNECTIONS = 8;
-const MIN_BODY_HANDLES = 64;
+const MIN_OPEN_FILES = 16;
 /** Each handle also holds its file's chunk checksums, 16 KiB per GiB. */
 export const MAX_BODY_HANDLES = 512;
 
@@ -49,11 +49,11 @@ export function fitConnectionLimits(maxOpenFiles: number, configured: Connection
 }
 
 /**
- * Returns how many object data files may stay open between reads: a quarter of the reserved descriptors. Reopening a
- * file adds about a quarter to the CPU cost of a 256 KiB download.
+ * Returns how many files may stay open between reads, for each of object data, the log and the index: a quarter of the
+ * reserved descriptors. Reopening a file adds about a quarter to the CPU cost of a 256 KiB download.
  */
-export function fitBodyHandles(maxOpenFiles: number): number {
-  return Math.max(MIN_BODY_HANDLES, Math.min(MAX_BODY_HANDLES, Math.floor(maxOpenFiles / 16)));
+export function fitOpenFiles(maxOpenFiles: number): number {
+  return Math.max(MIN_OPEN_FILES, Math.min(MAX_BODY_HANDLES, Math.floor(maxOpenFiles / 16)));
 }
 
 /**

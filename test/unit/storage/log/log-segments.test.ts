@@ -5,7 +5,7 @@ import { formatSegmentName, SALT_BYTES } from '../../../../src/storage/log/log-f
 import { recoverLog, type ApplyRecord } from '../../../../src/storage/log/log-recovery.ts';
 import { LogSegments, MAX_OPEN_SEGMENTS } from '../../../../src/storage/log/log-segments.ts';
 import { verifyInlineBody, WriteAheadLog } from '../../../../src/storage/log/write-ahead-log.ts';
-import { bodyId, buildKeyAt, node } from '../store-fixture.ts';
+import { ballot, bodyId, buildKeyAt, node, openStoreOrThrow, TINY_INDEX, tombstone } from '../store-fixture.ts';
 import { createTestDisk, tick, waitTicks } from '../test-disk.ts';
 
 const getPath = (number: number): string => `/log/${formatSegmentName(number)}`;
@@ -68,6 +68,20 @@ async function createLog(segmentCount: number, saltByte = 1) {
     verifyInlineBody(await segments.read(positions[n] ?? 0, 9), 1)?.[0] ?? null;
   return { sim, mounted, counts, recover, read };
 }
+
+test('a store keeps no more log and index files open than its share of the descriptors', async () => {
+  const mounted = createTestDisk('descriptors').boot();
+  const counts = { open: 0, opened: 0 };
+  mounted.open = countFiles({ open: mounted.open.bind(mounted) } as Disk, counts).open;
+  const store = await openStoreOrThrow(mounted, { ...TINY_INDEX, segmentBytes: 1024, openFilesMax: 4 });
+  const numbers = Array.from({ length: 200 }, (_, i) => i + 1);
+  for (const n of numbers) await store.accept(buildKeyAt(n), `${n}`, ballot(n), tombstone(ballot(n)));
+  await store.state.index.tables.whenIdle();
+  await store.verifyCheckpoints(tick);
+  await store.state.index.tables.whenIdle();
+  expect(counts.open).toBeLessThanOrEqual(12);
+  await store.close();
+});
 
 test('a start opens only what it replays, and reads keep a bounded number of files open', async () => {
   const numbers = Array.from({ length: MAX_OPEN_SEGMENTS + 20 }, (_, i) => i + 1);

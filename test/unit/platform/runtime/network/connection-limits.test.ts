@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import {
-  fitBodyHandles,
+  fitOpenFiles,
   fitConnectionLimits,
   getOpenFileLimit,
   capConcurrentRequests,
@@ -41,6 +41,6 @@ test('reads the open file limit of the process', () => {
   expect(getOpenFileLimit()).toBeGreaterThanOrEqual(64);
 });
 
-test('the body handle cache grows with the open file limit, within bounds', () => {
-  expect([256, 1024, 4096, 2 ** 20].map(fitBodyHandles)).toEqual([64, 64, 256, 512]);
+test('each cache of open files grows with the open file limit, within bounds', () => {
+  expect([256, 1024, 4096, 2 ** 20].map(fitOpenFiles)).toEqual([16, 64, 256, 512]);
 });
