@@ -97,7 +97,7 @@ function describeResult(result: SalvageResult, counts: Counts, isDryRun: boolean
       `lost records: ${(counts.lost ?? 0) + (counts['body-lost'] ?? 0)}, ` +
       `records that may be outdated: ${counts['may-be-outdated'] ?? 0})`;
   const next = needsPeers
-    ? 'If the other nodes have a quorum, the node is rebuilt from them when it starts. Otherwise start every node ' +
+    ? 'If undamaged nodes have a quorum, the node is rebuilt from them when it starts. Otherwise start every node ' +
       'with --restore and a new ID.'
     : 'Start the node, and run "dht fsck".';
   if (isDryRun)

@@ -66,12 +66,13 @@ export async function decideCorruptLogStartup(
   const startedAt = clock.monotonicNow();
   const addresses = new Set(node.addresses);
   for (;;) {
-    const { layout, liveNodeIds, isForked } = await fetchLayouts(deps, options, addresses);
+    const { layout, liveAddresses, isForked } = await fetchLayouts(deps, options, addresses);
     const blocker = isForked
       ? CLUSTER_FORKED
       : layout === null
         ? NO_MEMBER_REACHABLE
-        : describeQuorumLoss(layout, node.nodeId, liveNodeIds);
+        : (describeQuorumLoss(layout, node.nodeId, new Set(liveAddresses.keys())) ??
+          (await describeIndexGaps(deps, options, layout, node.nodeId, liveAddresses)));
     // A moved node may be a copy, and the addresses in the layout may then lead to the original cluster. A removed node
     // cannot tell, so it counts as moved.
     const hasMoved = layout !== null && (hasNodeMoved(layout, node.nodeId, node.advertise) ?? true);
@@ -106,6 +107,25 @@ export function describeQuorumLoss(layout: Layout, nodeId: NodeId, liveNodeIds: 
   return hasMajority(layout.voters) ? null : `the layout voters have no quorum without this node (${cause})`;
 }
 
+/** A peer that has lost part of its index does not count, because this node may have the only other copy. */
+async function describeIndexGaps(
+  { caller }: CorruptLogStartupDeps,
+  { callTimeoutMs }: CorruptLogStartupOptions,
+  layout: Layout,
+  self: NodeId,
+  liveAddresses: ReadonlyMap<NodeId, string>,
+): Promise<string | null> {
+  const intact = new Set(liveAddresses.keys());
+  const request = { kind: 'report', startsSync: false } as const;
+  await Promise.all(
+    [...liveAddresses].map(async ([nodeId, advertise]) => {
+      const outcome = await caller.call<'report'>({ nodeId: null, advertise }, request, callTimeoutMs);
+      if (getReply(outcome, 'report-reply')?.report.hasIndexGap === true) intact.delete(nodeId);
+    }),
+  );
+  return describeQuorumLoss(layout, self, intact) === null ? null : 'a node that its quorums need has a damaged index';
+}
+
 async function fetchPeers(
   { caller }: CorruptLogStartupDeps,
   { callTimeoutMs }: CorruptLogStartupOptions,
@@ -123,8 +143,12 @@ async function fetchLayouts(
   deps: CorruptLogStartupDeps,
   options: CorruptLogStartupOptions,
   addresses: ReadonlySet<string>,
-): Promise<{ readonly layout: Layout | null; readonly liveNodeIds: ReadonlySet<NodeId>; readonly isForked: boolean }> {
-  const liveNodeIds = new Set<NodeId>();
+): Promise<{
+  readonly layout: Layout | null;
+  readonly liveAddresses: ReadonlyMap<NodeId, string>;
+  readonly isForked: boolean;
+}> {
+  const liveAddresses = new Map<NodeId, string>();
   const layouts: Layout[] = [];
   await Promise.all(
     [...addresses].map(async (advertise) => {
@@ -134,7 +158,7 @@ async function fetchLayouts(
         options.callTimeoutMs,
       );
       if (outcome.kind !== 'reply' || outcome.reply.kind !== 'layout-reply') return;
-      liveNodeIds.add(outcome.from);
+      liveAddresses.set(outcome.from, advertise);
       const { layout } = outcome.reply;
       if (layout !== null) layouts.push(layout);
     }),
@@ -146,5 +170,5 @@ async function fetchLayouts(
     if (lineage === 'forked' || lineage === 'foreign') isForked = true;
     else if (lineage !== 'ancestor') newest = layout;
   }
-  return { layout: newest, liveNodeIds, isForked };
+  return { layout: newest, liveAddresses, isForked };
 }

@@ -485,10 +485,17 @@ function checkFullMembers(cluster: Cluster): HealthCause | null {
 }
 
 function checkIndexGaps(cluster: Cluster): HealthCause | null {
+  const { layout, reports, isUp } = cluster;
+  const isUndamaged = (nodeId: NodeId): boolean => reports.get(nodeId)?.hasIndexGap !== true;
+  const hasQuorums = (isCounted: (nodeId: NodeId) => boolean): boolean =>
+    getAllReplicaSets(layout).every((sets) => hasQuorum(sets, isCounted));
+  if (layout.members.every(({ nodeId }) => isUndamaged(nodeId))) return null;
   const remedy =
-    cluster.layout.members.length === 1
+    layout.members.length === 1
       ? 'Then stop the node and run "dht salvage".'
-      : 'The node restarts and is rebuilt once undamaged nodes have a quorum. If they cannot, use "dht salvage".';
+      : hasQuorums(isUndamaged)
+        ? 'The node restarts and is rebuilt once the others are up.'
+        : 'Then stop all nodes, run "dht salvage" on the damaged ones, and start all with --restore and a new ID.';
   const cause = checkReports(
     cluster,
     'index-damaged',
@@ -500,11 +507,10 @@ function checkIndexGaps(cluster: Cluster): HealthCause | null {
       nextStep: `Check the disk, and keep its data. ${remedy} See docs/operations/salvage.md.`,
     }),
   );
-  if (cause === null) return null;
   // A gap may hold any keys, including the records of buckets and users.
-  const isIntact = (id: NodeId): boolean => cluster.isUp(id) && cluster.reports.get(id)?.hasIndexGap !== true;
-  const isAvailable = getAllReplicaSets(cluster.layout).every((sets) => hasQuorum(sets, isIntact));
-  return isAvailable ? cause : { ...cause, health: 'unavailable' };
+  return cause === null || hasQuorums((id) => isUp(id) && isUndamaged(id))
+    ? cause
+    : { ...cause, health: 'unavailable' };
 }
 
 function checkCorruption(cluster: Cluster): HealthCause | null {

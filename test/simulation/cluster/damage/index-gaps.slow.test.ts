@@ -51,6 +51,30 @@ test.each([
   });
 });
 
+test('a salvaged node is not rebuilt from a peer with a gap', async () => {
+  await runOnNodes(3, async (scenario, nodes) => {
+    const [first, second, third] = nodes as [SimNode, SimNode, SimNode];
+    await scenario.put(third, 'first', 'first');
+    for (const node of [first, second]) await damageIndex(scenario, node, /\d\.[ab]$/);
+    const { causes } = await scenario.getStatus(third);
+    expect(causes[0]).toMatchObject({ health: 'unavailable', nextStep: expect.stringContaining('--restore') });
+    const nodeId = first.currentId();
+    await getStore(scenario, first).markRolledBack('');
+    first.expectExits(true);
+    first.crash();
+    first.start();
+    await scenario.sleep(WAIT_MS);
+    expect(
+      getStore(scenario, third)
+        .layout()
+        ?.members.map((member) => member.nodeId),
+    ).toContain(nodeId);
+    expect(first.instance()).toBeNull();
+    first.crash();
+    first.expectExits(false);
+  });
+});
+
 test('requests for a key in a gap fail early, and never find it absent', async () => {
   await runOnNodes(1, async (scenario, nodes) => {
     const [node] = nodes as [SimNode];
