@@ -81,7 +81,11 @@ export function buildRingReport(input: RingReportInput): RingView {
     isWeightedBySize: layout.isWeightedBySize ?? false,
     usableCapacity: computeUsableCapacity(layout, reports),
     tolerance: figures,
-    ranges: countRangesByHealth(layout, unavailableRanges, isRunning),
+    ranges: countRangesByHealth(
+      layout,
+      unavailableRanges,
+      (id) => isRunning(id) && reports.get(id)?.hasIndexGap !== true,
+    ),
     moves,
     repair: withClusterCount(repair, affected),
     lostItems: countLostItems(reports),
@@ -209,14 +213,14 @@ export function isLive(liveness: Liveness): boolean {
   return liveness === 'alive' || liveness === 'restarting';
 }
 
-/** An available token range is healthy if all its replicas are running, and otherwise degraded. */
+/** An available token range is healthy if all its replicas are running with an intact index, and otherwise degraded. */
 function countRangesByHealth(
   layout: Layout,
   unavailable: Tolerance['unavailableRanges'],
-  isRunning: (nodeId: NodeId) => boolean,
+  isHealthy: (nodeId: NodeId) => boolean,
 ): RingView['ranges'] {
   const ranges = getAllReplicaSets(layout);
-  const healthy = ranges.filter((sets) => !unavailable.has(sets) && sets.all.every(isRunning)).length;
+  const healthy = ranges.filter((sets) => !unavailable.has(sets) && sets.all.every(isHealthy)).length;
   const degraded = ranges.length - healthy - unavailable.size;
   return { total: ranges.length, healthy, degraded, unavailable: unavailable.size };
 }

@@ -52,9 +52,7 @@ export function buildStorageView(
     ...(lastRejection === null ? [] : [`A recent write ran out of space: ${lastRejection}.`]),
     ...(isSlow ? [SLOW_MESSAGE] : []),
     // `unhealed` is the API's field name for the number of corrupt objects not yet repaired.
-    ...(scrub.unhealed > 0
-      ? [`${scrub.unhealed} corrupt objects are being repaired from other replicas. Check the volume.`]
-      : []),
+    ...(scrub.unhealed > 0 ? [`${scrub.unhealed} corrupt objects are not repaired yet. Check the volume.`] : []),
   ];
   return {
     totalBytes,

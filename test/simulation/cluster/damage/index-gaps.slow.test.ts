@@ -56,7 +56,8 @@ test('a salvaged node is not rebuilt from a peer with a gap', async () => {
     const [first, second, third] = nodes as [SimNode, SimNode, SimNode];
     await scenario.put(third, 'first', 'first');
     for (const node of [first, second]) await damageIndex(scenario, node, /\d\.[ab]$/);
-    const { causes } = await scenario.getStatus(third);
+    const { causes, ranges } = await scenario.getStatus(third);
+    expect(ranges.healthy).toBe(0);
     expect(causes[0]).toMatchObject({ health: 'unavailable', nextStep: expect.stringContaining('--restore') });
     const nodeId = first.currentId();
     await getStore(scenario, first).markRolledBack('');
