@@ -268,7 +268,7 @@ export const ERRORS = {
     retryable: false,
     title: 'The data directory is older than the cluster remembers',
     remedy:
-      'If all volumes were restored from snapshots, start every node with --restore and a new ID. If only this one ' +
+      'If several volumes were restored or damaged, start every node with --restore and a new ID. If only this one ' +
       'was, start the other members; this node then rejoins empty. See docs/operations/snapshot-restore.md.',
   },
   DHT_ERR_DATA_DIR_NEWER: {

@@ -115,15 +115,16 @@ async function describeIndexGaps(
   self: NodeId,
   liveAddresses: ReadonlyMap<NodeId, string>,
 ): Promise<string | null> {
-  const intact = new Set(liveAddresses.keys());
+  const intact = new Set<NodeId>();
   const request = { kind: 'report', startsSync: false } as const;
   await Promise.all(
     [...liveAddresses].map(async ([nodeId, advertise]) => {
       const outcome = await caller.call<'report'>({ nodeId: null, advertise }, request, callTimeoutMs);
-      if (getReply(outcome, 'report-reply')?.report.hasIndexGap === true) intact.delete(nodeId);
+      const report = getReply(outcome, 'report-reply')?.report;
+      if (report !== undefined && report.hasIndexGap !== true) intact.add(nodeId);
     }),
   );
-  return describeQuorumLoss(layout, self, intact) === null ? null : 'a node that its quorums need has a damaged index';
+  return describeQuorumLoss(layout, self, intact) === null ? null : 'a peer has a damaged index, or does not report';
 }
 
 async function fetchPeers(

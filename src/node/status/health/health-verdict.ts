@@ -484,33 +484,29 @@ function checkFullMembers(cluster: Cluster): HealthCause | null {
   }));
 }
 
-function checkIndexGaps(cluster: Cluster): HealthCause | null {
-  const { layout, reports, isUp } = cluster;
-  const isUndamaged = (nodeId: NodeId): boolean => reports.get(nodeId)?.hasIndexGap !== true;
-  const hasQuorums = (isCounted: (nodeId: NodeId) => boolean): boolean =>
-    getAllReplicaSets(layout).every((sets) => hasQuorum(sets, isCounted));
-  if (layout.members.every(({ nodeId }) => isUndamaged(nodeId))) return null;
+function checkIndexGaps({ layout, reports, isUp, names }: Cluster): HealthCause | null {
+  const hasGap = (nodeId: NodeId): boolean => reports.get(nodeId)?.hasIndexGap === true;
+  const nodes = listNames(layout, hasGap);
+  if (nodes.length === 0) return null;
+  // A gap may hold any keys, including the records of buckets and users.
+  const isAvailable = getAllReplicaSets(layout).every((sets) => hasQuorum(sets, (id) => isUp(id) && !hasGap(id)));
+  // A stopped node may be damaged too, and a peer's gap may be found only by the rebuild that it then stalls.
   const remedy =
     layout.members.length === 1
       ? 'Then stop the node and run "dht salvage".'
-      : hasQuorums(isUndamaged)
-        ? 'The node restarts and is rebuilt once the others are up.'
-        : 'Then stop all nodes, run "dht salvage" on the damaged ones, and start all with --restore and a new ID.';
-  const cause = checkReports(
-    cluster,
-    'index-damaged',
-    ({ hasIndexGap }) => hasIndexGap === true,
-    (nodes) => ({
-      summary:
-        `${formatSubject(cluster.names, nodes, 'has', 'have')} lost part of the index. ` +
-        'Requests may fail, and older data may keep its space when deleted.',
-      nextStep: `Check the disk, and keep its data. ${remedy} See docs/operations/salvage.md.`,
-    }),
-  );
-  // A gap may hold any keys, including the records of buckets and users.
-  return cause === null || hasQuorums((id) => isUp(id) && isUndamaged(id))
-    ? cause
-    : { ...cause, health: 'unavailable' };
+      : isAvailable
+        ? 'The node restarts and is rebuilt once the others are intact.'
+        : 'Start any stopped node. If this persists, do not wait for a rebalance: stop all nodes, run "dht salvage" ' +
+          'on the damaged ones, and start all with --restore and a new ID.';
+  return {
+    code: 'index-damaged',
+    health: isAvailable ? 'degraded' : 'unavailable',
+    nodes,
+    summary:
+      `${formatSubject(names, nodes, 'has', 'have')} lost part of the index. ` +
+      'Requests may fail, and older data may keep its space when deleted.',
+    nextStep: `Check the disk, and keep its data. ${remedy} See docs/operations/salvage.md.`,
+  };
 }
 
 function checkCorruption(cluster: Cluster): HealthCause | null {

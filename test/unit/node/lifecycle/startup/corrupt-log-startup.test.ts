@@ -19,11 +19,12 @@ async function decideStartup(
 ): Promise<CorruptLogDecision> {
   const clock = createTestClock();
   const caller = {
-    call: ({ advertise }: { readonly advertise: string }) => {
+    call: ({ advertise }: { readonly advertise: string }, { kind }: { readonly kind: string }) => {
       const label = advertise.split(':')[0] ?? '';
       const layout = layoutsByPeer[label];
       if (layout === undefined) return Promise.resolve({ kind: 'not-sent', detail: 'connection refused' });
-      return Promise.resolve({ kind: 'reply', from: toSortableNodeId(label), reply: { kind: 'layout-reply', layout } });
+      const reply = kind === 'report' ? { kind: 'report-reply', report: {} } : { kind: 'layout-reply', layout };
+      return Promise.resolve({ kind: 'reply', from: toSortableNodeId(label), reply });
     },
   } as unknown as PeerCaller;
   const options = { waitMs: 1_000, retryMs: 100, callTimeoutMs: 100 };

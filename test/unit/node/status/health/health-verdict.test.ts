@@ -212,6 +212,12 @@ test.each([
   expect(assess(reports)).toMatchObject({ health, causes: [{ code: 'index-damaged', health }] });
 });
 
+test('a damaged index beside a stopped node names the restore, because that node may be unable to start', () => {
+  const liveness = (nodeId: string): 'down' | 'alive' => (nodeId === toHashedNodeId('a:1') ? 'down' : 'alive');
+  const { causes } = assess([null, { hasIndexGap: true }], { liveness });
+  expect(causes.find(({ code }) => code === 'index-damaged')?.nextStep).toContain('--restore');
+});
+
 test('members that may lack files keep the cluster available, but let no other stop', () => {
   const checking = { inventory: { progress: 0, mayLackFiles: true } };
   expect(assess([checking, checking])).toMatchObject({
