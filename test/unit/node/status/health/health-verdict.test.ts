@@ -218,6 +218,12 @@ test('a damaged index beside a stopped node names the restore, because that node
   expect(causes.find(({ code }) => code === 'index-damaged')?.nextStep).toContain('--restore');
 });
 
+test('a damaged index comes before the unreadable data that it causes', () => {
+  const damaged = { hasIndexGap: true, gaps: [getWholeRingGap(LAYOUT.keyBits)] } as const;
+  const { causes } = assess([damaged, damaged, damaged]);
+  expect(causes.map(({ code }) => code).slice(0, 2)).toEqual(['index-damaged', 'too-few-copies']);
+});
+
 test('members that may lack files keep the cluster available, but let no other stop', () => {
   const checking = { inventory: { progress: 0, mayLackFiles: true } };
   expect(assess([checking, checking])).toMatchObject({
