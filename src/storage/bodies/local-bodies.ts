@@ -74,7 +74,7 @@ export interface LocalBodiesDeps extends Pick<BodyInventoryDeps, 'random' | 'onI
    * once if it is deferred to the log's next commit.
    */
   readonly logBodyFile: (record: Extract<LogRecord, { kind: 'body-file' }>, isDeferred: boolean) => Promise<void>;
-  /** Applies the record at once, unless the log has no room for a new mark. Resolves when it is durable. */
+  /** Applies the record at once, unless the store rejects new changes. Resolves when it is durable. */
   readonly logMark: (record: Extract<LogRecord, { kind: 'mark-body' }>) => Promise<void>;
 }
 
