@@ -43,6 +43,7 @@ const CURSOR = z.strictObject({
   key: keyText(MAX_OBJECT_NAME_BYTES),
   versionId: keyText(MAX_OBJECT_NAME_BYTES).nullable(),
   prev: z.hex().length(22).nullable(),
+  prevModifiedMs: z.number().optional(),
 });
 
 export function implementRewind({ store }: { readonly store: ObjectModel }): Implementation[] {

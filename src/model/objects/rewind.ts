@@ -18,7 +18,14 @@ import { formatName, type Authorization } from '../../iam/access/decision.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { isLostVersion, rejectLostVersion } from '../records/lost-versions.ts';
-import { NO_PROTECTION, type ObjectProtection, type ObjectVersion, type Version } from '../records/object-version.ts';
+import {
+  getImportOrigin,
+  isPlaceholder,
+  NO_PROTECTION,
+  type ObjectProtection,
+  type ObjectVersion,
+  type Version,
+} from '../records/object-version.ts';
 import { decodeVersionRow } from '../records/record-codec.ts';
 import { getLastClientWrite, overlayPending, type Head } from '../records/records.ts';
 import { toVersionRow } from '../records/row-names.ts';
@@ -46,10 +53,14 @@ export interface RewindStart {
   readonly generation: Seq;
 }
 
-export interface RewindCursor extends VersionMarker {
-  /** The `prev` of the marker's version, if the search continues within the key. */
+/** The version that was current when the oldest of a key's newer versions was written. */
+interface Predecessor {
   readonly prev: Seq | null;
+  readonly prevModifiedMs?: number | undefined;
 }
+
+/** Has the predecessor of the marker's version, if the search continues within the key. */
+export type RewindCursor = VersionMarker & Predecessor;
 
 export interface RewindRequest {
   readonly prefix: string;
@@ -90,8 +101,7 @@ interface KeyHistory {
   /** The newest version that is not newer than the requested time, or null if there is none. */
   target: Version | null;
   isTargetLatest: boolean;
-  /** The version that was current when the oldest of the newer versions was written. */
-  prev: Seq | null;
+  predecessor: Predecessor;
 }
 
 type KeyResult = Omit<RewindResult, 'key' | 'versionId'>;
@@ -171,9 +181,11 @@ export class Rewinds {
   }
 
   async #rewindKey(bucket: Bucket, history: KeyHistory, request: RewindRequest): Promise<KeyResult> {
-    const { target, isTargetLatest, prev } = history;
+    const { target, isTargetLatest } = history;
+    const { prev } = history.predecessor;
     if (isTargetLatest) return { outcome: 'unchanged' };
-    if (prev !== null && prev > (target?.seq ?? '') && getCommitMs(prev) <= request.toMs) return { outcome: 'missing' };
+    if (target !== null && (isPlaceholder(target) || hasGap(target, history.predecessor, request.toMs)))
+      return { outcome: 'missing' };
     // Only a complete history shows that the key was created later.
     if (target === null && prev !== null) return { outcome: 'missing' };
     if (target === null && !request.deletesNewer) return { outcome: 'newer' };
@@ -221,23 +233,38 @@ function collectHistories(
   { toMs, cursor }: RewindRequest,
 ): { readonly histories: readonly KeyHistory[]; readonly next: RewindCursor | null } {
   const histories: KeyHistory[] = [];
-  const addKey = (key: string, prev: Seq | null): KeyHistory => {
-    const history = { key, target: null, isTargetLatest: false, prev };
+  const addKey = (key: string, { prev, prevModifiedMs }: Predecessor): KeyHistory => {
+    const history = { key, target: null, isTargetLatest: false, predecessor: { prev, prevModifiedMs } };
     histories.push(history);
     return history;
   };
-  let last = cursor !== null && cursor.versionId !== null ? addKey(cursor.key, cursor.prev) : null;
+  let last = cursor !== null && cursor.versionId !== null ? addKey(cursor.key, cursor) : null;
   for (const { key, version, isLatest } of versions) {
-    if (last?.key !== key) last = addKey(key, null);
+    if (last?.key !== key) last = addKey(key, { prev: null });
     if (last.target !== null) continue;
     // A lost row is dated by its last change, which was after the version had been replaced.
     const writtenMs = isLostVersion(version) ? getCommitMs(version.seq) : version.modifiedMs;
     if (writtenMs <= toMs) Object.assign(last, { target: version, isTargetLatest: isLatest });
-    else last.prev = version.prev;
+    else last.predecessor = describePredecessor(version);
   }
   if (next === null || last === null) return { histories, next: null };
   if (last.target !== null) return { histories, next: skipKey(last.key) };
-  return { histories: histories.slice(0, -1), next: { ...next, prev: last.prev } };
+  return { histories: histories.slice(0, -1), next: { ...next, ...last.predecessor } };
+}
+
+/** Release 0.5.0 did not record the time of an imported predecessor, so it can be any time before its commit. */
+function describePredecessor(version: Version): Predecessor {
+  const isUndated = version.prev !== null && getImportOrigin(version) !== null;
+  return { prev: version.prev, prevModifiedMs: version.prevModifiedMs ?? (isUndated ? 0 : undefined) };
+}
+
+/** Whether a deleted version between `target` and the newer ones may have been current at `toMs`. */
+function hasGap(target: Version, { prev, prevModifiedMs }: Predecessor, toMs: number): boolean {
+  if (prev === null || prev <= target.seq) return false;
+  if (prevModifiedMs !== undefined) return prevModifiedMs <= toMs;
+  // On release 0.5.0, a client may have overwritten a version of the same import.
+  const precedesImport = getImportOrigin(target) !== null && toMs < getCommitMs(target.seq);
+  return precedesImport || getCommitMs(prev) <= toMs;
 }
 
 function skipKey(key: string): RewindCursor {

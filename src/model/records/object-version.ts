@@ -1,4 +1,5 @@
 /** The typed object version that every API reads and writes. All property names are part of the stored format. */
+import { PLACEHOLDER_ID_PREFIX } from '../../common/domain/http/import-state.ts';
 import type { Meta } from '../../common/domain/registers/object-operation.ts';
 import type { ConfirmedMs } from '../../common/domain/instant.ts';
 import type { Acl } from '../../iam/access/acl.ts';
@@ -22,6 +23,8 @@ export interface VersionIdentity {
   readonly id: string;
   /** The version that was next older when this one was committed. No older version has a higher `seq`. */
   readonly prev: Seq | null;
+  /** The `modifiedMs` of that version if it was imported, because `prev` then does not date it. Not in release 0.5.0. */
+  readonly prevModifiedMs?: number;
   /** Unix milliseconds. */
   readonly modifiedMs: number;
 }
@@ -126,6 +129,11 @@ export function isLocked(version: Version, nowMs: ConfirmedMs, bypassesGovernanc
 /** Returns null for a version that a client wrote. */
 export function getImportOrigin(version: ObjectDraft | MarkerDraft): ImportOrigin | null {
   return (version.kind === 'object' ? version.protection.origin : version.origin) ?? null;
+}
+
+/** Whether this delete marker only stands for a version that was not converted from MinIO. */
+export function isPlaceholder({ kind, id }: Version): boolean {
+  return kind === 'delete-marker' && id.startsWith(PLACEHOLDER_ID_PREFIX);
 }
 
 export function withProtection(version: ObjectVersion, change: Partial<ObjectProtection>): ObjectVersion {

@@ -15,6 +15,7 @@ import {
   type ObjectMetadata,
   type ObjectVersion,
   type Version,
+  type VersionIdentity,
 } from './object-version.ts';
 import { EMPTY_HEAD, hasUndeliveredChanges, type Head, type UploadRow, type VersionRow } from './records.ts';
 
@@ -140,14 +141,19 @@ function toStored(version: Version): StoredVersion {
   if (version.kind !== 'object') return version;
   const { kind, seq, id, prev, modifiedMs, content, metadata } = version;
   const protection = omitDefaults(version.protection, NO_PROTECTION);
-  return { kind, seq, id, prev, modifiedMs, content, headers: metadata.headers, protection };
+  return withPrevTime({ kind, seq, id, prev, modifiedMs, content, headers: metadata.headers, protection }, version);
 }
 
 function fromStored(stored: StoredVersion, { contentType, meta }: LiveRecord): Version {
   if (stored.kind !== 'object') return stored;
   const { kind, seq, id, prev, modifiedMs, content, headers } = stored;
   const protection = { ...NO_PROTECTION, ...stored.protection };
-  return { kind, seq, id, prev, modifiedMs, content, metadata: { contentType, user: meta, headers }, protection };
+  const metadata = { contentType, user: meta, headers };
+  return withPrevTime({ kind, seq, id, prev, modifiedMs, content, metadata, protection }, stored);
+}
+
+function withPrevTime<T extends VersionIdentity>(version: T, { prevModifiedMs }: VersionIdentity): T {
+  return prevModifiedMs === undefined ? version : { ...version, prevModifiedMs };
 }
 
 function omitDefaults<T extends object>(object: T, defaults: T): Partial<T> {

@@ -146,10 +146,12 @@ function selectMetadata({ notifications = [] }: Bucket, added: Version | null): 
   return { metadata: hasHeaders ? { ...metadata, headers: Object.fromEntries(headers) } : metadata };
 }
 
-export function assignIdentity({ draft, isNull, prev, imported }: NewVersion, { ballot, nowMs }: CommitStamp): Version {
+export function assignIdentity(version: NewVersion, { ballot, nowMs }: CommitStamp): Version {
+  const { draft, isNull, prev, prevModifiedMs, imported } = version;
   const seq = toSeq(ballot);
   const id = imported?.versionId ?? (isNull ? NULL_VERSION_ID : formatVersionId(seq));
-  return { ...draft, seq, id, prev, modifiedMs: imported?.modifiedMs ?? getModifiedMs(ballot, nowMs) };
+  const modifiedMs = imported?.modifiedMs ?? getModifiedMs(ballot, nowMs);
+  return { ...draft, seq, id, prev, modifiedMs, ...(prevModifiedMs !== undefined && { prevModifiedMs }) };
 }
 
 function recordCompletion(change: PendingChange, { seq, id, prev, modifiedMs }: Version): PendingChange {

@@ -49,10 +49,9 @@ export interface ImportedIdentity {
   readonly previousId?: string | null;
 }
 
-export interface NewVersion {
+export interface NewVersion extends Pick<Version, 'prev' | 'prevModifiedMs'> {
   readonly draft: ObjectDraft | MarkerDraft;
   readonly isNull: boolean;
-  readonly prev: Seq | null;
   readonly imported: ImportedIdentity | null;
 }
 
@@ -122,7 +121,7 @@ export function* planAdd(context: PlanContext, operation: AddOperation): Plan<Ch
   const deletions = victim === null ? [] : yield* destroy(context, victim, refs, 'none');
   const replacesCurrent = victim !== null && victim === current;
   return {
-    current: { kind: 'added', draft, isNull, imported, prev: replacesCurrent ? current.prev : (current?.seq ?? null) },
+    current: { kind: 'added', draft, isNull, imported, ...linkPredecessor(current, replacesCurrent) },
     body:
       shared !== null
         ? locateBody(head, shared)
@@ -134,6 +133,13 @@ export function* planAdd(context: PlanContext, operation: AddOperation): Plan<Ch
     destroyed: victim,
     subject: null,
   };
+}
+
+function linkPredecessor(current: Version | null, isReplaced: boolean): Pick<Version, 'prev' | 'prevModifiedMs'> {
+  if (current === null) return { prev: null };
+  const prev = isReplaced ? current.prev : current.seq;
+  if (!isReplaced) return getImportOrigin(current) === null ? { prev } : { prev, prevModifiedMs: current.modifiedMs };
+  return current.prevModifiedMs === undefined ? { prev } : { prev, prevModifiedMs: current.prevModifiedMs };
 }
 
 /** DeleteObject without a version ID. */

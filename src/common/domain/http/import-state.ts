@@ -5,10 +5,15 @@ import { z } from 'zod';
 /** Makes ListObjectVersions add ImportOrigin, ProtectionDigest, GrantCount and MetadataDigest to its entries. */
 export const IMPORT_STATE_HEADER = 'x-amz-dht-import-state';
 
+/** Starts the version ID of a delete marker that stands for a version that was not converted. Stored format. */
+export const PLACEHOLDER_ID_PREFIX = 'not-converted-';
+
 /** MinIO does not list Expires. */
 const LISTED_HEADER = /^(?:content-(?:type|encoding|disposition|language)|cache-control)$/;
 
 const storedVersionSchema = z.object({
+  /** Absent up to release 0.5.0. */
+  versionId: z.string().exactOptional(),
   /** `edited`: imported, and then given other tags, another ACL or another lock by a client. */
   origin: z.enum(['client', 'imported', 'edited']),
   modifiedMs: z.number(),

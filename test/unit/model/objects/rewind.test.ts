@@ -1,5 +1,6 @@
 /** Which version a rewind selects, how it pages, and how it races with other writes. */
 import { expect, jest, test } from '@jest/globals';
+import { PLACEHOLDER_ID_PREFIX } from '../../../../src/common/domain/http/import-state.ts';
 import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS, type LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { REWIND_PAGE_VERSIONS, type RewindStart } from '../../../../src/model/objects/rewind.ts';
@@ -95,6 +96,27 @@ test('a key that has lost its version from that time is reported, and is not set
   expect(await fixture.read(null, 'only')).toBe('bad');
   const results = await rewind(fixture, toMs, { deletesNewer: true });
   expect(results).toEqual({ ...missing, tidied: 'unchanged', unknown: 'missing' });
+});
+
+test('a gap in an imported history is dated as in its source', async () => {
+  const fixture = await create();
+  await fixture.advance(DAY_MS);
+  const toMs = fixture.clock.wallNow() - 5_000;
+  const importVersion = (key: string, versionId: string, offsetMs: number): Promise<unknown> => {
+    const imported = { versionId, modifiedMs: toMs + offsetMs, etag: versionId };
+    const put = { ...buildPut(versionId, { origin: 'imported' }), imported };
+    return fixture.peer.objects.put(authorizeOwner(BUCKET, key), put);
+  };
+  for (const key of ['gap', 'overwritten', 'placeholder', 'tidied']) await importVersion(key, 'older', -2);
+  for (const key of ['gap', 'overwritten']) await importVersion(key, 'deleted', -1);
+  await importVersion('tidied', 'deleted', 1);
+  const placeholder = { versionId: `${PLACEHOLDER_ID_PREFIX}id`, modifiedMs: toMs };
+  await fixture.peer.objects.delete(authorizeOwner(BUCKET, 'placeholder'), { imported: placeholder });
+  for (const key of ['gap', 'placeholder', 'tidied']) await importVersion(key, 'newer', 2);
+  await fixture.put('newer', {}, 'overwritten');
+  for (const key of ['gap', 'overwritten', 'tidied']) await fixture.deleteVersion('deleted', key);
+  const missing = { gap: 'missing', overwritten: 'missing', placeholder: 'missing' };
+  expect(await rewind(fixture, toMs)).toEqual({ ...missing, tidied: 'restored' });
 });
 
 test('lost records fail only their own keys', async () => {
