@@ -256,7 +256,9 @@ async function recheckList(
   if (summary === null) return 'unknown';
   const file = await list.findUncarriedFile(files.dataDirectories, summary.digest);
   if (file === null) return 'healed';
-  for await (const { kind, bucket = '', key, versionId } of list.readUncarried(file)) {
+  for await (const { kind, bucket = '', key, versionId, revealsOlderVersion } of list.readUncarried(file)) {
+    // Release 0.5.0 made this copy, which lacks a placeholder.
+    if (revealsOlderVersion) return 'healed';
     if (kind !== 'damaged' || key === undefined) continue;
     const version = (await volume.readKey(bucket, key))?.versions.find((it) => it.versionId === versionId);
     if (version !== undefined && (await findVersionProblem(version)) === null) return 'healed';

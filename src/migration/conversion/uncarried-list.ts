@@ -23,7 +23,9 @@ const entrySchema = z.object({
   /** Anything but a bucket or an object. */
   setting: z.string().exactOptional(),
   reason: z.string(),
-  /** Set if this is the current version of its key, and an older one takes its place. */
+  /** Set if this is the current version of a key with converted versions, which now reads as deleted. */
+  hidesOlderVersion: z.literal(true).exactOptional(),
+  /** The same in a list of release 0.5.0, which added no placeholder. */
   revealsOlderVersion: z.literal(true).exactOptional(),
 });
 export type UncarriedEntry = z.infer<typeof entrySchema>;
@@ -43,9 +45,9 @@ class Summary {
   #sum = EMPTY_SUM;
 
   /** The wording of a reason may change, so the digest omits it. */
-  add({ kind, bucket, key, versionId, setting, revealsOlderVersion }: UncarriedEntry): void {
+  add({ kind, bucket, key, versionId, setting, hidesOlderVersion, revealsOlderVersion }: UncarriedEntry): void {
     this.#counts[kind] = (this.#counts[kind] ?? 0) + 1;
-    this.#sum = addToSum(this.#sum, [kind, bucket, key, versionId, setting, revealsOlderVersion]);
+    this.#sum = addToSum(this.#sum, [kind, bucket, key, versionId, setting, hidesOlderVersion ?? revealsOlderVersion]);
   }
 
   get(): Omit<UncarriedSummary, 'findings'> | null {
@@ -114,7 +116,7 @@ export async function* readRecordedList(
 }
 
 export function describeEntry(entry: UncarriedEntry): string {
-  const note = entry.revealsOlderVersion ? '. An older version of this key becomes the current one' : '';
+  const note = entry.hidesOlderVersion ? '. The key reads as deleted, and keeps its older versions' : '';
   const scope = entry.key === undefined && entry.setting === undefined ? ' (the bucket, with all its objects)' : '';
   return `${formatSubject(entry)}${scope}: ${entry.reason}${note}`;
 }

@@ -203,7 +203,7 @@ class ProblemSorter {
         ...problem,
         reason: problem.reason + describeFutureTime(version?.modifiedMs ?? 0, this.#deps.clock),
         ...cause,
-        ...(isReplaced && { revealsOlderVersion: true }),
+        ...(isReplaced && { hidesOlderVersion: true }),
       });
     }
     return false;

@@ -1,16 +1,14 @@
 /** Brings one key up to date. It keeps no state: each step starts from what dht has, and so can be repeated. */
-import {
-  importStateSchema,
-  type ImportStateJson,
-  type StoredVersionJson,
-} from '../../common/domain/http/import-state.ts';
+import type { ImportStateJson, StoredVersionJson } from '../../common/domain/http/import-state.ts';
 import type { ListedVersion } from '../../common/s3-client/listing.ts';
-import type { Fields, Message } from '../../common/s3-client/s3-client.ts';
-import { isResponse, S3ClientError } from '../../common/s3-client/s3-error.ts';
+import type { Fields } from '../../common/s3-client/s3-client.ts';
+import { isResponse } from '../../common/s3-client/s3-error.ts';
 import { compareVersions, hasSameMetadata, type KeyPair, type StoredVersions } from './comparison.ts';
+import { addressImport, readState } from './import-state.ts';
 import { findMetadataDifferences, isEncrypted, toProtectionHeaders } from './object-headers.ts';
 import { reportUnportableAttributes } from './omissions.ts';
 import type { PendingChecks } from './pending-checks.ts';
+import { addPlaceholder, clearPlaceholders } from './placeholders.ts';
 import type { Subject } from './report.ts';
 import { attemptStep, ImportError, isReportable, retry, UnreadableVersionError, type ImportRun } from './run.ts';
 import type { DetailedVersion, KeyHistory, SourceBucket, SourceObject, SourceVersion } from './source.ts';
@@ -121,6 +119,8 @@ class KeyImport {
     const isSkipped = version.isSuperseded || version.isUnreadable || run.options.skipsFailedVersions === true;
     this.#isBlocked ||= !version.isPresent && !isSkipped;
     if (version.isPresent) this.#previousId = listed.versionId;
+    else if (usesPlaceholders(run))
+      this.#previousId = (await addPlaceholder(run, listed, this.#previousId)) ?? this.#previousId;
   }
 }
 
@@ -133,6 +133,10 @@ async function reconcileDeletion(run: ImportRun, bucket: SourceBucket, listed: L
   run.report.preview('delete', toSubject(listed));
   if (run.options.dryRun !== true) await retry(run, () => run.target.send('DELETE', addressImport(listed)));
   run.report.totals.deleted++;
+}
+
+function usesPlaceholders({ options }: ImportRun): boolean {
+  return options.skipsFailedVersions === true && options.dryRun !== true;
 }
 
 function toSubject({ bucket, key, versionId }: ListedVersion): Subject {
@@ -189,7 +193,9 @@ class VersionImport {
     this.isPresent &&= version?.object?.etag === object?.etag;
     if (version !== null && this.isPresent)
       return { object, isUpdated: object !== null && (await this.#updateProtection(object, version)) };
-    this.#checkWritable(state, isBlocked);
+    const cleared =
+      usesPlaceholders(this.#run) && (await clearPlaceholders(this.#run, listed, this.#previousId, state));
+    this.#checkWritable(cleared || state, isBlocked);
     await this.#write(object);
     this.isPresent = true;
     return { object, isUpdated: false };
@@ -286,26 +292,6 @@ function hasSameProtection({ protection }: SourceObject, { object }: StoredVersi
   return (
     object !== null && JSON.stringify(toProtectionHeaders(protection)) === JSON.stringify(toProtectionHeaders(object))
   );
-}
-
-type VersionAddress = Pick<ListedVersion, 'bucket' | 'key' | 'versionId'>;
-
-function addressImport({ bucket, key, versionId }: VersionAddress, subresource = 'dht-import'): Message {
-  return { path: `${bucket}/${key}`, query: { [subresource]: '', versionId } };
-}
-
-/** In a dry run, a missing bucket counts as an empty one. */
-export async function readState(
-  { target, options }: Pick<ImportRun, 'target' | 'options'>,
-  listed: VersionAddress,
-): Promise<ImportStateJson> {
-  try {
-    return importStateSchema.parse(JSON.parse((await target.send('GET', addressImport(listed))).body.toString()));
-  } catch (error) {
-    if (!(error instanceof S3ClientError)) throw new ImportError('destination: this release does not support imports');
-    if (options.dryRun === true && error.code === 'NoSuchBucket') return { version: null, current: null };
-    throw error;
-  }
 }
 
 /** Whether the key has a leading slash that its bucket in dht cannot store. */

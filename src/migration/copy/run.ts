@@ -17,7 +17,7 @@ export interface ImportOptions {
   readonly dryRun?: boolean;
   /** Does not list dht's versions, and so finds no deletions and checks each version with its own requests. */
   readonly ignoresDeletions?: boolean;
-  /** Copies the newer versions of a key even if an older one has failed, which then can no longer be added. */
+  /** Puts a placeholder in the place of a version that has failed, and copies the newer versions of its key. */
   readonly skipsFailedVersions?: boolean;
   /** Never replaces an imported null version, of which dht may have the only copy. */
   readonly keepsImported?: boolean;

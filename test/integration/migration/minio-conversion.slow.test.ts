@@ -123,7 +123,7 @@ test(
     const first = start();
     expect(await first.program.exit).toBe(1);
     expect(first.listUncarried()).toEqual([
-      expect.stringMatching(/^compressed photos\/compressed .* An older version of this key becomes the current one/),
+      expect.stringMatching(/^compressed photos\/compressed .* The key reads as deleted/),
       expect.stringMatching(/^damaged photos\/damaged .*heal it in MinIO/),
       expect.stringMatching(/^identity policy odd/),
     ]);

@@ -194,7 +194,8 @@ async function getImportUpload({ store, query }: S3Request, authz: Authorization
 }
 
 function toJson(version: Version): StoredVersionJson {
-  const identity = { origin: getImportOrigin(version) ?? 'client', modifiedMs: version.modifiedMs } as const;
+  const { id: versionId, modifiedMs } = version;
+  const identity = { versionId, origin: getImportOrigin(version) ?? 'client', modifiedMs } as const;
   if (version.kind !== 'object') return { ...identity, object: null };
   const { tags, retention, legalHold } = version.protection;
   return {

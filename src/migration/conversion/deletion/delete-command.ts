@@ -1,7 +1,8 @@
 /** Connects `dht minio-files delete` to the drives of this host. */
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Endpoint } from '../../copy/endpoint.ts';
-import { importKey, readState } from '../../copy/key-import.ts';
+import { readState } from '../../copy/import-state.ts';
+import { importKey } from '../../copy/key-import.ts';
 import { PendingChecks } from '../../copy/pending-checks.ts';
 import { ImportReport } from '../../copy/report.ts';
 import { createRun, isReportable, retry } from '../../copy/run.ts';

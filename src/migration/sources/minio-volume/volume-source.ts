@@ -8,6 +8,7 @@ import type { ListedVersion } from '../../../common/s3-client/listing.ts';
 import { MAX_HEADER_BYTES } from '../../../platform/runtime/http/http-server.ts';
 import { parseMinioQuota } from '../../copy/bucket-settings.ts';
 import { pickMetadata, toProtectionHeaders } from '../../copy/object-headers.ts';
+import { formatPlaceholderId } from '../../copy/placeholders.ts';
 import { ImportError, UnreadableVersionError } from '../../copy/run.ts';
 import type * as source from '../../copy/source.ts';
 import { isCheckedOnWrite, matchesMultipartEtag } from '../../copy/transfer.ts';
@@ -80,7 +81,9 @@ function openBucket(
         yield new VolumeHistory(name, entry, onRead, checkClock);
     },
     hasVersion: async ({ key, versionId }) =>
-      (await volume.readKey(name, key))?.versions.some((version) => version.versionId === versionId) ?? false,
+      (await volume.readKey(name, key))?.versions.some((version) =>
+        [version.versionId, formatPlaceholderId(version)].includes(versionId),
+      ) ?? false,
   };
 }
 
