@@ -4,6 +4,7 @@ import type { ConversionState } from '../../src/migration/conversion/conversion-
 import type { FileRemover } from '../../src/common/ports/file-remover.ts';
 import {
   UnreadableFileError,
+  type DirectoryEntry,
   type FileKind,
   type FileStatus,
   type ReadOnlyFile,
@@ -103,6 +104,10 @@ export class CrashingDrives implements ReadOnlyFiles, FileRemover {
       if (!(names instanceof Set)) return null;
       return new Map([...names].map((name) => [toByteString(name), toKind(this.entries.get(`${directory}/${name}`))]));
     });
+  }
+
+  async *readDirectory(root: string, directory: string): AsyncGenerator<readonly DirectoryEntry[]> {
+    yield [...((await this.list(root, directory)) ?? [])];
   }
 
   stat(root: string, path: string): Promise<FileStatus | null> {

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { encode, ExtData } from '@msgpack/msgpack';
 import {
   UnreadableFileError,
+  type DirectoryEntry,
   type FileKind,
   type FileStatus,
   type ReadOnlyFile,
@@ -34,6 +35,10 @@ export class MemoryFiles implements ReadOnlyFiles {
       const names = new Set(below.map((file) => file.slice(directory.length + 1).split('/')[0] ?? ''));
       return new Map([...names].map((name) => [toByteString(name), this.#getKind(`${directory}/${name}`) ?? 'other']));
     });
+  }
+
+  async *readDirectory(root: string, directory: string): AsyncGenerator<readonly DirectoryEntry[]> {
+    yield [...((await this.list(root, directory)) ?? [])];
   }
 
   stat(root: string, relative: string): Promise<FileStatus | null> {

@@ -9,13 +9,21 @@
  * or its drive. Other errors, such as a lack of file descriptors, say nothing about the file.
  */
 export interface ReadOnlyFiles {
+  /** Holds all names in memory, so it is not for a directory that may have keys. */
   list(root: string, path: string): Promise<ReadonlyMap<string, FileKind> | null>;
+  /**
+   * Streams the entries in small batches, in no particular order, or nothing if there is no such directory. An entry
+   * that is created or deleted meanwhile may be omitted.
+   */
+  readDirectory(root: string, path: string): AsyncIterable<readonly DirectoryEntry[]>;
   stat(root: string, path: string): Promise<FileStatus | null>;
   open(root: string, path: string): Promise<ReadOnlyFile | null>;
 }
 
 /** "other" is a symbolic link, FIFO, socket or device. */
 export type FileKind = 'file' | 'directory' | 'other';
+
+export type DirectoryEntry = readonly [name: string, kind: FileKind];
 
 export interface FileStatus {
   readonly kind: FileKind;

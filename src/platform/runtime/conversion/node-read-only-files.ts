@@ -1,8 +1,9 @@
-import { constants, type BigIntStats, type Dirent } from 'node:fs';
-import { lstat, open, readdir, realpath, type FileHandle } from 'node:fs/promises';
+import { constants, type BigIntStats, type Dir, type Dirent } from 'node:fs';
+import { lstat, open, opendir, readdir, realpath, type FileHandle } from 'node:fs/promises';
 import { getErrnoCode } from '../../../common/domain/errors/caught-errors.ts';
 import {
   UnreadableFileError,
+  type DirectoryEntry,
   type FileKind,
   type FileStatus,
   type ReadOnlyFile,
@@ -14,6 +15,7 @@ const ABSENT_CODES = ['ENOENT', 'ENOTDIR'];
 const SHORTAGE_CODES = ['EMFILE', 'ENFILE', 'ENOMEM', 'EAGAIN', 'EINTR'];
 const OPEN_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 const BLOCK_BYTES = 512;
+const BATCH_ENTRIES = 512;
 
 /** Node.js lacks openat, so directories are checked before use. A link that is planted in between is not noticed. */
 export class NodeReadOnlyFiles implements ReadOnlyFiles {
@@ -25,6 +27,26 @@ export class NodeReadOnlyFiles implements ReadOnlyFiles {
       const entries = await readdir(directory, { encoding: 'buffer', withFileTypes: true });
       return new Map(entries.map((entry) => [entry.name.toString('latin1'), getKind(entry)]));
     });
+  }
+
+  async *readDirectory(root: string, path: string): AsyncGenerator<readonly DirectoryEntry[]> {
+    // Node.js accepts this encoding, although its types do not.
+    const options = { encoding: 'buffer' as BufferEncoding, bufferSize: BATCH_ENTRIES };
+    const directory = await translateErrors(async () =>
+      opendir(toBytes(await this.#resolveDirectory(root, path)), options),
+    );
+    if (directory === null) return;
+    try {
+      for (let isEnd = false; !isEnd;) {
+        const entries = await translateErrors(() => readEntries(directory));
+        // If the file system has no entry types, Node.js calls lstat, and drops the batch if one entry has vanished.
+        if (entries === null) throw new UnreadableFileError('changed while it was listed');
+        isEnd = entries.length < BATCH_ENTRIES;
+        yield entries;
+      }
+    } finally {
+      await directory.close();
+    }
   }
 
   stat(root: string, path: string): Promise<FileStatus | null> {
@@ -67,6 +89,20 @@ export class NodeReadOnlyFiles implements ReadOnlyFiles {
   }
 }
 
+/** Uses callbacks, because a promise for each entry would cost more than the entry. */
+function readEntries(directory: Dir): Promise<readonly DirectoryEntry[]> {
+  const entries: DirectoryEntry[] = [];
+  return new Promise((resolve, reject) => {
+    const add = (error: Error | null, entry: Dirent<string | Buffer> | null): void => {
+      if (error) return reject(error);
+      if (entry === null || entries.push([entry.name.toString('latin1'), getKind(entry)]) === BATCH_ENTRIES)
+        return resolve(entries);
+      directory.read(add);
+    };
+    directory.read(add);
+  });
+}
+
 async function readFully(handle: FileHandle, offset: number, length: number): Promise<Buffer> {
   const buffer = Buffer.allocUnsafe(length);
   let filled = 0;
@@ -92,7 +128,7 @@ function isAbsent(error: unknown): boolean {
   return ABSENT_CODES.some((code) => code === getErrnoCode(error));
 }
 
-function getKind(entry: Dirent<Buffer> | BigIntStats): FileKind {
+function getKind(entry: Dirent<string | Buffer> | BigIntStats): FileKind {
   if (entry.isFile()) return 'file';
   return entry.isDirectory() ? 'directory' : 'other';
 }

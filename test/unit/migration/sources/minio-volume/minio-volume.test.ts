@@ -7,7 +7,7 @@ import { UnreadableFileError } from '../../../../../src/common/ports/read-only-f
 import { readIamExport } from '../../../../../src/migration/iam/iam-export.ts';
 import { translatePolicy } from '../../../../../src/compat/minio/admin/policy-translation.ts';
 import { readActivityTrace } from '../../../../../src/migration/sources/minio-volume/activity-trace.ts';
-import { loadCodecs } from '../../../../../src/migration/sources/minio-volume/codecs.ts';
+import { loadCodecs, toByteString } from '../../../../../src/migration/sources/minio-volume/codecs.ts';
 import {
   MinioDamageError,
   type MinioKey,
@@ -573,6 +573,14 @@ describe('on disk', () => {
   test('a path behind a dangling link is unreadable, not absent', async () => {
     fs.symlinkSync('nowhere', `${drive}/link`);
     await expect(new NodeReadOnlyFiles().list(drive, 'link/a/b')).rejects.toThrow(UnreadableFileError);
+  });
+
+  test.each([0, 512, 513])('streams a directory of %i entries', async (count) => {
+    const names = Array.from({ length: count }, (_, i) => `é${i}`);
+    fs.mkdirSync(`${drive}/many`);
+    for (const name of names) fs.writeFileSync(`${drive}/many/${name}`, '');
+    const entries = (await Array.fromAsync(new NodeReadOnlyFiles().readDirectory(drive, 'many'))).flat();
+    expect(entries.sort()).toEqual(names.map((name) => [toByteString(name), 'file']).sort());
   });
 
   test('a FIFO does not block', async () => {
