@@ -61,7 +61,9 @@ import {
   importDeleteMarker,
   importObject,
   importProtection,
+  READ_VERSION_STATE,
 } from './operations/import.ts';
+import { importBatch } from './operations/import-batch.ts';
 import { listBuckets } from './operations/list-buckets.ts';
 import { listMultipartUploads } from './operations/list-multipart-uploads.ts';
 import { listObjectVersions } from './operations/list-object-versions.ts';
@@ -149,14 +151,6 @@ const COPY_SOURCE = [
   ...READ_CONDITIONS.map((name) => `x-amz-copy-source-${name}`),
 ];
 
-const READ_VERSION_STATE = [
-  's3:GetObject',
-  's3:GetObjectVersion',
-  's3:GetObjectTagging',
-  's3:GetObjectVersionTagging',
-  's3:GetObjectRetention',
-  's3:GetObjectLegalHold',
-] as const;
 const REPLACE_PROTECTION = [
   's3:PutObjectTagging',
   's3:PutObjectVersionTagging',
@@ -528,6 +522,7 @@ export const S3_OPERATIONS: readonly S3Operation[] = [
     onImport(['s3:DeleteObject'], importDeleteMarker),
     IMPORTED_IDENTITY,
   ),
+  define('ImportBatch', 'POST /BUCKET?dht-import-batch', onResource('s3:ImportObject', importBatch), BODY_HEADERS),
   define(
     'DeleteImportedVersion',
     'DELETE /BUCKET/KEY?dht-import',

@@ -76,7 +76,7 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
       checksOnly ? clock : null,
     ),
     options: {
-      ...{ concurrency: CONCURRENCY, lifecycle: true, skipsFailedVersions: true },
+      ...{ concurrency: CONCURRENCY, lifecycle: true, skipsFailedVersions: true, usesBatches: true },
       ...(deletesOthers && !reclaim ? { delete: true } : { ignoresDeletions: true }),
       ...(reclaim && { verifyData: true, keepsImported: true, waitsForSpace: true }),
     },

@@ -10,7 +10,7 @@ import {
   readSetting,
   reportUnportableSettings,
 } from './bucket-settings.ts';
-import { pairKeys } from './comparison.ts';
+import { pairKeys, type KeyPair } from './comparison.ts';
 import { importKey } from './key-import.ts';
 import { createStateExtension } from './listing-details.ts';
 import { listVersions } from './listing.ts';
@@ -26,6 +26,7 @@ import {
 } from './run.ts';
 import type { SourceBucket } from './source.ts';
 import { abortUpload } from './transfer.ts';
+import { VersionBatches, weighKey } from './version-batches.ts';
 
 /** Applied after the objects. Default encryption would encrypt versions that are not encrypted in the source. */
 const LATE_SETTINGS = ['tagging', 'cors', 'website', 'encryption', 'ownershipControls'];
@@ -107,11 +108,14 @@ async function importObjects(run: ImportRun, bucket: SourceBucket): Promise<bool
   if (!isNewBucket) await checks.load();
   const target = { ...run, endpoint: run.target, extension: createStateExtension(run.target) };
   const stored = isNewBucket || options.ignoresDeletions === true ? [] : listVersions(target, name);
-  await forEach(run, measureListing(run, pairKeys(bucket.listHistories(), stored)), (pair) => {
+  const batches = options.usesBatches === true && options.dryRun !== true ? new VersionBatches(run, name) : null;
+  const visit = (pair: KeyPair): Promise<void> => {
     report.position = `${name}/${pair.key}`;
-    const work = (): Promise<void> => importKey({ run, bucket, checks }, pair);
+    const work = (): Promise<void> => importKey({ run, bucket, checks, batches }, pair);
     return pair.history === null ? work() : (run.wrapKey?.(name, pair.history, work) ?? work());
-  });
+  };
+  const weigh = ({ history }: KeyPair): number => (batches === null ? 1 : weighKey(history?.bytes ?? Infinity));
+  await forEach(run, measureListing(run, pairKeys(bucket.listHistories(), stored)), visit, weigh);
   report.position = name;
   // dht refuses to abort the uploads of clients this way.
   if (options.dryRun !== true)
@@ -175,22 +179,34 @@ async function* measureListing<T>({ clock, report }: ImportRun, items: AsyncIter
   }
 }
 
-/** Visits items concurrently. After an error, it waits for the visits in flight and starts no more. */
+/**
+ * Visits items concurrently. After an error, it waits for the visits in flight and starts no more.
+ *
+ * @param weigh - Returns how much of `concurrency` a visit takes.
+ */
 export async function forEach<T>(
   { options }: ImportRun,
   iterator: AsyncIterator<T> | Iterator<T>,
   visit: (item: T) => Promise<unknown>,
+  weigh: (item: T) => number = () => 1,
 ): Promise<void> {
   const errors: unknown[] = [];
-  const work = async (): Promise<void> => {
-    while (errors.length === 0) {
-      const step = await iterator.next();
-      if (step.done === true) return;
-      await visit(step.value);
-    }
+  let load = 0;
+  let onVisited: (() => void) | undefined;
+  const start = async (item: T, weight: number): Promise<void> => {
+    load += weight;
+    await Promise.try(visit, item).catch((error: unknown) => errors.push(error));
+    load -= weight;
+    onVisited?.();
   };
-  await Promise.all(
-    Array.from({ length: options.concurrency }, () => work().catch((error: unknown) => errors.push(error))),
-  );
+  const waitForVisit = (): Promise<void> => new Promise((resolve) => (onVisited = resolve));
+  try {
+    for (let step = await iterator.next(); step.done !== true && errors.length === 0; step = await iterator.next()) {
+      void start(step.value, weigh(step.value));
+      while (load >= options.concurrency) await waitForVisit();
+    }
+  } finally {
+    while (load > 0) await waitForVisit();
+  }
   if (errors.length > 0) throw errors[0];
 }

@@ -1,5 +1,7 @@
 /** Brings one key up to date. It keeps no state: each step starts from what dht has, and so can be repeated. */
+import { hash } from 'node:crypto';
 import type { ImportStateJson, StoredVersionJson } from '../../common/domain/http/import-state.ts';
+import type { HttpResponse } from '../../common/ports/http-client.ts';
 import type { ListedVersion } from '../../common/s3-client/listing.ts';
 import type { Fields } from '../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../common/s3-client/s3-error.ts';
@@ -20,7 +22,9 @@ import {
   digestDownload,
   hasSameData,
   isCheckedOnWrite,
+  loadObject,
 } from './transfer.ts';
+import { MAX_BATCHED_VERSION_BYTES, type VersionBatches } from './version-batches.ts';
 
 const SLASH_OMISSION = 'the bucket in dht drops leading slashes; copy the object under a key without one';
 const REWRITE_HINT = '; if the source rewrote this version, see docs/guides/migrate.md#repeated-runs';
@@ -29,6 +33,7 @@ export interface BucketRun {
   readonly run: ImportRun;
   readonly bucket: SourceBucket;
   readonly checks: PendingChecks;
+  readonly batches?: VersionBatches | null;
 }
 
 /** Copies what the source has added or changed, and then handles the versions that only dht lists. */
@@ -107,11 +112,11 @@ class KeyImport {
   }
 
   async #importVersion(listed: SourceVersion, stored: DetailedVersion | undefined): Promise<void> {
-    const { run, checks } = this.#scope;
+    const { run, checks, batches = null } = this.#scope;
     const isStored = stored !== undefined;
     const version = new VersionImport(run, listed, this.#previousId, stored);
     const isImported = await attemptStep(run, toSubject(listed), () =>
-      version.run(this.#isBlocked, checks.needsData(listed.key)),
+      version.run(this.#isBlocked, checks.needsData(listed.key), batches),
     );
     this.#isComplete &&= isImported;
     if (version.hasOmission || (!isImported && (version.isPresent || isStored)))
@@ -143,6 +148,12 @@ function toSubject({ bucket, key, versionId }: ListedVersion): Subject {
   return { bucket, key, versionId };
 }
 
+interface Outcome {
+  /** Null for a delete marker. */
+  readonly object: SourceObject | null;
+  readonly isUpdated: boolean;
+}
+
 class VersionImport {
   /** dht has the version, although its tags or lock may be out of date. */
   isPresent = false;
@@ -167,23 +178,56 @@ class VersionImport {
     this.#previousId = previousId;
   }
 
-  async run(isBlocked: boolean, verifiesData: boolean): Promise<void> {
+  async run(isBlocked: boolean, verifiesData: boolean, batches: VersionBatches | null): Promise<void> {
     const run = this.#run;
-    const { object, isUpdated } = await retry(run, () => this.#synchronize(isBlocked)).catch((error: unknown) => {
+    const isBatched = batches !== null && !isBlocked && this.#listed.size <= MAX_BATCHED_VERSION_BYTES;
+    const { object, isUpdated } =
+      (isBatched ? await this.#tryBatch(batches).catch(ignoreReportable) : null) ??
+      (await this.#runStepwise(isBlocked, verifiesData || isBatched));
+    if (object !== null) this.hasOmission = await reportUnportableAttributes(run, toSubject(object), object);
+    run.report.totals[this.#hasWritten ? 'copied' : isUpdated ? 'updated' : 'unchanged']++;
+  }
+
+  /** Returns null unless dht then has exactly this version. The single requests find out why, and what to do. */
+  async #tryBatch(batches: VersionBatches): Promise<Outcome | null> {
+    const { key, versionId, modifiedMs } = this.#listed;
+    const object = await this.#listed.read();
+    if (object !== null && !isCheckedOnWrite(object)) return null;
+    const identity = this.#buildIdentity();
+    const { headers, data } = object
+      ? await loadObject(this.#run, object, identity)
+      : { headers: identity, data: null };
+    const result = await batches.add({ key, versionId, headers, data: data?.toString('base64') ?? null });
+    this.#hasWritten = result?.isAdded === true;
+    if (this.#hasWritten) this.#run.report.totals.bytes += data?.length ?? 0;
+    const stored = result?.stored;
+    if (stored?.version.origin !== 'imported' || stored.version.modifiedMs !== modifiedMs) return null;
+    this.isPresent =
+      object === null || data === null
+        ? stored.version.object === null
+        : stored.sha256 === hash('sha256', data) &&
+          hasSameProtection(object, stored.version) &&
+          findDifferences(object, new Map(Object.entries(stored.headers)), false).length === 0;
+    return this.isPresent ? { object, isUpdated: false } : null;
+  }
+
+  async #runStepwise(isBlocked: boolean, verifiesData: boolean): Promise<Outcome> {
+    const run = this.#run;
+    const outcome = await retry(run, () => this.#synchronize(isBlocked)).catch((error: unknown) => {
       this.isUnreadable = error instanceof UnreadableVersionError;
       throw error;
     });
+    const { object } = outcome;
     if (object !== null && !(this.#hasWritten && run.options.dryRun === true))
       await this.#verify(object, verifiesData).catch((error: unknown) => {
         if (this.isPresent) run.unverifiedBuckets.add(object.bucket);
         throw error;
       });
     if (object !== null && this.#pendingId !== null) await abortUpload(run, addressCopy(object).path, this.#pendingId);
-    if (object !== null) this.hasOmission = await reportUnportableAttributes(run, toSubject(object), object);
-    run.report.totals[this.#hasWritten ? 'copied' : isUpdated ? 'updated' : 'unchanged']++;
+    return outcome;
   }
 
-  async #synchronize(isBlocked: boolean): Promise<{ object: SourceObject | null; isUpdated: boolean }> {
+  async #synchronize(isBlocked: boolean): Promise<Outcome> {
     const listed = this.#listed;
     const state = await readState(this.#run, listed);
     const { version } = state;
@@ -225,14 +269,18 @@ class VersionImport {
       run.report.totals.bytes += object?.size ?? 0;
       return;
     }
-    const headers: Fields = {
-      'x-amz-dht-last-modified': new Date(listed.modifiedMs).toISOString(),
-      ...(this.#previousId !== null && { 'x-amz-dht-previous-version-id': this.#previousId }),
-    };
+    const headers = this.#buildIdentity();
     if (object !== null && !isCheckedOnWrite(object))
       this.#pendingId ??= await createUpload(run, addressCopy(object).path);
     if (object === null) await run.target.send('POST', { ...addressImport(listed), headers });
     else this.#digests = await copyData(run, object, headers);
+  }
+
+  #buildIdentity(): Fields {
+    return {
+      'x-amz-dht-last-modified': new Date(this.#listed.modifiedMs).toISOString(),
+      ...(this.#previousId !== null && { 'x-amz-dht-previous-version-id': this.#previousId }),
+    };
   }
 
   async #updateProtection(object: SourceObject, stored: StoredVersionJson): Promise<boolean> {
@@ -253,10 +301,8 @@ class VersionImport {
   async #verify(object: SourceObject, verifiesData: boolean): Promise<void> {
     const run = this.#run;
     const { headers } = await retry(run, () => run.target.send('HEAD', addressCopy(object)));
-    const differences = findMetadataDifferences(object.headers, headers, this.#isMetadataChanged && !this.#hasWritten);
+    const differences = findDifferences(object, headers, this.#isMetadataChanged && !this.#hasWritten);
     if (headers.get('content-length') !== String(object.size)) differences.push('size');
-    if (headers.get('etag') !== `"${object.etag}"`) differences.push('ETag');
-    if (isEncrypted(object.headers) && !isEncrypted(headers)) differences.push('encryption');
     if (this.#hasWritten) {
       const { version } = await retry(run, () => readState(run, object));
       if (version?.modifiedMs !== object.modifiedMs) differences.push('time');
@@ -286,6 +332,19 @@ class VersionImport {
     this.isPresent = this.isSuperseded = false;
     return true;
   }
+}
+
+/** Names what differs between a version and the response headers of its copy. @see findMetadataDifferences */
+function findDifferences(object: SourceObject, headers: HttpResponse['headers'], isStrict: boolean): string[] {
+  const differences = findMetadataDifferences(object.headers, headers, isStrict);
+  if (headers.get('etag') !== `"${object.etag}"`) differences.push('ETag');
+  if (isEncrypted(object.headers) && !isEncrypted(headers)) differences.push('encryption');
+  return differences;
+}
+
+function ignoreReportable(error: unknown): null {
+  if (isReportable(error)) return null;
+  throw error;
 }
 
 function hasSameProtection({ protection }: SourceObject, { object }: StoredVersionJson): boolean {

@@ -23,6 +23,8 @@ export interface ImportOptions {
   readonly keepsImported?: boolean;
   /** Repeats a write that dht has no space for, because it may be about to free some. */
   readonly waitsForSpace?: boolean;
+  /** Tries ImportBatch first for each small version. Its data is then read even if dht already has it. */
+  readonly usesBatches?: boolean;
 }
 
 export interface KeyResult {

@@ -39,6 +39,8 @@ export interface SourceBucket {
 
 export interface KeyHistory {
   readonly key: string;
+  /** The size of all versions, if it is known before they are read. */
+  readonly bytes?: number;
   /** Yields the versions and delete markers. */
   readOldestFirst(): AsyncIterable<SourceVersion> | Iterable<SourceVersion>;
 }

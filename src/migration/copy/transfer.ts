@@ -51,6 +51,22 @@ export async function copyData(run: ImportRun, object: SourceObject, identity: F
   return [(await pipe(run, object, { path, ...message })).sha256];
 }
 
+/** Reads a version that `isCheckedOnWrite` into memory, with the headers of its ImportObject request. */
+export async function loadObject(
+  run: ImportRun,
+  object: SourceObject,
+  identity: Fields,
+): Promise<{ readonly headers: Fields; readonly data: Buffer }> {
+  const headers = await buildObjectHeaders(run, object);
+  const { body } = await object.open();
+  const chunks: Buffer[] = [];
+  for (let chunk = await body.next(); chunk !== null; chunk = await body.next()) chunks.push(chunk);
+  return {
+    headers: { ...headers, ...identity, 'x-amz-dht-etag': object.etag, ...pickDigests(object) },
+    data: chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks),
+  };
+}
+
 /** Addresses the version in dht, with the SSE-C key if it needs one. */
 export function addressCopy({
   bucket,

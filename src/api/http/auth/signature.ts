@@ -489,7 +489,8 @@ const V2_SUBRESOURCES: ReadonlySet<string> = new Set(
     'policyStatus publicAccessBlock renameObject replication requestPayment response-cache-control ' +
     'response-content-disposition response-content-encoding response-content-language response-content-type ' +
     'response-expires restore retention select select-type session tagging torrent uploadId uploads versionId ' +
-    'versioning versions website events dht-import dht-import-protection dht-import-upload dht-import-uploads'
+    'versioning versions website events dht-import dht-import-batch dht-import-protection dht-import-upload ' +
+    'dht-import-uploads'
   ).split(' '),
 );
 

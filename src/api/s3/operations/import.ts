@@ -8,6 +8,7 @@ import { ModelError } from '../../../common/domain/errors/model-error.ts';
 import { readWriteTime } from '../../../model/transaction/write-time.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
+import type { NewObject } from '../../../model/objects/objects.ts';
 import {
   getImportOrigin,
   NO_PROTECTION,
@@ -45,6 +46,16 @@ const ETAG_HEADER = 'x-amz-dht-etag';
 /** The clock skew that Signature Version 4 tolerates. */
 const MAX_FUTURE_MS = 15 * 60_000;
 
+/** The actions that reveal what GetImportState does. */
+export const READ_VERSION_STATE = [
+  's3:GetObject',
+  's3:GetObjectVersion',
+  's3:GetObjectTagging',
+  's3:GetObjectVersionTagging',
+  's3:GetObjectRetention',
+  's3:GetObjectLegalHold',
+] as const;
+
 const IS_UNEDITED: Precondition = {
   id: 'unedited',
   holds(version) {
@@ -63,16 +74,26 @@ export async function getImportState(request: S3Request, authz: Authorization): 
 }
 
 export async function importObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const imported = { ...parseIdentity(request, bucket), etag: parseEtag(request) };
-  const object = { ...(await parseObjectHeaders(request, authz, bucket)), encryption: parseEncryptionRequest(request) };
-  checkSkippedRetention(request, bucket, object.protection);
-  const { isClientWaiting } = request.context;
+  const object = await parseImportedObject(request, authz, bucket);
   const result = await withUploadBody(request, MAX_PUT_BYTES, parseExpectedChecksum(request, null), (body) =>
-    writeOnce(request, authz, imported, (precondition) =>
-      request.store.objects.put(authz, { ...object, body, imported, precondition, isClientWaiting }),
+    writeOnce(request, authz, object.imported, (precondition) =>
+      request.store.objects.put(authz, { ...object, body, precondition }),
     ),
   );
-  if (result !== null) request.respond(200, ['x-amz-version-id', imported.versionId]);
+  if (result !== null) request.respond(200, ['x-amz-version-id', object.imported.versionId]);
+}
+
+/** Validates and authorizes the headers of ImportObject. @throws S3Error */
+export async function parseImportedObject(
+  request: S3Request,
+  authz: Authorization,
+  bucket: Bucket,
+): Promise<NewObject & { readonly imported: ImportedIdentity & { readonly etag: string } }> {
+  const imported = { ...parseIdentity(request, bucket), etag: parseEtag(request) };
+  const { metadata, protection } = await parseObjectHeaders(request, authz, bucket);
+  const encryption = parseEncryptionRequest(request);
+  checkSkippedRetention(request, bucket, protection);
+  return { metadata, protection, encryption, imported, isClientWaiting: request.context.isClientWaiting };
 }
 
 export async function importDeleteMarker(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
@@ -193,7 +214,7 @@ async function getImportUpload({ store, query }: S3Request, authz: Authorization
   return upload;
 }
 
-function toJson(version: Version): StoredVersionJson {
+export function toJson(version: Version): StoredVersionJson {
   const { id: versionId, modifiedMs } = version;
   const identity = { versionId, origin: getImportOrigin(version) ?? 'client', modifiedMs } as const;
   if (version.kind !== 'object') return { ...identity, object: null };
@@ -211,7 +232,7 @@ function requireVersionId(request: S3Request): string {
 }
 
 /** @throws S3Error InvalidArgument, or AccessDenied if the version could replace one that must not be deleted. */
-function parseIdentity(request: S3Request, bucket: Bucket): ImportedIdentity {
+export function parseIdentity(request: S3Request, bucket: Bucket): ImportedIdentity {
   const versionId = requireVersionId(request);
   // With versioning enabled, an ordinary write never destroys the null version.
   if (versionId === NULL_VERSION_ID && bucket.versioning === 'enabled')

@@ -11,7 +11,7 @@ export const PLACEHOLDER_ID_PREFIX = 'not-converted-';
 /** MinIO does not list Expires. */
 const LISTED_HEADER = /^(?:content-(?:type|encoding|disposition|language)|cache-control)$/;
 
-const storedVersionSchema = z.object({
+export const storedVersionSchema = z.object({
   /** Absent up to release 0.5.0. */
   versionId: z.string().exactOptional(),
   /** `edited`: imported, and then given other tags, another ACL or another lock by a client. */

@@ -106,6 +106,10 @@ export class VolumeHistory implements source.KeyHistory {
     return this.entry.key;
   }
 
+  get bytes(): number {
+    return this.entry.versions.reduce((sum, { size }) => sum + size, 0);
+  }
+
   *readOldestFirst(): Generator<source.SourceVersion> {
     const { key, versions, problem } = this.entry;
     if (problem !== null) throw new ImportError(problem.reason);

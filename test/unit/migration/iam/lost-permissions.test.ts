@@ -47,7 +47,12 @@ const SECONDARY_CHECKS: Readonly<Record<string, Readonly<Record<string, string>>
   },
   'delete-object.ts': { 'sending x-amz-bypass': 'BypassGovernanceRetention' },
   'delete-objects.ts': { [NO_LOSS]: 'DeleteObject', 'deleting by version ID': 'DeleteObjectVersion' },
-  'import.ts': { [NO_LOSS]: 'PutObjectLegalHold PutObjectRetention DeleteObjectVersion' },
+  'import-batch.ts': { [NO_LOSS]: 'ImportObject PutObject DeleteObject' },
+  'import.ts': {
+    [NO_LOSS]:
+      'PutObjectLegalHold PutObjectRetention DeleteObjectVersion GetObject GetObjectVersion GetObjectTagging ' +
+      'GetObjectVersionTagging GetObjectRetention GetObjectLegalHold',
+  },
   'listen-bucket-notification.ts': { 'watching a bucket': 'ListBucket' },
   'listing-request.ts': {
     [NO_LOSS]:
