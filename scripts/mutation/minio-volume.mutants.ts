@@ -19,7 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['returns a corrupt block', '!frame.subarray(0, HASH_BYTES).equals(codecs.hashShard(chunk))', 'false'],
   ]),
   ...createMutants(`${DIRECTORY}/version-quorum.ts`, TESTS, [
-    ['takes an ambiguous version for a leftover', 'denials > set.size / 2', 'denials >= set.size / 2'],
+    ['takes an ambiguous version for a leftover', 'denials > size / 2', 'denials >= size / 2'],
     ['breaks a tie between drives', '&& rival === undefined', ''],
   ]),
   ...createMutants(`${DIRECTORY}/key-files.ts`, TESTS, [

@@ -25,12 +25,12 @@ export interface MinioFilesRequest {
 
 /**
  * - `not-converted`: a version is in the accepted list.
- * - `changed`: MinIO's later changes were ignored or the cluster was salvaged, and dht lacks some version now.
- * - `leftover`: too few drives have the key for MinIO to serve it, so it was not converted.
+ * - `unverified`: dht lacks a version or has another, and it is not certain that a client has deleted or changed it.
+ * - `damaged`: no xl.meta of the key says which versions it has.
  * - `unreadable`: dht has a version of the key, but reading it has failed.
  * - `undeletable`: the key is converted, but some of its files are unreadable or cannot be deleted.
  */
-export type KeptReason = 'not-converted' | 'changed' | 'leftover' | 'unreadable' | 'undeletable';
+export type KeptReason = 'not-converted' | 'unverified' | 'damaged' | 'unreadable' | 'undeletable';
 
 export interface MinioFilesReport {
   readonly isDryRun: boolean;
@@ -61,8 +61,8 @@ export function findRisk(
   if (keyOutage !== undefined) return keyOutage.summary;
   const unchecked = ring.hosts.flatMap(({ drives }) => drives).find((drive) => drive.inventoryProgress !== undefined);
   if (unchecked !== undefined) return `${unchecked.name} is still checking for missing files after its start.`;
-  // This command is the remedy for a full drive.
+  // This command is the remedy for a full drive. With "node-down", all data is still available.
   const isHarmless = ({ code }: RingJson['causes'][number]): boolean =>
-    code === 'node-full' || code === 'writes-rejected' || code === 'dependency-unavailable';
+    ['node-full', 'writes-rejected', 'dependency-unavailable', 'node-down'].includes(code);
   return ring.isSafe || (ring.causes.length > 0 && ring.causes.every(isHarmless)) ? null : ring.safety;
 }

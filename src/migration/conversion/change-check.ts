@@ -1,24 +1,21 @@
 /** Keeps a converted cluster from serving if MinIO has changed its own files. Source: docs/internals/conversion.md. */
-import { isDeepStrictEqual } from 'node:util';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
-import { decideChange, hasMinioRun, type DriveFinding, type Observation } from './conversion-rules.ts';
+import { scanForChanges } from './change-scan.ts';
+import { decideChange, type DriveFinding, type Observation } from './conversion-rules.ts';
 import { selectState, type ConversionState } from './conversion-state.ts';
+import { indexUncarried } from './deletion/reclaim.ts';
 import type { MinioHost } from './minio-host.ts';
+import { readRecordedList } from './uncarried-list.ts';
 
 const TRACE_POLL_MS = 1_000;
 const RETRY_MS = 30_000;
-/** A scan in the background pauses this many times as long as it works. */
-const PAUSE_FACTOR = 9;
-const WORK_SLICE_MS = 50;
 
 export class ChangeCheck {
   readonly #host: MinioHost;
   readonly #scope: TaskScope;
   #state: ConversionState;
-  /** Whether the scan leaves most of the time to clients. */
-  #isThrottled = false;
 
   constructor(host: MinioHost, scope: TaskScope, state: ConversionState) {
     this.#host = host;
@@ -30,8 +27,14 @@ export class ChangeCheck {
     return this.#state;
   }
 
-  async hasMinioRun(): Promise<boolean> {
-    return hasMinioRun(this.#state, await this.#host.readTraces());
+  /** Whether MinIO has run, or its files lie beside a cluster that has no record of them. */
+  async needsScan(): Promise<boolean> {
+    if (this.#isUnrecorded) return (await this.#host.readTraces()).length > 0;
+    return await this.#host.hasMinioRun(this.#state.traces);
+  }
+
+  get #isUnrecorded(): boolean {
+    return this.#state.fingerprint.identities === '' && !this.#state.hasDiverged;
   }
 
   /** Makes sure that no drive is left with a state that would resume the copy over what clients have written. */
@@ -44,76 +47,69 @@ export class ChangeCheck {
 
   /** Scans the volume, and records the result. @throws DhtError DHT_ERR_MINIO_VOLUME if dht must not serve. */
   async run(): Promise<void> {
-    const { files } = this.#host;
+    const { files, setup, log } = this.#host;
     do {
       const before = this.#selectState(await files.inspect());
-      const seen = await this.#observe(before);
-      const lock = await files.lock();
-      try {
-        const drives = await files.inspect();
-        const stored = this.#selectState(drives);
-        if (lock !== null && stored.generation === before.generation) return await this.#record(drives, stored, seen);
-      } finally {
-        await lock?.release();
-      }
-      // `dht minio-files delete` has disturbed the scan. It has made its own, and stops if MinIO runs.
-      if (!seen.hasMinioRun) return;
+      const seen = { traces: await this.#host.readTraces(), contents: await this.#readContents(before) };
+      const isRecorded = await this.#update(before, () => {
+        const decision = decideChange(before, seen, setup.settings.minioAccept);
+        if (decision.kind === 'refuse') rejectConversion(decision.message);
+        if (decision.warning !== null) log.warn('MinIO has run since the conversion', { detail: decision.warning });
+        return decision.state;
+      });
+      if (isRecorded) return;
+      // `dht minio-files delete` has disturbed the scan, and stops because MinIO has run.
       await this.#scope.wait(TRACE_POLL_MS);
-    } while (!this.#scope.isStopped);
+    } while (!this.#scope.isStopped && (await this.needsScan()));
+  }
+
+  /** Scans whenever MinIO runs. Rejects if dht must stop serving. */
+  async watch(): Promise<void> {
+    const { log } = this.#host;
+    await this.#refreshState().catch((error: unknown) =>
+      log.warn('Cannot update the record of the conversion', { detail: String(error) }),
+    );
+    while (!this.#scope.isStopped) {
+      await this.#scope.wait(TRACE_POLL_MS);
+      if (this.#scope.isStopped || !(await this.needsScan())) continue;
+      log.warn('MinIO is using this volume; checking whether its data has changed');
+      await this.run().catch(async (error: unknown) => {
+        if (error instanceof DhtError) throw error;
+        // For example, clients may have used up the file descriptors.
+        log.warn("Cannot check MinIO's files; retrying", { detail: String(error) });
+        await this.#scope.wait(RETRY_MS);
+      });
+    }
+  }
+
+  /** Gives new drives a copy of the state, and takes files that were deleted by hand out of the status. */
+  async #refreshState(): Promise<void> {
+    if (this.#isUnrecorded) return;
+    const drives = await this.#host.files.inspect();
+    const stored = this.#selectState(drives);
+    const areFilesGone = drives.every(({ failure, hasMinioFiles }) => failure === null && !hasMinioFiles);
+    const minioBytes = areFilesGone ? 0 : stored.minioBytes;
+    const isCurrent = ({ hasNode, state }: DriveFinding): boolean =>
+      !hasNode || (state !== 'corrupt' && state?.generation === stored.generation);
+    if (minioBytes !== stored.minioBytes || !drives.every(isCurrent))
+      await this.#update(stored, () => ({ ...stored, minioBytes }));
+  }
+
+  /** Returns false, and does not call `compute`, if another process is writing the state or has since `before`. */
+  async #update(before: ConversionState, compute: () => ConversionState): Promise<boolean> {
+    const { files } = this.#host;
+    const lock = await files.lock();
+    try {
+      if (lock === null || this.#selectState(await files.inspect()).generation !== before.generation) return false;
+      this.#state = await files.write(compute(), []);
+      return true;
+    } finally {
+      await lock?.release();
+    }
   }
 
   #selectState(drives: readonly DriveFinding[]): ConversionState {
     return selectState([this.#state, ...drives.map(({ state }) => state)]) ?? this.#state;
-  }
-
-  async #record(drives: readonly DriveFinding[], stored: ConversionState, seen: Observation): Promise<void> {
-    const { setup, files, log } = this.#host;
-    const decision = decideChange(stored, seen, setup.settings.minioAccept);
-    if (decision.kind === 'refuse') {
-      // Otherwise the next start would serve while it scans.
-      if (this.#isThrottled && !seen.hasMinioRun) await files.write({ ...stored, traces: [] }, []);
-      rejectConversion(decision.message);
-    }
-    if (decision.warning !== null)
-      log.warn("MinIO's files differ from what was converted", { detail: decision.warning });
-    const isCurrent = ({ hasNode, state }: DriveFinding): boolean =>
-      !hasNode || isDeepStrictEqual(state, decision.state);
-    const isUnrecorded = decision.state.fingerprint.identities === '' && !decision.state.hasDiverged;
-    this.#state = isUnrecorded || drives.every(isCurrent) ? decision.state : await files.write(decision.state, []);
-  }
-
-  /** Scans again whenever MinIO runs, also while `first` is still running. Rejects if dht must stop serving. */
-  async watch(first: Promise<void>): Promise<void> {
-    const { log } = this.#host;
-    let isSuspect = false;
-    this.#isThrottled = true;
-    this.#scope.every(TRACE_POLL_MS, 'minio-trace', async () => {
-      const wasSuspect = isSuspect;
-      isSuspect = await this.hasMinioRun();
-      this.#isThrottled = !isSuspect;
-      if (isSuspect && !wasSuspect) log.warn('MinIO is using this volume; checking whether its data has changed');
-    });
-    for (let scanning = first; ; scanning = this.run()) {
-      // For example, clients may have used up the file descriptors.
-      const failure = await scanning.catch((error: unknown) => {
-        if (error instanceof DhtError) throw error;
-        return String(error);
-      });
-      if (failure !== undefined) log.warn("Cannot check MinIO's files; retrying", { detail: failure });
-      await this.#scope.wait(failure === undefined ? TRACE_POLL_MS : RETRY_MS);
-      if (!(await this.#scope.waitUntil(() => isSuspect || failure !== undefined, TRACE_POLL_MS))) return;
-    }
-  }
-
-  async #observe(state: ConversionState): Promise<Observation> {
-    const host = this.#host;
-    const traces = await host.readTraces();
-    if (traces.length === 0) return { traces, hasMinioRun: false, contents: '' };
-    const contents = await this.#readContents(state);
-    const after = await host.readTraces();
-    // The files may have been deleted during the scan.
-    if (after.length === 0) return { traces: after, hasMinioRun: false, contents: '' };
-    return { traces, hasMinioRun: hasMinioRun(this.#state, [...traces, ...after]), contents };
   }
 
   /** Retries a scan that has failed without the stalled drives, because that says nothing about MinIO's files. */
@@ -131,19 +127,19 @@ export class ChangeCheck {
   }
 
   async #scan(state: ConversionState): Promise<Observation['contents']> {
-    const { clock, progress } = this.#host;
-    let sliceStartMs = clock.monotonicNow();
+    const host = this.#host;
+    const { files, progress } = host;
     progress.begin('checking');
-    const { fingerprint, minioBytes } = await this.#host.scan(
-      await this.#host.openVolume(),
-      state,
-      async ({ versions }) => {
-        progress.add(versions.length, 0);
-        if (!this.#isThrottled || clock.monotonicNow() - sliceStartMs < WORK_SLICE_MS) return;
-        await this.#scope.wait(PAUSE_FACTOR * WORK_SLICE_MS);
-        sliceStartMs = clock.monotonicNow();
-      },
+    const listed = await indexUncarried(readRecordedList(files.responsiveDataDirectories, state.uncarried)).catch(
+      () => null,
     );
-    return { fingerprint, minioBytes };
+    return await scanForChanges(
+      {
+        volume: await host.openVolume(),
+        scan: (volume) => host.scan(volume, state, ({ versions }) => progress.add(versions.length, 0)),
+        isListed: (bucket, key) => listed?.has(bucket, key) ?? false,
+      },
+      state,
+    );
   }
 }

@@ -1,13 +1,7 @@
 /** Decides whether to convert, resume, serve or refuse. Does no I/O. Source: docs/internals/conversion.md. */
 import { createState, selectState, type ConversionState, type UncarriedSummary } from './conversion-state.ts';
-import {
-  compareBuckets,
-  computeShortDigest,
-  EMPTY_SUM,
-  isSameFingerprint,
-  type BucketChange,
-  type Fingerprint,
-} from './fingerprint.ts';
+import { compareBuckets, computeShortDigest, EMPTY_SUM, isSameFingerprint, type Fingerprint } from './fingerprint.ts';
+import { getConvertedUntil } from './run-evidence.ts';
 
 export interface DriveFinding {
   readonly directory: string;
@@ -26,7 +20,7 @@ export interface Refusal {
 export type StartDecision =
   /** No client has used the cluster, if there is one. */
   | { readonly kind: 'convert'; readonly state: ConversionState | null }
-  /** Serve, unless MinIO's files differ from the state. */
+  /** Serve, unless MinIO has run and changed its files. */
   | { readonly kind: 'check'; readonly state: ConversionState }
   | Refusal;
 
@@ -47,7 +41,8 @@ export function decideStart(drives: readonly DriveFinding[], accepted: string | 
     );
   if (!hasNode && failed === undefined && (state?.phase === 'converted' || isRecordLost))
     return refuse(
-      `.dht records a conversion from MinIO, but holds no data. Restore it, or ${MOVE_ASIDE} to start anew`,
+      '.dht records a conversion from MinIO, but holds no data. Restore it. Or, to start anew without what clients ' +
+        `wrote to dht, ${MOVE_ASIDE}`,
     );
   if (state?.phase === 'converted') return { kind: 'check', state };
   // Such a state matches no files of MinIO, so the check asks the operator.
@@ -117,46 +112,41 @@ export function isListAccepted({ digest }: UncarriedSummary, accepted: string | 
   return digest === accepted;
 }
 
-/** What MinIO's files hold now. */
+export interface Contents {
+  readonly fingerprint: Fingerprint;
+  readonly minioBytes: number;
+  /** Whether some digests are the recorded ones, because their files are damaged or on a lost drive. */
+  readonly isPartial: boolean;
+}
+
+/** What MinIO's files hold after MinIO has run. */
 export interface Observation {
-  /** From before the scan. Empty if no drive has MinIO's files. */
+  /** From before the scan. */
   readonly traces: readonly string[];
-  /** Whether a trace from before or after the scan is not in the state. */
-  readonly hasMinioRun: boolean;
   /** A string says why the files cannot be read. */
-  readonly contents: { readonly fingerprint: Fingerprint; readonly minioBytes: number } | string;
+  readonly contents: Contents | string;
 }
 
 export type ChangeDecision =
   { readonly kind: 'serve'; readonly state: ConversionState; readonly warning: string | null } | Refusal;
 
-/** A lost drive takes its trace with it, which does not mean that MinIO has run. */
-export function hasMinioRun(state: ConversionState, traces: readonly string[]): boolean {
-  return traces.some((trace) => !state.traces.includes(trace));
-}
-
-/** Decides whether a converted cluster may serve beside MinIO's files, and returns the state to record if so. */
+/** Decides whether a converted cluster may serve although MinIO has run, and returns the state to record if so. */
 export function decideChange(state: ConversionState, seen: Observation, accepted: string | null): ChangeDecision {
   const { traces, contents } = seen;
-  const serve = (fields: Partial<ConversionState>, warning: string | null = null): ChangeDecision => ({
+  const isReadable = typeof contents !== 'string';
+  const { fingerprint, minioBytes } = isReadable ? contents : state;
+  const checked = { ...state, fingerprint, minioBytes, traces, convertedUntilMs: getConvertedUntil(state) };
+  const diverge = (warning: string): ChangeDecision => ({
     kind: 'serve',
-    state: { ...state, ...fields },
+    state: { ...checked, hasDiverged: true },
     warning,
   });
-  // The fingerprint stays, in case the files come back.
-  if (traces.length === 0) return serve({ minioBytes: 0 });
-  const isReadable = typeof contents !== 'string';
-  if (isReadable && isSameFingerprint(state.fingerprint, contents.fingerprint))
-    return serve({ ...contents, traces: seen.hasMinioRun ? traces : state.traces });
-  if (!seen.hasMinioRun) {
-    if (!isReadable || traces.length < state.traces.length)
-      return serve({}, `MinIO has not run since, but its files are incomplete${isReadable ? '' : `: ${contents}`}`);
-    if (hasOnlyDirectoryChanges(state.fingerprint, contents.fingerprint))
-      return serve(contents, "bucket directories were deleted or created by hand; dht's data is not affected");
-  }
-  const digest = computeShortDigest(['change', state.fingerprint, isReadable ? contents.fingerprint : traces]);
-  if (accepted === digest)
-    return serve({ ...(isReadable && contents), traces, hasDiverged: true }, "ignoring MinIO's data, as accepted");
+  if (isReadable && isSameFingerprint(state.fingerprint, fingerprint))
+    return contents.isPartial
+      ? diverge('no change was found, but some of its files are unreadable')
+      : { kind: 'serve', state: checked, warning: null };
+  const digest = computeShortDigest(['change', state.fingerprint, isReadable ? fingerprint : traces]);
+  if (accepted === digest) return diverge("ignoring MinIO's data, as accepted");
   if (state.deletion !== null)
     return refuse(
       `${describeChange(state, contents)}, so dht may have stale data. Stop MinIO, and set ` +
@@ -165,7 +155,8 @@ export function decideChange(state: ConversionState, seen: Observation, accepted
   if (state.fingerprint.identities === '')
     return refuse(
       `${describeChange(state, contents)}. To serve dht's data and ignore MinIO's, set DHT_MINIO_ACCEPT=${digest}. ` +
-        `Only if dht has never deleted any of MinIO's files, you can instead ${MOVE_ASIDE} to convert them again`,
+        `Only if dht has never deleted any of MinIO's files, you can instead ${MOVE_ASIDE} to convert them again, ` +
+        'without what clients wrote to dht',
     );
   return refuse(
     `${describeChange(state, contents)}, so dht may have stale data. Stop MinIO, and choose one. ` +
@@ -183,14 +174,6 @@ export function findEmptiedRefusal(before: Fingerprint, after: Fingerprint): str
     "the conversion from MinIO is unfinished, and all of MinIO's objects are gone, so .dht may have their only copy. " +
     `Restore them, or rename .minio.sys to be offered what was copied. To start without them, ${MOVE_ASIDE}`
   );
-}
-
-/** Whether the difference is what `rm -r BUCKET` and `mkdir BUCKET` leave. */
-function hasOnlyDirectoryChanges(before: Fingerprint, after: Fingerprint): boolean {
-  const isEmpty = (name: string): boolean => after.buckets.some((it) => it.name === name && it.keys === EMPTY_SUM);
-  const isByHand = ({ name, kind }: BucketChange): boolean =>
-    kind === 'deleted' || (kind !== 'settings' && isEmpty(name));
-  return before.identities === after.identities && compareBuckets(before, after).every(isByHand);
 }
 
 function describeChange(state: ConversionState, contents: Observation['contents']): string {

@@ -37,9 +37,11 @@ const stateSchema = z.object({
   fingerprint: fingerprintSchema,
   /** One value for each of MinIO's drives at that time. It changes whenever MinIO runs. */
   traces: z.array(z.string()).readonly(),
+  /** Keeps the result of `getConvertedUntil` once `traces` no longer are those of the conversion. */
+  convertedUntilMs: z.number().optional(),
   /** Set if part of the copy was made from an earlier state of the volume. */
   isRevised: z.boolean(),
-  /** Set if the operator has accepted that MinIO's files may hold data that is neither in dht nor in the list. */
+  /** Set if MinIO's files may hold data that is neither in dht nor in the list. */
   hasDiverged: z.boolean(),
   /** Describes the list in UNCARRIED_FILE. Null until the copy is complete, and if the list is empty. */
   uncarried: z

@@ -97,7 +97,7 @@ async function convertLocked(host: MinioHost, survey: Survey, previous: Conversi
     await requireAcceptance(host, state);
   }
   await host.files.write({
-    ...(survey.plan === null ? state : await decideSystemRemoval(host, survey, state)),
+    ...(survey.plan === null ? state : await decideSystemRemoval(host, state)),
     phase: 'converted',
   });
 }
@@ -108,16 +108,9 @@ async function requireSpace({ setup }: MinioHost, { plan, demand }: Survey): Pro
 }
 
 /** The removal itself follows the phase `converted`, because an unfinished conversion needs .minio.sys. */
-async function decideSystemRemoval(
-  host: MinioHost,
-  { volume }: Survey,
-  state: ConversionState,
-): Promise<ConversionState> {
+async function decideSystemRemoval(host: MinioHost, state: ConversionState): Promise<ConversionState> {
   const uncarried = await indexUncarried(list.readRecordedList(host.files.dataDirectories, state.uncarried));
-  const reasons = await listSystemReasons(
-    { ...host.createDeletionDeps(), unavailable: [] },
-    { volume, state, uncarried },
-  );
+  const reasons = await listSystemReasons(host.createDeletionDeps(), { state, uncarried });
   if (reasons.length === 0) return markSystemRemoval(state);
   host.log.warn('Keeping .minio.sys, which holds secret keys', {
     detail: reasons.join('; '),

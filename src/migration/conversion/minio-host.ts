@@ -4,6 +4,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import { MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
+import { readCreationTime } from '../../platform/runtime/conversion/minio-activity.ts';
 import { NodeFileRemover } from '../../platform/runtime/conversion/node-file-remover.ts';
 import { NodeReadOnlyFiles } from '../../platform/runtime/conversion/node-read-only-files.ts';
 import { readActivityTrace } from '../sources/minio-volume/activity-trace.ts';
@@ -13,12 +14,12 @@ import type { ConversionState } from './conversion-state.ts';
 import type { SystemRemovalDeps } from './deletion/system-removal.ts';
 import type { ServerSetup } from './private-cluster.ts';
 import { Progress } from './progress.ts';
+import { hasMinioRun, type DriveTrace } from './run-evidence.ts';
 import { StateFiles } from './state-files.ts';
 import { scanVolume, type VolumeScan } from './volume-scan.ts';
 
 /** Stands in for a hung drive. The reader takes it for a lost one. */
 const NO_DIRECTORY = '/dev/null';
-const UNREADABLE = 'unreadable';
 
 /** What a conversion needs from the process of `dht server`. */
 export interface ConversionDeps {
@@ -41,18 +42,25 @@ export class MinioDrives {
     this.files = new StateFiles(directories, this.clock, onStall);
   }
 
-  /** Returns one trace for each drive that MinIO could start on. Waits while all are stalled. Never rejects. */
+  /** Returns one trace for each readable drive that MinIO could start on. Waits while all are stalled. Never rejects. */
   async readTraces(): Promise<readonly string[]> {
-    const read = async (directory: string): Promise<string | null> => {
-      const trace = await readActivityTrace(this.#minioFiles, [directory]);
+    return (await this.#readDriveTraces()).map(({ text }) => text);
+  }
+
+  /** Whether there is evidence that MinIO has run since `readTraces` returned these traces. Never rejects. */
+  async hasMinioRun(recorded: readonly string[]): Promise<boolean> {
+    return hasMinioRun(recorded, await this.#readDriveTraces());
+  }
+
+  async #readDriveTraces(): Promise<readonly DriveTrace[]> {
+    const read = async (directory: string): Promise<DriveTrace | null> => {
+      const text = await readActivityTrace(this.#minioFiles, [directory]);
+      const tmpCreatedMs = await readCreationTime(`${directory}/${MINIO_DIRECTORY}/tmp`).catch(() => 0);
       // format.json is deleted first, so if it is still there, the trace was not one of our own deletions.
-      return (await this.#minioFiles.stat(directory, `${MINIO_DIRECTORY}/format.json`)) && trace;
+      const formatCreatedMs = await readCreationTime(`${directory}/${MINIO_DIRECTORY}/format.json`);
+      return { text, formatCreatedMs, tmpCreatedMs };
     };
-    const results = await this.files.readAll(read, () => UNREADABLE);
-    const traces = results.filter((trace) => trace !== null);
-    const readable = traces.filter((trace) => trace !== UNREADABLE);
-    // One dead drive says nothing about MinIO, but files that are hidden from this user are not gone.
-    return traces.length < results.length || readable.length > 0 ? readable : [UNREADABLE];
+    return (await this.files.readAll(read, () => null)).filter((trace) => trace !== null);
   }
 
   /** @throws DhtError DHT_ERR_MINIO_VOLUME */

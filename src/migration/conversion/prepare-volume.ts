@@ -15,7 +15,7 @@ import { MinioHost, type ConversionDeps } from './minio-host.ts';
 import type { ServerSetup } from './private-cluster.ts';
 import { DELETE_COMMAND } from './state-files.ts';
 
-/** After this time, a scan continues in the background or, if MinIO has run, with the ports open. */
+/** After this time, a scan continues with the ports open. */
 const QUICK_SCAN_MS = 3_000;
 const LOCK_POLL_MS = 2_000;
 
@@ -53,13 +53,11 @@ async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions
     rejectConversion(decision.kind === 'refuse' ? decision.message : 'the record of the conversion has disappeared');
   const check = new ChangeCheck(host, scope, decision.state);
   await check.seal(drives);
-  const isSuspect = await check.hasMinioRun();
-  if (isRemovingSystem(check.state) && !isSuspect) await finishSystemRemoval(host, drives, check.state);
-  // A conversion ends with a scan.
-  const scanning = isConverting && !isSuspect ? Promise.resolve() : check.run();
-  const isDone = (await scope.withTimeout(scanning, isConverting && isSuspect ? 0 : QUICK_SCAN_MS)) !== null;
-  if (!isDone && isSuspect) await withPorts(() => scanning);
-  void check.watch(scanning).catch(deps.stopServing);
+  const scanning = (await check.needsScan()) ? check.run() : null;
+  const isSlow = scanning !== null && (await scope.withTimeout(scanning, isConverting ? 0 : QUICK_SCAN_MS)) === null;
+  if (isSlow) await withPorts(() => scanning);
+  if (isRemovingSystem(check.state)) await finishSystemRemoval(host, drives, check.state);
+  void check.watch().catch(deps.stopServing);
   if (!isConverting && setup.settings.minioFiles === 'delete' && check.state.minioBytes > 0 && !check.state.deletion)
     log.warn('DHT_MINIO_FILES applies only during the conversion', { advice: `run "${DELETE_COMMAND}"` });
   const minioDrives = {
@@ -67,7 +65,7 @@ async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions
     clusterId: check.state.clusterId,
     directories: files.directories.map((it) => resolve(it)),
   };
-  return { ...(isConverting || (!isDone && isSuspect) ? liveOptions : setup.options), minioDrives };
+  return { ...(isConverting || isSlow ? liveOptions : setup.options), minioDrives };
 }
 
 /** Returns the converted drives. If another server is converting them, waits until it stops, and returns null. */
@@ -96,6 +94,8 @@ async function finishSystemRemoval(
   drives: readonly DriveFinding[],
   state: ConversionState,
 ): Promise<void> {
+  // Otherwise .minio.sys may be another one, which only the command can tell.
+  if ((await host.readTraces()).some((trace) => !state.traces.includes(trace))) return;
   const lock = await host.files.lock();
   if (lock === null) return;
   const directories = drives.filter(({ hasNode }) => hasNode).map(({ directory }) => directory);

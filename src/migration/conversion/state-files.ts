@@ -47,6 +47,10 @@ export class StateFiles {
     return this.directories.map(getDataDirectory);
   }
 
+  get responsiveDataDirectories(): readonly string[] {
+    return this.directories.filter((directory) => !this.isStalled(directory)).map(getDataDirectory);
+  }
+
   /** Changes nothing, and never rejects. */
   inspect(): Promise<readonly DriveFinding[]> {
     const inspect = async (directory: string): Promise<DriveFinding> => {

@@ -94,13 +94,19 @@ test(
     expect(snapshotMinioFiles(builder.drives)).toEqual(before);
 
     await server.send('PUT /photos/from-dht');
+    await server.stop('SIGTERM');
+    fs.rmSync(path.join(directory, 'd0/photos/parts'), { recursive: true });
+    fs.writeFileSync(path.join(directory, 'd0/photos/a/xl.meta'), 'corrupt');
+    const restarted = start();
+    await restarted.waitUntilReady();
+
     put('from-minio', 'new');
     runMinio();
-    expect(await server.program.exit).toBe(1);
-    expect(server.program.stderr).toContain('has changed since the conversion (objects of photos)');
+    expect(await restarted.program.exit).toBe(1);
+    expect(restarted.program.stderr).toContain('has changed since the conversion (objects of photos)');
     expect(await start().program.exit).toBe(1);
 
-    const accepting = start({ DHT_MINIO_ACCEPT: server.getDigest() });
+    const accepting = start({ DHT_MINIO_ACCEPT: restarted.getDigest() });
     await accepting.waitUntilReady();
     expect((await accepting.send('HEAD /photos/from-dht')).status).toBe(200);
   },
@@ -280,7 +286,7 @@ if (IS_LONG_RUN) {
         const server = start();
         await server.waitUntilReady();
         expect(await server.read('/photos/99', { id: 'ben', secret: 'ben-secret' })).toBe('x');
-        expect('minioFiles' in (await server.readStatus())).toBe(name === '');
+        await server.waitFor(async () => 'minioFiles' in (await server.readStatus()) === (name !== '.minio.sys'));
         await server.stop('SIGTERM');
       }
     },

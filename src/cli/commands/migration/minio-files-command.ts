@@ -18,8 +18,8 @@ import { printNotice, printResult } from '../output.ts';
 
 const REASONS: Readonly<Record<KeptReason, string>> = {
   'not-converted': 'with versions that were not converted',
-  changed: 'that dht lacks, or that MinIO or a client has changed since the conversion',
-  leftover: 'that too few drives have, and that MinIO does not serve either',
+  unverified: 'that differ in dht, although no client is known to have deleted or changed them',
+  damaged: 'whose metadata is damaged',
   unreadable: 'whose copy in dht cannot be read',
   undeletable: 'that are converted, but have files that cannot be read or deleted',
 };
@@ -93,7 +93,7 @@ async function connect(context: CommandContext, clusterId: string): Promise<Endp
 }
 
 function formatReport({ isDryRun, deleted, kept, system, systemReasons }: MinioFilesReport): readonly string[] {
-  if (system === 'absent') return ['The drives have no files of MinIO.'];
+  if (system === 'absent' && deleted.keys === 0 && kept.length === 0) return ['The drives have no files of MinIO.'];
   const [deletedVerb, keptVerb] = isDryRun ? ['Would delete', 'Would keep'] : ['Deleted', 'Kept'];
   const describe = ({ keys, bytes }: MinioFilesReport['deleted']): string =>
     `the files of ${keys} ${keys === 1 ? 'key' : 'keys'} (${formatBytes(bytes)})`;
@@ -106,6 +106,8 @@ function formatReport({ isDryRun, deleted, kept, system, systemReasons }: MinioF
     ]),
     ...(system === 'deleted'
       ? [`${deletedVerb} .minio.sys, with MinIO's users, settings and incomplete multipart uploads.`]
-      : [`${keptVerb} .minio.sys, which holds secret keys, because:`, ...systemReasons.map((text) => `  ${text}`)]),
+      : []),
+    ...(system === 'kept' ? [`${keptVerb} .minio.sys, which holds secret keys, because:`] : []),
+    ...systemReasons.map((text) => `  ${text}`),
   ];
 }

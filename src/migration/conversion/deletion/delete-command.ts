@@ -1,22 +1,22 @@
 /** Connects `dht minio-files delete` to the drives of this host. */
+import { digestProtection } from '../../../common/domain/http/import-state.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
+import { isUntouchedSince } from '../../../platform/runtime/conversion/minio-activity.ts';
 import type { Endpoint } from '../../copy/endpoint.ts';
 import { readState } from '../../copy/import-state.ts';
-import { importKey } from '../../copy/key-import.ts';
-import { PendingChecks } from '../../copy/pending-checks.ts';
-import { ImportReport } from '../../copy/report.ts';
-import { createRun, isReportable, retry } from '../../copy/run.ts';
-import type { SourceBucket } from '../../copy/source.ts';
+import { findMetadataDifferences } from '../../copy/object-headers.ts';
+import { isReportable, retry } from '../../copy/run.ts';
 import { digestDownload } from '../../copy/transfer.ts';
 import type { MinioFilesReport, MinioFilesRequest } from '../../minio-files.ts';
-import type { MinioKey } from '../../sources/minio-volume/minio-volume.ts';
+import type { MinioVersion } from '../../sources/minio-volume/minio-volume.ts';
+import { openMinioRemains } from '../../sources/minio-volume/open-volume.ts';
 import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
-import { VolumeHistory } from '../../sources/minio-volume/volume-source.ts';
-import { selectState } from '../conversion-state.ts';
+import { selectState, type ConversionState } from '../conversion-state.ts';
 import { MinioDrives } from '../minio-host.ts';
+import { getDataDirectory, type StateFiles } from '../state-files.ts';
 import { readRecordedList } from '../uncarried-list.ts';
 import { requireStoppedMinio } from './deletion-guard.ts';
-import { reclaim, type ReclaimDeps } from './reclaim.ts';
+import { reclaim, type KeyComparison, type ReclaimDeps } from './reclaim.ts';
 
 const PROGRESS_INTERVAL_MS = 2_000;
 const LOCK_ATTEMPTS = 3;
@@ -31,25 +31,27 @@ export async function deleteMinioFiles(request: MinioFilesRequest): Promise<Mini
   const lock = isDryRun ? null : await files.lock(LOCK_ATTEMPTS);
   if (!isDryRun && lock === null) rejectConversion('another command is deleting the same files');
   try {
-    const findings = await files.inspect();
-    const state = selectState(findings.map((drive) => drive.state));
+    const state = selectState((await files.inspect()).map((drive) => drive.state));
     if (state?.fingerprint.identities !== named.id)
       rejectConversion(
         `cannot read the server's record of the conversion in ${named.directories.join(', ')}. Run the command on ` +
           'its host or in its container, as its user',
       );
-    const drives = findings.filter(({ hasNode }) => hasNode).map(({ directory }) => directory);
-    const requireSameTraces = await requireStoppedMinio(host, await host.readTraces(), request.onProgress);
+    const traces = await host.readTraces();
+    if (await host.hasMinioRun(state.traces))
+      rejectConversion('MinIO has used this volume since the server checked it. Stop MinIO, and try again');
+    const requireSameTraces = await requireStoppedMinio(host, traces, request.onProgress);
+    const { drives, withState } = await findWorkingDrives(files, isDryRun ? null : state);
+    for (const directory of files.directories.filter((it) => !drives.includes(it)))
+      request.onProgress(`skipping ${directory}, which is not readable or not writable; run this again if it returns`);
+    const driveDeps = host.createDeletionDeps(withState);
     const deps: ReclaimDeps = {
-      ...host.createDeletionDeps(drives),
-      unavailable: files.directories.filter((directory) => !drives.includes(directory)),
-      openVolume: () => host.openVolume(),
-      readTraces: () => host.readTraces(),
-      readUncarried: () => readRecordedList(files.dataDirectories, state.uncarried),
+      ...{ ...driveDeps, drives, isUntouchedSince },
+      volume: await openMinioRemains(driveDeps.files, drives),
+      readUncarried: () => readRecordedList(drives.map(getDataDirectory), state.uncarried),
       requireSafety: () => request.requireHealth().then(requireSameTraces),
       cluster: request.cluster,
-      isStored: createComparison(host.clock, request.target),
-      isReadable: createReadBack(host.clock, request.target, request.onProgress),
+      compare: createComparison(host.clock, request.target, request.onProgress),
       onProgress: createProgress(host, request),
     };
     return await reclaim(deps, state, isDryRun);
@@ -58,47 +60,61 @@ export async function deleteMinioFiles(request: MinioFilesRequest): Promise<Mini
   }
 }
 
-/** A key is stored if a dry run of its import has nothing to do. */
-export function createComparison(clock: Clock, target: Endpoint): ReclaimDeps['isStored'] {
-  const unused = (): Promise<never> => Promise.reject(new Error('Only keys are compared.'));
-  const source = { listBuckets: unused, openBucket: unused, isDown: () => Promise.resolve(false) };
-  return async (name: string, key: MinioKey) => {
-    let differs = false;
-    const onDifference = (): void => void (differs = true);
-    const report = new ImportReport({ onProblem: onDifference, onChange: onDifference });
-    const run = createRun({ clock, source, target, report, options: DRY_RUN });
-    const bucket = { name } as SourceBucket;
-    const history = new VolumeHistory(name, key, () => undefined);
-    await importKey(
-      { run, bucket, checks: new PendingChecks(run, bucket) },
-      { key: key.key, history, stored: new Map() },
-    );
-    return !differs && report.totals.unchanged === key.versions.length;
-  };
+/**
+ * Returns the drives that can lose files, and those among them that hold a node and therefore the state.
+ *
+ * @param state - Is written again, to find the drives that have become read-only. Null in a dry run.
+ */
+async function findWorkingDrives(
+  files: StateFiles,
+  state: ConversionState | null,
+): Promise<Record<'drives' | 'withState', readonly string[]>> {
+  const written = state && (await files.write(state, []));
+  const working = (await files.inspect()).filter(
+    ({ failure, hasNode, state: copy }) =>
+      failure === null &&
+      (written === null || !hasNode || (copy !== 'corrupt' && copy?.generation === written.generation)),
+  );
+  const withState = working.filter(({ hasNode }) => hasNode).map(({ directory }) => directory);
+  if (withState.length === 0)
+    rejectConversion("cannot write to .dht on any drive. Run the command as the server's user");
+  return { drives: working.map(({ directory }) => directory), withState };
 }
 
 /** dht verifies its checksums as it reads. @param onFailure - Receives a line of text for each key that fails. */
-export function createReadBack(
+export function createComparison(
   clock: Clock,
   target: Endpoint,
   onFailure: (text: string) => void,
-): ReclaimDeps['isReadable'] {
+): ReclaimDeps['compare'] {
   const scope = { clock, target, options: DRY_RUN };
-  const readIfImported = async (bucket: string, key: string, versionId: string): Promise<void> => {
-    const { version } = await readState(scope, { bucket, key, versionId });
-    if (version === null || version.origin === 'client') return;
-    await digestDownload(target.download({ path: `${bucket}/${key}`, query: { versionId } }));
+  const compareVersion = async (bucket: string, key: string, version: MinioVersion): Promise<KeyComparison> => {
+    const { versionId, modifiedMs, etag, size, isDeleteMarker } = version;
+    const { version: stored } = await readState(scope, { bucket, key, versionId });
+    if (stored === null || stored.origin === 'client') return 'superseded';
+    const { object } = stored;
+    if (stored.modifiedMs !== modifiedMs) return 'different';
+    if (object === null) return isDeleteMarker ? 'stored' : 'different';
+    if (isDeleteMarker || object.etag !== etag || object.size !== size) return 'different';
+    const download = target.download({ path: `${bucket}/${key}`, query: { versionId } });
+    await digestDownload(download);
+    const differences = findMetadataDifferences(
+      new Map(Object.entries(version.headers)),
+      (await download).headers,
+      false,
+    );
+    return differences.length === 0 && digestProtection(object) === digestProtection(version) ? 'stored' : 'superseded';
   };
   return async (bucket, { key, versions }) => {
+    const results = new Set<KeyComparison>();
     try {
-      for (const { versionId, isDeleteMarker } of versions)
-        if (!isDeleteMarker) await retry(scope, () => readIfImported(bucket, key, versionId));
-      return true;
+      for (const version of versions) results.add(await retry(scope, () => compareVersion(bucket, key, version)));
     } catch (error) {
       if (!isReportable(error)) throw error;
       onFailure(`cannot read ${bucket}/${key}, so its files are kept: ${error.message}`);
-      return false;
+      return 'unreadable';
     }
+    return results.has('different') ? 'different' : results.has('superseded') ? 'superseded' : 'stored';
   };
 }
 
@@ -111,7 +127,7 @@ function createProgress({ clock }: MinioDrives, request: MinioFilesRequest): Rec
     printedMs = clock.monotonicNow();
     request.onProgress(
       step === 'checking'
-        ? `checking that MinIO's files are unchanged: ${keys} keys so far`
+        ? `reading MinIO's metadata: ${keys} keys so far`
         : `${request.isDryRun ? 'reading back' : 'deleting'}: ${Math.min(keys, total)} of ${total} keys`,
     );
   };

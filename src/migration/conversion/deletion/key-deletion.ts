@@ -151,8 +151,9 @@ export class KeyDeletion {
     await this.#runStep(unchanged, (removal) => this.#removeMetadata(removal));
     await this.#runStep(unchanged, async (removal) => {
       const rest = await this.#deps.volume.readKey(removal.entry.bucket, removal.entry.key);
-      // For example, the corrupt copies of an xl.meta may now be all that the key has.
-      removal.hasFailed = rest !== null && (rest.problem !== null || rest.files.length > 0);
+      // The corrupt copies of an xl.meta may now be all that the key has, which a conversion would list as damage.
+      const looksDamaged = (rest?.problem ?? null) !== null && this.#state.phase !== 'converted';
+      removal.hasFailed = looksDamaged || (rest?.files.length ?? 0) > 0;
       if (removal.copies.length > 0) this.freed.keys++;
       for (const { allocatedBytes } of removal.copies) this.freed.bytes += allocatedBytes;
     });

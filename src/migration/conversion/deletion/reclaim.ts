@@ -3,33 +3,40 @@ import { hash } from 'node:crypto';
 import { pMapIterable } from 'p-map';
 import type { ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
 import type { KeptReason, MinioFilesReport, ServingCluster } from '../../minio-files.ts';
-import type { MinioKey, MinioVolume } from '../../sources/minio-volume/minio-volume.ts';
+import type { MinioKey, MinioRemains } from '../../sources/minio-volume/minio-volume.ts';
 import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
-import { findClusterRefusal, hasMinioRun, listChanges } from '../conversion-rules.ts';
+import { MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
+import { findClusterRefusal } from '../conversion-rules.ts';
 import type { ConversionState } from '../conversion-state.ts';
-import { compareBuckets } from '../fingerprint.ts';
+import { addToSum, EMPTY_SUM } from '../fingerprint.ts';
+import { getConvertedUntil } from '../run-evidence.ts';
 import type { UncarriedEntry } from '../uncarried-list.ts';
-import { createJournalFilter, scanVolume } from '../volume-scan.ts';
+import { createJournalFilter, toFingerprintItem } from '../volume-scan.ts';
 import { KeyDeletion, type KeyDeletionDeps } from './key-deletion.ts';
-import { countRemainingFiles, isRemovingSystem, markSystemRemoval, removeSystemFiles } from './system-removal.ts';
+import { countRemainingFiles, markSystemRemoval, removeSystemFiles } from './system-removal.ts';
 
 const MAX_EXAMPLES = 10;
 const READ_CONCURRENCY = 8;
 
-export interface ReclaimDeps extends Omit<KeyDeletionDeps, 'volume'> {
+/**
+ * - `stored`: dht has every version with its metadata, and has returned its data.
+ * - `superseded`: the same, except for versions that are missing or were changed, possibly by a client.
+ * - `different`: dht has imported something else in the place of a version.
+ * - `unreadable`: a request has failed.
+ */
+export type KeyComparison = 'stored' | 'superseded' | 'different' | 'unreadable';
+
+export interface ReclaimDeps extends KeyDeletionDeps {
   readonly cluster: ServingCluster;
   readonly files: ReadOnlyFiles;
-  /** The directories of the host, apart from those in `unavailable`. */
+  /** The directories of the host that work. */
   readonly drives: readonly string[];
-  readonly unavailable: readonly string[];
-  readonly openVolume: () => Promise<MinioVolume>;
-  readonly readTraces: () => Promise<readonly string[]>;
+  readonly volume: MinioRemains;
   /** Yields the list that the state describes, or rejects. */
   readonly readUncarried: () => AsyncIterable<UncarriedEntry> | Iterable<UncarriedEntry>;
-  /** Whether dht has every version of the key now, with its tags and lock. */
-  readonly isStored: (bucket: string, key: MinioKey) => Promise<boolean>;
-  /** Whether dht returns the data of every version of the key that it still has. */
-  readonly isReadable: (bucket: string, key: MinioKey) => Promise<boolean>;
+  readonly compare: (bucket: string, key: MinioKey) => Promise<KeyComparison>;
+  /** Whether the file at `path` below the directory `root` was neither written nor moved there after that time. */
+  readonly isUntouchedSince: (root: string, path: string, sinceMs: number) => Promise<boolean>;
   readonly onProgress: (step: 'checking' | 'deleting', keys: number) => void;
 }
 
@@ -39,43 +46,39 @@ export async function reclaim(deps: ReclaimDeps, state: ConversionState, isDryRu
   // A salvage can change the ID, and `mayLackKeys` covers it.
   const refusal = deps.cluster.isSalvaged ? null : findClusterRefusal(state, deps.cluster.id);
   if (refusal !== null) rejectConversion(refusal);
-  const traces = await deps.readTraces();
-  if (hasMinioRun(state, traces))
-    rejectConversion('MinIO has used this volume since the server checked it. Stop MinIO, and try again');
-  const nothing = { isDryRun, deleted: { keys: 0, bytes: 0 }, kept: [] };
-  if (isRemovingSystem(state)) {
-    if (!isDryRun) await removeSystemFiles(deps, state);
-    return { ...nothing, system: 'deleted', systemReasons: [] };
-  }
-  if (traces.length === 0) return { ...nothing, system: 'absent', systemReasons: [] };
-  const volume = await deps.openVolume();
-  await requireUnchanged(deps, volume, state);
-  const uncarried = await indexUncarried(deps.readUncarried());
-  const deletion = isDryRun ? null : await KeyDeletion.open({ ...deps, volume }, state);
-  const tally = await visitKeys({ deps, volume, uncarried, deletion }, deletion?.state ?? state);
+  const uncarried = await indexUncarried(deps.readUncarried()).catch(() => null);
+  const deletion = isDryRun ? null : await KeyDeletion.open(deps, state);
+  const tally = await visitKeys({ deps, state: deletion?.state ?? state, uncarried, deletion });
   const latest = (await deletion?.finish()) ?? state;
   const stuck = deletion === null ? [] : (latest.deletion?.journal ?? []);
   for (const { bucket, key } of stuck) tally.keep('undeletable', `${bucket}/${key}`, []);
-  const systemReasons = await listSystemReasons(deps, { volume, state: latest, uncarried, tally });
-  if (mayLackKeys(deps, state))
-    systemReasons.push('the cluster was salvaged or is unknown, and may lack users or settings');
+  const reasons = await listSystemReasons(deps, { state: latest, uncarried, tally });
+  if (mayLackKeys(deps, state)) reasons.push('the cluster was salvaged or is unknown, and may lack users or settings');
   const failure = deletion?.failure ?? null;
-  if (failure !== null) systemReasons.push(`a deletion failed: ${failure}`);
-  const system = systemReasons.length === 0 ? 'deleted' : 'kept';
-  const report = { deleted: deletion?.freed ?? tally.deletable, kept: tally.listKept(), system } as const;
-  if (!isDryRun) await finish(deps, latest, report);
-  return { isDryRun, ...report, systemReasons };
+  if (failure !== null) reasons.push(`a deletion failed: ${failure}`);
+  const system = (await hasSystemFiles(deps)) ? (reasons.length === 0 ? 'deleted' : 'kept') : 'absent';
+  const kept = tally.listKept();
+  if (!isDryRun) await finish(deps, latest, kept, reasons.length === 0);
+  const deleted = deletion?.freed ?? tally.deletable;
+  return { isDryRun, deleted, kept, system, systemReasons: system === 'kept' ? reasons : [] };
+}
+
+async function hasSystemFiles({ files, drives }: ReclaimDeps): Promise<boolean> {
+  const found = await Promise.all(drives.map((drive) => files.stat(drive, MINIO_DIRECTORY).catch(() => true)));
+  return found.some((status) => status !== null);
 }
 
 async function finish(
   deps: ReclaimDeps,
   state: ConversionState,
-  { system, kept }: Pick<MinioFilesReport, 'system' | 'kept'>,
+  kept: MinioFilesReport['kept'],
+  removesSystem: boolean,
 ): Promise<void> {
-  if (system === 'deleted') {
+  if (removesSystem) {
     await deps.requireSafety();
     await removeSystemFiles(deps, markSystemRemoval(state));
-  } else if (!kept.some(({ reason }) => reason === 'unreadable')) await deps.saveState(markKept(state));
+  } else if (!kept.some(({ reason }) => reason === 'unreadable'))
+    await deps.saveState(markKept({ ...state, minioBytes: kept.reduce((sum, { bytes }) => sum + bytes, 0) }));
 }
 
 /** Returns the state after a complete deletion, for which the status no longer advises another. */
@@ -86,19 +89,6 @@ export function markKept(state: ConversionState): ConversionState {
 /** Whether a version can be missing although no client has deleted it. A salvage cannot name all that it has lost. */
 function mayLackKeys({ cluster }: ReclaimDeps, { clusterId }: ConversionState): boolean {
   return cluster.isSalvaged || clusterId === null;
-}
-
-/** Identities change only if MinIO runs, and reading them may need its key, so they are not compared. */
-async function requireUnchanged(deps: ReclaimDeps, volume: MinioVolume, state: ConversionState): Promise<void> {
-  let count = 0;
-  const visit = (): void => deps.onProgress('checking', ++count);
-  const { buckets } = (await scanVolume(volume, undefined, visit, state)).fingerprint;
-  const found = { ...state.fingerprint, buckets };
-  if (compareBuckets(state.fingerprint, found).length > 0)
-    rejectConversion(
-      `MinIO's files differ from what was converted (${listChanges(state.fingerprint, found)}). Mount any missing ` +
-        'drive, and restart the server, which says how to continue',
-    );
 }
 
 export interface UncarriedIndex {
@@ -148,23 +138,50 @@ class Tally {
 
 interface Pass {
   readonly deps: ReclaimDeps;
-  readonly volume: MinioVolume;
-  readonly uncarried: UncarriedIndex;
+  readonly state: ConversionState;
+  /** Null if the list is lost. */
+  readonly uncarried: UncarriedIndex | null;
   /** Null in a dry run. */
   readonly deletion: KeyDeletion | null;
 }
 
-async function visitKeys(pass: Pass, state: ConversionState): Promise<Tally> {
-  const { deps, volume, deletion } = pass;
+interface BucketSurvey {
+  readonly name: string;
+  /** Whether its keys are exactly those that the conversion has read. */
+  readonly isAsConverted: boolean;
+  /** The most drives that have one of its keys. */
+  readonly maxCopies: number;
+}
+
+async function surveyBuckets({ deps, state }: Pass): Promise<readonly BucketSurvey[]> {
+  const isJournaled = createJournalFilter(state);
+  const surveys: BucketSurvey[] = [];
+  let count = 0;
+  for (const { name, keys } of state.fingerprint.buckets) {
+    let [sum, maxCopies] = [EMPTY_SUM, 0];
+    for await (const key of deps.volume.walk(name)) {
+      deps.onProgress('checking', ++count);
+      if (!isJournaled(name, key)) sum = addToSum(sum, toFingerprintItem(key));
+      maxCopies = Math.max(maxCopies, key.files.length);
+    }
+    // After a divergence, the fingerprint describes what was ignored, and not what was converted.
+    surveys.push({ name, isAsConverted: sum === keys && !state.hasDiverged, maxCopies });
+  }
+  return surveys;
+}
+
+async function visitKeys(pass: Pass): Promise<Tally> {
+  const { deps, state, deletion } = pass;
   const tally = new Tally();
   const isJournaled = createJournalFilter(state);
   let count = 0;
-  for (const { name: bucket } of state.fingerprint.buckets) {
+  for (const survey of await surveyBuckets(pass)) {
+    const bucket = survey.name;
     const check = async (key: MinioKey): Promise<readonly [MinioKey, KeptReason | null]> => [
       key,
-      isJournaled(bucket, key) ? null : await findReasonToKeep(pass, state, bucket, key),
+      isJournaled(bucket, key) && key.problem === null ? null : await findReasonToKeep(pass, survey, key),
     ];
-    const keys = volume.walk(bucket, { includesLeftovers: true });
+    const keys = deps.volume.walk(bucket, { includesLeftovers: true });
     for await (const [key, reason] of pMapIterable(keys, check, { concurrency: READ_CONCURRENCY })) {
       deps.onProgress('deleting', ++count);
       if (reason !== null) tally.keep(reason, `${bucket}/${key.key}`, key.files);
@@ -175,38 +192,48 @@ async function visitKeys(pass: Pass, state: ConversionState): Promise<Tally> {
   return tally;
 }
 
-async function findReasonToKeep(
-  { deps, uncarried }: Pass,
-  state: ConversionState,
-  bucket: string,
-  key: MinioKey,
-): Promise<KeptReason | null> {
-  if (key.problem !== null || uncarried.has(bucket, key.key)) return 'not-converted';
-  if (key.versions.length === 0) return 'leftover';
-  // After a divergence, the fingerprint describes what the operator has ignored, and not what was converted.
-  if ((state.hasDiverged || mayLackKeys(deps, state)) && !(await deps.isStored(bucket, key))) return 'changed';
-  return (await deps.isReadable(bucket, key)) ? null : 'unreadable';
+async function findReasonToKeep(pass: Pass, bucket: BucketSurvey, key: MinioKey): Promise<KeptReason | null> {
+  if (pass.uncarried?.has(bucket.name, key.key) === true) return 'not-converted';
+  if (key.versions.length === 0) return 'damaged';
+  const comparison = await pass.deps.compare(bucket.name, key);
+  if (comparison === 'unreadable') return 'unreadable';
+  if (comparison === 'stored' || (comparison === 'superseded' && (await wasConverted(pass, bucket, key)))) return null;
+  return 'unverified';
+}
+
+/** dht keeps no record of deletions, so a missing version counts as deleted only if dht has certainly had it. */
+async function wasConverted({ deps, state, uncarried }: Pass, bucket: BucketSurvey, key: MinioKey): Promise<boolean> {
+  if (uncarried === null || mayLackKeys(deps, state)) return false;
+  if (bucket.isAsConverted) return true;
+  // The conversion skips a key that is on a minority of the drives, as MinIO does.
+  if (key.files.length <= bucket.maxCopies / 2) return false;
+  const untilMs = getConvertedUntil(state);
+  if (key.versions.some(({ modifiedMs }) => modifiedMs > untilMs)) return false;
+  for (const { drive, metadataFile } of key.files) {
+    const path = metadataFile.slice(bucket.name.length + 1);
+    if (!(await deps.isUntouchedSince(`${drive}/${bucket.name}`, path, untilMs))) return false;
+  }
+  return true;
 }
 
 export interface SystemFacts {
-  readonly volume: Pick<MinioVolume, 'drives'>;
   readonly state: ConversionState;
-  readonly uncarried: UncarriedIndex;
+  /** Null if the list is lost. */
+  readonly uncarried: UncarriedIndex | null;
   /** Without it, all remaining files count alike. */
   readonly tally?: Tally;
 }
 
 /** Returns why .minio.sys must stay. */
 export async function listSystemReasons(
-  { files, drives, unavailable }: Pick<ReclaimDeps, 'files' | 'drives' | 'unavailable'>,
-  { volume, state, uncarried, tally }: SystemFacts,
+  { files, drives }: Pick<ReclaimDeps, 'files' | 'drives'>,
+  { state, uncarried, tally }: SystemFacts,
 ): Promise<string[]> {
-  const reasons = unavailable.map((drive) => `${drive} is not available`);
-  for (const drive of drives.filter((root) => !volume.drives.includes(root)))
-    if ((await files.stat(drive, '.minio.sys').catch(() => true)) !== null) reasons.push(`${drive} is not readable`);
-  if (uncarried.otherCount > 0)
+  const reasons: string[] = [];
+  if (uncarried === null) reasons.push('the list of what was not converted is lost');
+  else if (uncarried.otherCount > 0)
     reasons.push(`buckets, settings or identities were not converted (${uncarried.otherCount})`);
-  if (state.hasDiverged) reasons.push("MinIO's later changes were ignored, and may include users or settings");
+  if (state.hasDiverged) reasons.push('MinIO may have changed users or settings since the conversion');
   if ((tally?.listKept().length ?? 0) > 0) reasons.push('the files of some keys are kept');
   const { count, example } = await countRemainingFiles(files, drives);
   const others = count - (tally?.namedFiles ?? 0);

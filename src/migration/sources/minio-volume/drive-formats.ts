@@ -20,7 +20,7 @@ export interface SetDrive {
 export interface ErasureSet {
   /** Identifies the pool. The numbers are not MinIO's. */
   readonly pool: number;
-  /** Includes the drives that are not available. */
+  /** Includes the drives that are not available. Zero if the sets are unknown: each xl.meta then speaks for itself. */
   readonly size: number;
   readonly drives: readonly SetDrive[];
 }

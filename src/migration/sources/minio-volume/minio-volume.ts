@@ -28,6 +28,8 @@ export interface MinioVolume {
   countIncompleteUploads(): Promise<number>;
 }
 
+export type MinioRemains = Pick<MinioVolume, 'drives' | 'walk' | 'readKey'>;
+
 export type MinioEnvironment = Readonly<Record<string, string | undefined>>;
 
 export interface WalkOptions {

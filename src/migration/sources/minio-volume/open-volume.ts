@@ -8,7 +8,7 @@ import { describeDamage } from './damage.ts';
 import { IMPORT_INSTEAD, readDeployment, SYSTEM_BUCKET, type MinioDeployment } from './drive-formats.ts';
 import { readIdentities } from './identities.ts';
 import { readKey, walkKeys } from './key-reader.ts';
-import type { MinioVolume, NamedProblem } from './minio-volume.ts';
+import type { MinioRemains, MinioVolume, NamedProblem } from './minio-volume.ts';
 import { bytesSchema } from './stored-version.ts';
 import { decodeBinaryFile, readSystemFile } from './system-files.ts';
 import { rejectConversion } from './volume-refusal.ts';
@@ -35,6 +35,20 @@ export async function openMinioVolume(files: ReadOnlyFiles, directories: readonl
     readIdentities: (kmsKey) => readIdentities(deployment, kmsKey),
     readConfiguration: (environment, kmsKey) => readMinioConfiguration(deployment, environment, kmsKey),
     countIncompleteUploads: () => countIncompleteUploads(deployment),
+  };
+}
+
+/**
+ * Opens whatever is left of a volume, without .minio.sys or a quorum. A key has the versions that are in at least half
+ * of its valid copies of xl.meta. Their data cannot be read, so ignore their `problem`.
+ */
+export async function openMinioRemains(files: ReadOnlyFiles, directories: readonly string[]): Promise<MinioRemains> {
+  const drives = directories.map((root, position) => ({ root, position, isHealing: false }));
+  const deployment = { files, codecs: await loadCodecs(), id: '', sets: [{ pool: 0, size: 0, drives }], warnings: [] };
+  return {
+    drives: directories,
+    walk: (bucket, options) => walkKeys(deployment, bucket, options),
+    readKey: (bucket, key) => readKey(deployment, bucket, key),
   };
 }
 

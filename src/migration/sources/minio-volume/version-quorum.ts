@@ -20,7 +20,7 @@ export interface AgreedVersion {
 
 /** Returns whether so many drives are unknown that an acknowledged version could be on none of the others. */
 export function lacksQuorum({ set, copies, absent }: SetCopies): boolean {
-  if (copies.size === 0) return absent.length <= set.size / 2;
+  if (copies.size === 0) return set.size === 0 || absent.length <= set.size / 2;
   return copies.size + absent.length < set.size / 2;
 }
 
@@ -36,7 +36,8 @@ export function agreeOnVersions(sources: readonly SetCopies[]): readonly AgreedV
 
 function agreeOnVersion({ set, copies, absent }: SetCopies, id: string): StoredVersion | null {
   const votes = new Map<StoredVersion, number>();
-  let denials = absent.length;
+  const size = set.size || copies.size;
+  let denials = set.size === 0 ? 0 : absent.length;
   for (const [drive, { versions }] of copies) {
     const version = versions.get(id)?.version;
     if (version?.isHidden === false) votes.set(version, (votes.get(version) ?? 0) + 1);
@@ -44,8 +45,9 @@ function agreeOnVersion({ set, copies, absent }: SetCopies, id: string): StoredV
   }
   const [candidate] = votes.keys();
   // The remains of a failed write, or of a deletion that some drives missed.
-  if (candidate === undefined || denials > set.size / 2) return null;
-  const [winner, rival] = votes.keys().filter((version) => (votes.get(version) ?? 0) >= getReadQuorum(set, version));
+  if (candidate === undefined || denials > size / 2) return null;
+  const getQuorum = (version: StoredVersion): number => (set.size === 0 ? size / 2 : getReadQuorum(set, version));
+  const [winner, rival] = votes.keys().filter((version) => (votes.get(version) ?? 0) >= getQuorum(version));
   if (winner !== undefined && rival === undefined) return winner;
   // A problem that all copies have, such as an unknown format, says more than their disagreement.
   const problem = votes.keys().every(({ layout }) => layout === null) ? candidate.attributes.problem : null;

@@ -1,7 +1,7 @@
 /** Looks for a running MinIO, which holds neither a lock nor an open file on its drives. */
 import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
 import { lstat } from 'node:fs/promises';
-import { basename } from 'node:path';
+import { basename, dirname } from 'node:path';
 import { attempt } from '../attempt.ts';
 import { detectProcessManager } from '../process/process-manager.ts';
 
@@ -43,4 +43,25 @@ export function findMinioProcess(directories: readonly string[]): number | null 
 export async function readLatestChange(files: readonly string[]): Promise<number> {
   const statuses = await Promise.all(files.map((file) => lstat(file).catch(() => null)));
   return Math.max(0, ...statuses.map((status) => status?.mtimeMs ?? 0));
+}
+
+/** Returns Unix milliseconds, or 0 if the file system does not record it. @throws If the file is missing or unreadable. */
+export async function readCreationTime(file: string): Promise<number> {
+  return (await lstat(file)).birthtimeMs;
+}
+
+/**
+ * Whether a file has been at this path, with this content, since a time. The kernel alone sets the change time, which a
+ * rename advances. That of a directory also advances with its entries, but then together with its modification time.
+ *
+ * @param path - Relative to `root`, which is not examined.
+ */
+export async function isUntouchedSince(root: string, path: string, sinceMs: number): Promise<boolean> {
+  for (let entry = path; entry !== '.'; entry = dirname(entry)) {
+    const status = await lstat(`${root}/${entry}`).catch(() => null);
+    if (status === null) return false;
+    const hasOnlyNewEntries = status.isDirectory() && status.ctimeMs === status.mtimeMs;
+    if (Math.floor(status.ctimeMs) > sinceMs && !hasOnlyNewEntries) return false;
+  }
+  return true;
 }

@@ -81,7 +81,7 @@ describe('a start', () => {
 
   test.each([null, 'corrupt'] as const)('neither converts into nor serves a cluster with the state %s', (state) => {
     const decision = decideStart([drive({ state })], null);
-    const seen = { traces: ['t1'], hasMinioRun: true, contents: { fingerprint: ORIGINAL, minioBytes: 1 } };
+    const seen = { traces: ['t1'], contents: { fingerprint: ORIGINAL, minioBytes: 1, isPartial: false } };
     expect(decision.kind === 'check' && decideChange(decision.state, seen, null)).toEqual({
       kind: 'refuse',
       message: expect.stringContaining('no readable record') as unknown,
@@ -127,45 +127,51 @@ test('a copy does not follow a volume that has lost all its objects', () => {
   expect(findEmptiedRefusal(withBuckets(), withBuckets())).toBeNull();
 });
 
-describe('a converted cluster', () => {
-  const see = (fingerprint: Fingerprint | string, traces = ['t1', 't2']): Observation => ({
-    traces,
-    hasMinioRun: traces.includes('new'),
-    contents: typeof fingerprint === 'string' ? fingerprint : { fingerprint, minioBytes: 50 },
+describe('after a run of MinIO', () => {
+  const see = (fingerprint: Fingerprint | string, isPartial = false): Observation => ({
+    traces: ['new'],
+    contents: typeof fingerprint === 'string' ? fingerprint : { fingerprint, minioBytes: 50, isPartial },
   });
 
-  test.each<[string, Observation, string]>([
-    ['MinIO has merely run', see(ORIGINAL, ['new']), 'serve'],
-    ['MinIO has written an object', see(NEW_OBJECT, ['new']), 'refuse'],
-    ['MinIO has changed a setting', see(NEW_SETTING, ['new']), 'refuse'],
-    ['MinIO has created a user', see(NEW_USER, ['new']), 'refuse'],
-    ['MinIO has created a bucket', see(NEW_BUCKET, ['new']), 'refuse'],
-    ['MinIO has deleted a bucket', see(withBuckets(), ['new']), 'refuse'],
-    ['MinIO has run and its files are unreadable', see('unknown format', ['new']), 'refuse'],
-    ['an object has changed without a trace', see(NEW_OBJECT), 'refuse'],
-    ['a user has changed without a trace', see(NEW_USER), 'refuse'],
-    ['a bucket directory was deleted by hand', see(withBuckets()), 'serve'],
-    ['a bucket directory was created by hand', see(NEW_BUCKET), 'serve'],
-    ['a drive is lost', see(NEW_OBJECT, ['t1']), 'serve'],
-    ['too many drives are lost', see('no quorum', ['t1']), 'serve'],
-  ])('after %s', (_name, seen, kind) => {
-    expect(decideChange(CONVERTED, seen, null).kind).toBe(kind);
+  test.each<[string, Observation]>([
+    ['objects of photos', see(NEW_OBJECT)],
+    ['objects of photos', see(NEW_OBJECT, true)],
+    ['settings of photos', see(NEW_SETTING)],
+    ['users, keys or policies', see(NEW_USER)],
+    ['bucket new created', see(NEW_BUCKET)],
+    ['bucket photos deleted', see(withBuckets())],
+    ['unknown format', see('unknown format')],
+  ])('the refusal names the change: %s', (change, seen) => {
+    expect(decideChange(CONVERTED, seen, null)).toEqual({ kind: 'refuse', message: expect.stringContaining(change) });
   });
 
-  test("reports no space once MinIO's files are gone", () => {
-    expect(decideChange(CONVERTED, see('', []), null)).toMatchObject({ state: { minioBytes: 0 } });
-  });
+  test.each([false, true])(
+    'unchanged files are served, and distrusted only if some are unreadable (%s)',
+    (isPartial) => {
+      const state = { traces: ['new'], hasDiverged: isPartial };
+      expect(decideChange(CONVERTED, see(ORIGINAL, isPartial), null)).toMatchObject({ kind: 'serve', state });
+    },
+  );
 
-  test('names what has changed', () => {
-    expect(JSON.stringify(decideChange(CONVERTED, see(NEW_OBJECT), null))).toContain('objects of photos');
-  });
-
-  test('accepts one change, and not the next', () => {
-    const seen = see(NEW_OBJECT, ['new']);
+  test('one change is accepted, and not the next', () => {
+    const seen = see(NEW_OBJECT);
     const digest = getDigest(decideChange(CONVERTED, seen, null));
     const state = { ...CONVERTED, fingerprint: NEW_OBJECT, traces: ['new'], hasDiverged: true, minioBytes: 50 };
     expect(decideChange(CONVERTED, seen, digest)).toMatchObject({ kind: 'serve', state });
-    expect(decideChange(CONVERTED, see(NEW_USER, ['new']), digest).kind).toBe('refuse');
-    expect(decideChange(state, see(ORIGINAL, ['new']), digest).kind).toBe('refuse');
+    expect(decideChange(CONVERTED, see(NEW_USER), digest).kind).toBe('refuse');
+    expect(decideChange(state, see(ORIGINAL), digest).kind).toBe('refuse');
   });
+
+  test('the state remembers when the converted data ends', () => {
+    const state = { ...CONVERTED, traces: ['1:5000000:0,2:7000000:0,3:6000000:0'] };
+    expect(decideChange(state, see(ORIGINAL), null)).toMatchObject({ state: { convertedUntilMs: 7 } });
+  });
+});
+
+test.each([
+  decideStart([drive({ state: CONVERTED, hasNode: false })], null),
+  decideChange(CONVERTED, { traces: [], contents: 'unreadable' }, null),
+  decideChange(createState({ phase: 'converted' }), { traces: [], contents: 'unreadable' }, null),
+])('refusal %# says what starting anew discards', (decision) => {
+  expect(JSON.stringify(decision)).toMatch(/^(?=.*dht-old).*without what clients wrote to dht/);
 });

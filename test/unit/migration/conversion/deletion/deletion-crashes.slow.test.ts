@@ -11,7 +11,7 @@ import type {
   MinioVersion,
   MinioVolume,
 } from '../../../../../src/migration/sources/minio-volume/minio-volume.ts';
-import { openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
+import { openMinioRemains, openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
 import { CrashingDrives, KilledError } from '../../../../support/crashing-drives.ts';
 import { IS_LONG_RUN } from '../../../../support/long-run.ts';
 import { MinioVolumeBuilder } from '../../../../support/minio-volume-builder.ts';
@@ -56,7 +56,7 @@ class Trial {
     const { fingerprint, minioBytes } = await scanVolume(await this.open(), undefined, async (key) => {
       for (const version of key.versions) this.expected.set(`${key.key} ${version.versionId}`, await digest(version));
     });
-    await this.drives.saveState({ ...this.drives.state, fingerprint, minioBytes, traces: ['trace'] });
+    await this.drives.saveState({ ...this.drives.state, fingerprint, minioBytes });
   }
 
   draw(limit: number): number {
@@ -81,14 +81,13 @@ class Trial {
       for (const result of await Promise.allSettled(offers)) if (result.status === 'rejected') throw result.reason;
       await drives.saveState({ ...(await deletion.finish()), phase: 'converted' });
     }
-    const hasFormat = roots.some((root) => drives.entries.has(`${root}/.minio.sys/format.json`));
     const commandDeps = {
-      ...{ ...deps, files: drives, drives: roots, unavailable: [], onProgress: () => undefined },
-      openVolume: () => this.open(),
-      readTraces: () => Promise.resolve(hasFormat ? ['trace'] : []),
+      ...{ ...deps, files: drives, drives: roots, onProgress: () => undefined },
+      volume: await openMinioRemains(drives, roots),
       readUncarried: () => [{ kind: 'rejected', bucket: 'bucket', key: REJECTED, reason: '' } as const],
-      isStored: () => Promise.resolve(false),
-      isReadable: () => Promise.resolve(true),
+      // As if clients had deleted every key, so that only an intact fingerprint lets their files go.
+      compare: () => Promise.resolve('superseded' as const),
+      isUntouchedSince: () => Promise.resolve(false),
       cluster: { id: 'own', isSalvaged: false },
     };
     await reclaim(commandDeps, { ...drives.state, clusterId: 'own' }, false);

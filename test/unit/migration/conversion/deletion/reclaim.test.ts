@@ -1,5 +1,6 @@
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import {
   decideAttempt,
@@ -9,14 +10,25 @@ import {
   findResumeRefusal,
 } from '../../../../../src/migration/conversion/conversion-rules.ts';
 import { createState, type ConversionState } from '../../../../../src/migration/conversion/conversion-state.ts';
-import { createComparison, createReadBack } from '../../../../../src/migration/conversion/deletion/delete-command.ts';
+import { createComparison } from '../../../../../src/migration/conversion/deletion/delete-command.ts';
 import { KeyDeletion } from '../../../../../src/migration/conversion/deletion/key-deletion.ts';
 import { Progress } from '../../../../../src/migration/conversion/progress.ts';
-import { reclaim, type ReclaimDeps } from '../../../../../src/migration/conversion/deletion/reclaim.ts';
+import {
+  reclaim,
+  type KeyComparison,
+  type ReclaimDeps,
+} from '../../../../../src/migration/conversion/deletion/reclaim.ts';
 import { SpacePlan } from '../../../../../src/migration/conversion/preflight/space-plan.ts';
 import { createMinioFilesReader, StateFiles } from '../../../../../src/migration/conversion/state-files.ts';
-import { markSystemRemoval } from '../../../../../src/migration/conversion/deletion/system-removal.ts';
-import { describeRefusal, type UncarriedEntry } from '../../../../../src/migration/conversion/uncarried-list.ts';
+import {
+  isRemovingSystem,
+  markSystemRemoval,
+} from '../../../../../src/migration/conversion/deletion/system-removal.ts';
+import {
+  describeRefusal,
+  readRecordedList,
+  type UncarriedEntry,
+} from '../../../../../src/migration/conversion/uncarried-list.ts';
 import { importVolume } from '../../../../../src/migration/conversion/volume-import.ts';
 import { scanVolume } from '../../../../../src/migration/conversion/volume-scan.ts';
 import { Endpoint } from '../../../../../src/migration/copy/endpoint.ts';
@@ -25,42 +37,56 @@ import { findRisk, type MinioFilesReport } from '../../../../../src/migration/mi
 import type { Message } from '../../../../../src/common/s3-client/s3-client.ts';
 import { S3ClientError } from '../../../../../src/common/s3-client/s3-error.ts';
 import type { MinioKey } from '../../../../../src/migration/sources/minio-volume/minio-volume.ts';
-import { openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
+import { openMinioRemains, openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
 import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
+import { isUntouchedSince } from '../../../../../src/platform/runtime/conversion/minio-activity.ts';
 import { NodeFileRemover } from '../../../../../src/platform/runtime/conversion/node-file-remover.ts';
 import { NodeHttpClient } from '../../../../../src/platform/runtime/http/node-http-client.ts';
 import { CrashingDrives, KilledError } from '../../../../support/crashing-drives.ts';
-import { MinioVolumeBuilder } from '../../../../support/minio-volume-builder.ts';
+import { MinioVolumeBuilder, type VersionOptions } from '../../../../support/minio-volume-builder.ts';
 import { ROOT_KEY, S3Gateway } from '../../../../support/s3-gateway.ts';
 
 const FOUR = ['/d0', '/d1', '/d2', '/d3'];
 const IN_FILES = { isInline: false };
 
-/** A converted volume with the keys "a" and "b". */
-async function convert(edit: (builder: MinioVolumeBuilder) => unknown = () => undefined, roots = ['/d0']) {
+const CONVERTED_MS = Date.UTC(2025, 5);
+
+type Edit = (builder: MinioVolumeBuilder) => unknown;
+/** dht has the key "a". */
+const comparing = (others: KeyComparison): Pick<ReclaimDeps, 'compare'> => ({
+  compare: (_bucket, { key }) => Promise.resolve(key === 'a' ? 'stored' : others),
+});
+const TOUCHED = { isUntouchedSince: () => Promise.resolve(false) };
+
+/** A converted volume with the keys "a" and "b". A client has deleted all but "a". */
+async function convert(edit: Edit = () => undefined, roots = ['/d0'], editLater: Edit = () => undefined) {
   const builder = new MinioVolumeBuilder(roots);
   builder.putBucket('bucket');
   for (const key of ['a', 'b']) builder.putObject('bucket', key, key, IN_FILES);
   edit(builder);
-  const state = createState({ phase: 'converted', traces: ['trace'], clusterId: 'own' });
-  const drives = new CrashingDrives(state, builder.files);
-  const volume = await openMinioVolume(drives, roots);
-  const scan = await scanVolume(volume, undefined, () => undefined);
-  drives.state = { ...drives.state, fingerprint: scan.fingerprint, minioBytes: scan.minioBytes };
+  const original = await builder.open();
+  const scan = await scanVolume(original, undefined, () => undefined);
+  const { fingerprint, minioBytes } = scan;
+  const state = createState({ phase: 'converted', clusterId: 'own', convertedUntilMs: CONVERTED_MS });
+  editLater(builder);
+  const drives = new CrashingDrives({ ...state, fingerprint, minioBytes }, builder.files);
+  // Only the command works without a quorum.
+  const volume = await openMinioVolume(drives, roots).catch(() => original);
   const deps = {
-    ...{ volume, files: drives, remover: drives, drives: roots, unavailable: [], saveState: drives.saveState },
+    ...{ volume, files: drives, remover: drives, drives: roots, saveState: drives.saveState },
     ...{ requireSafety: () => Promise.resolve(), onProgress: () => undefined, readUncarried: () => [] },
-    openVolume: () => openMinioVolume(drives, roots),
-    readTraces: () => Promise.resolve(['trace']),
-    isStored: (_bucket: string, { key }: MinioKey) => Promise.resolve(key === 'a'),
-    isReadable: () => Promise.resolve(true),
+    ...comparing('superseded'),
+    isUntouchedSince: () => Promise.resolve(true),
     cluster: { id: 'own', isSalvaged: false },
   };
-  const run = (
+  const run = async (
     overrides: Partial<ReclaimDeps> = {},
     fields: Partial<ConversionState> = {},
     isDryRun = false,
-  ): Promise<MinioFilesReport> => reclaim({ ...deps, ...overrides }, { ...drives.state, ...fields }, isDryRun);
+  ): Promise<MinioFilesReport> => {
+    const remains = await openMinioRemains(drives, overrides.drives ?? roots);
+    return await reclaim({ ...deps, volume: remains, ...overrides }, { ...drives.state, ...fields }, isDryRun);
+  };
   const listKeys = (): string[] =>
     drives.listFiles().flatMap((path) => /^\/d0\/bucket\/(.*)\/xl\.meta$/.exec(path)?.[1] ?? []);
   return { builder, drives, volume, scan, deps, run, listKeys };
@@ -83,8 +109,6 @@ describe('the command', () => {
 
   test.each<[string, Partial<ReclaimDeps>, Partial<ConversionState>]>([
     ['not complete', {}, { phase: 'blocked' }],
-    ['MinIO has used', { readTraces: () => Promise.resolve(['other']) }, {}],
-    ['differ from what was converted', {}, { fingerprint: { identities: '', buckets: [] } }],
     ['into cluster own', { cluster: { id: 'other', isSalvaged: false } }, {}],
     ['degraded', { requireSafety: () => Promise.reject(new Error('degraded')) }, {}],
   ])('refuses: %s', async (message, overrides, fields) => {
@@ -98,14 +122,20 @@ describe('the command', () => {
     ['an uncarried key', listing({ bucket: 'bucket', key: 'b' }), {}, ['b']],
     ['an uncarried bucket', listing({ bucket: 'bucket' }), {}, ['a', 'b']],
     ['an uncarried policy', listing({ bucket: 'bucket', setting: 'policy' }), {}, []],
-    ['an unavailable drive', { unavailable: ['/d1'] }, {}, []],
-    ['an ignored change of a key', {}, { hasDiverged: true }, ['b']],
-    ['an unreadable copy', { isReadable: (_bucket, { key }) => Promise.resolve(key === 'a') }, {}, ['b']],
+    [
+      'a lost list',
+      { readUncarried: () => readRecordedList([], { digest: 'lost', counts: {}, findings: '' }) },
+      {},
+      ['b'],
+    ],
+    ['an ignored change of a key', TOUCHED, { hasDiverged: true }, ['b']],
+    ['an unreadable copy', comparing('unreadable'), {}, ['b']],
+    ['another version in its place', comparing('different'), {}, ['b']],
     ['a key that a salvage has lost', { cluster: { id: 'own', isSalvaged: true } }, {}, ['b']],
     ['a salvage that has changed the ID', { cluster: { id: 'other', isSalvaged: true } }, {}, ['b']],
-    ['any salvage', { cluster: { id: 'own', isSalvaged: true }, isStored: () => Promise.resolve(true) }, {}, []],
+    ['any salvage', { cluster: { id: 'own', isSalvaged: true }, ...comparing('stored') }, {}, []],
     ['an unknown cluster', {}, { clusterId: null }, ['b']],
-    ['any ignored change', { isStored: () => Promise.resolve(true) }, { hasDiverged: true }, []],
+    ['any ignored change', {}, { hasDiverged: true }, []],
   ])('%s keeps .minio.sys', async (_name, overrides, fields, keys) => {
     const { drives, run, listKeys } = await convert();
     expect((await run(overrides, fields)).system).toBe('kept');
@@ -123,7 +153,7 @@ describe('the command', () => {
 
   test('the report names a key that cannot be read back, and a later run deletes it', async () => {
     const { drives, run } = await convert();
-    const { kept } = await run({ isReadable: (_bucket, { key }) => Promise.resolve(key === 'a') });
+    const { kept } = await run(comparing('unreadable'));
     expect(kept).toMatchObject([{ reason: 'unreadable', examples: ['bucket/b'] }]);
     expect(drives.state.keptBytes).toBe(0);
     expect((await run()).system).toBe('deleted');
@@ -151,17 +181,76 @@ describe('the command', () => {
       (builder) => builder.putObject('bucket', 'c', 'c', { drives: ['/d0'] }),
       FOUR,
     );
-    expect((await run()).kept).toMatchObject([{ reason: 'leftover', examples: ['bucket/c'] }]);
+    expect((await run()).kept).toMatchObject([{ reason: 'unverified', examples: ['bucket/c'] }]);
     expect(listKeys()).toEqual(['c']);
   });
 
-  test('corrupt copies of an xl.meta stay with their parts, and do not look like a change', async () => {
-    const corrupt = ({ files }: MinioVolumeBuilder): void =>
-      ['/d2', '/d3'].forEach((root) => files.corrupt(`${root}/bucket/a/xl.meta`, 40));
-    const { drives, run } = await convert(corrupt, FOUR);
+  const removing =
+    (...paths: string[]): Edit =>
+    ({ files }) =>
+      paths.forEach((path) => files.remove(path));
+  const onAll = (path: string): string[] => FOUR.map((root) => `${root}/${path}`);
+
+  test.each<[string, Edit]>([
+    ['one drive is replaced', removing('/d1')],
+    ['two drives are replaced', removing('/d1', '/d2')],
+    ['three drives are replaced', removing('/d1', '/d2', '/d3')],
+    ['three drives have lost the bucket', removing(...onAll('bucket').slice(1))],
+    ['.minio.sys is half deleted', removing(...onAll('.minio.sys/format.json'), '/d0/.minio.sys')],
+    ['.minio.sys is gone', removing(...onAll('.minio.sys'))],
+  ])('deletes everything, even from a copied volume, if %s', async (_name, damage) => {
+    const { drives, run } = await convert(undefined, FOUR, damage);
+    expect(await run(TOUCHED)).toMatchObject({ deleted: { keys: 2 }, kept: [] });
+    expect(drives.listFiles()).toEqual([]);
+  });
+
+  test('leaves a failed drive alone, and frees it of what dht has when it returns', async () => {
+    const { drives, run, listKeys } = await convert(undefined, FOUR);
+    expect((await run({ drives: FOUR.slice(1) })).system).toBe('deleted');
+    expect(drives.listFiles().filter((path) => !path.startsWith('/d0'))).toEqual([]);
+    await run(TOUCHED);
+    expect(listKeys()).toEqual(['b']);
+  });
+
+  const putC =
+    (options = {}): Edit =>
+    (builder) =>
+      builder.putObject('bucket', 'c', 'c', options);
+  const corruptC: Edit = ({ files }) => files.corrupt('/d0/bucket/c/xl.meta', 40);
+  const onlyC = { isUntouchedSince: (_root: string, path: string) => Promise.resolve(path !== 'c/xl.meta') };
+
+  test.each<[string, Edit | undefined, Edit, Partial<ReclaimDeps>, string[], string[]]>([
+    ['deleted by hand', putC(), removing('/d0/bucket/c'), {}, [], []],
+    ['corrupted', putC(), corruptC, {}, ['c'], ['damaged']],
+    ['written by MinIO', undefined, putC({ modifiedMs: CONVERTED_MS + 1 }), {}, ['c'], ['unverified']],
+    ['moved in with an old time', undefined, putC(), onlyC, ['c'], ['unverified']],
+    ['added to a copied volume', undefined, putC(), TOUCHED, ['b', 'c'], ['unverified']],
+  ])('decides each key after one was %s', async (_name, edit, editLater, overrides, keys, reasons) => {
+    const { run, listKeys } = await convert(edit, undefined, editLater);
+    const { kept } = await run(overrides);
+    expect([listKeys(), kept.map(({ reason }) => reason)]).toEqual([keys, reasons]);
+  });
+
+  test('a drive that has missed an overwrite does not keep the key', async () => {
+    const overwrite: Edit = (builder) => builder.putObject('bucket', 'b', 'new', { drives: FOUR.slice(1) });
+    expect((await (await convert(overwrite, FOUR)).run(TOUCHED)).kept).toEqual([]);
+  });
+
+  const corruptTwoCopies: Edit = ({ files }) =>
+    ['/d2', '/d3'].forEach((root) => files.corrupt(`${root}/bucket/a/xl.meta`, 40));
+
+  test('corrupt copies of an xl.meta stay with their parts', async () => {
+    const { drives, run } = await convert(corruptTwoCopies, FOUR);
     await run();
-    expect((await run()).kept).toMatchObject([{ reason: 'undeletable', keys: 1 }]);
+    expect((await run()).kept).toMatchObject([{ reason: 'damaged', keys: 1 }]);
     expect(drives.listFiles().filter((path) => /^\/d.\/bucket/.test(path))).toHaveLength(4);
+  });
+
+  test('during a conversion they stay in the journal, so that they do not look like a change', async () => {
+    const { deps, drives, volume } = await convert(corruptTwoCopies, FOUR);
+    const deletion = await KeyDeletion.open(deps, { ...drives.state, phase: 'copying' });
+    await deletion.offer('bucket', (await volume.readKey('bucket', 'a')) as MinioKey, 0, () => Promise.resolve(true));
+    expect((await deletion.finish()).deletion?.journal).toHaveLength(1);
   });
 
   test('a part that cannot be deleted keeps its xl.meta until a later run', async () => {
@@ -201,14 +290,17 @@ describe('the command', () => {
 
   test('an unfinished removal of .minio.sys does not continue after an accepted change', async () => {
     const { drives, run } = await convert();
-    await run({}, { ...markSystemRemoval(drives.state), hasDiverged: true });
+    const state = { ...markSystemRemoval(drives.state), hasDiverged: true };
+    expect(isRemovingSystem(state)).toBe(false);
+    await run({}, state);
     expect(drives.entries.has('/d0/.minio.sys/format.json')).toBe(true);
   });
 
   test.each<[string[], object, boolean]>([
     [[], {}, true],
     [['writes-rejected', 'node-full'], {}, true],
-    [['node-full', 'node-down'], {}, false],
+    [['node-down'], {}, true],
+    [['node-full', 'node-down', 'shards-missing'], {}, false],
     [[], { causes: [{ dependency: 'vault', summary: 'Unavailable' }] }, false],
     [[], { causes: [{ dependency: 'kms-key', summary: 'Unavailable' }] }, false],
     [[], { causes: [{ dependency: 'openid-provider', summary: 'Unavailable' }] }, true],
@@ -235,6 +327,24 @@ test('no symbolic link is followed', async () => {
     expect(await remover.removeEmptyDirectory(root, 'bucket')).toBe(false);
     await remover.removeFile(root, 'bucket');
     expect(fs.readdirSync(root, { recursive: true })).toHaveLength(4);
+  } finally {
+    fs.rmSync(root, { recursive: true });
+  }
+});
+
+test('a file is untouched unless it, or a directory above it, was written or moved later', async () => {
+  const root = fs.mkdtempSync(`${tmpdir()}/dht-untouched-`);
+  try {
+    const keys = ['kept/key', 'written/key', 'outside/key'];
+    for (const key of keys) fs.mkdirSync(`${root}/${key}`, { recursive: true });
+    for (const key of keys) fs.writeFileSync(`${root}/${key}/xl.meta`, '');
+    const sinceMs = Date.now() + 10;
+    await sleep(50);
+    fs.mkdirSync(`${root}/kept/sibling`);
+    fs.writeFileSync(`${root}/written/key/xl.meta`, 'new');
+    fs.renameSync(`${root}/outside`, `${root}/moved`);
+    const check = (name: string): Promise<boolean> => isUntouchedSince(root, `${name}/key/xl.meta`, sinceMs);
+    expect(await Promise.all(['kept', 'written', 'moved', 'missing'].map(check))).toEqual([true, false, false, false]);
   } finally {
     fs.rmSync(root, { recursive: true });
   }
@@ -278,7 +388,7 @@ describe('once files are deleted', () => {
     { kind: 'refuse', message: findClusterRefusal({ ...state, clusterId: 'own' }, 'other') },
     decideChange(
       converted,
-      { traces: ['t'], hasMinioRun: true, contents: { fingerprint: changed, minioBytes: 0 } },
+      { traces: ['t'], contents: { fingerprint: changed, minioBytes: 0, isPartial: false } },
       null,
     ),
   ])('refusal %# offers no way back', (decision) => {
@@ -457,9 +567,10 @@ describe('with the import', () => {
     }));
 
   describe('reading back', () => {
-    const readBack = async (target: Endpoint, { volume }: Awaited<ReturnType<typeof convert>>): Promise<boolean[]> => {
-      const isReadable = createReadBack(fastClock, target, () => undefined);
-      return await Promise.all((await Array.fromAsync(volume.walk('bucket'))).map((key) => isReadable('bucket', key)));
+    const readBack = async (target: Endpoint, { drives }: Awaited<ReturnType<typeof convert>>): Promise<string[]> => {
+      const compare = createComparison(fastClock, target, () => undefined);
+      const keys = await Array.fromAsync((await openMinioRemains(drives, ['/d0'])).walk('bucket'));
+      return await Promise.all(keys.map((key) => compare('bucket', key)));
     };
     const cutOff = (target: Endpoint, isDamaged: (message: Message) => boolean): void => {
       const download = target.download.bind(target);
@@ -480,11 +591,11 @@ describe('with the import', () => {
           builder.putDeleteMarker('bucket', 'c');
         });
         await run(target, volume, 'keep');
-        expect(await readBack(target, volume)).toEqual([true, true, true]);
+        expect(await readBack(target, volume)).toEqual(['stored', 'stored', 'stored']);
         const body = Buffer.from('<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>');
         await target.send('PUT', { path: 'bucket/c', query: { tagging: '', versionId }, body });
         cutOff(target, ({ query }) => query?.['versionId'] === versionId);
-        expect(await readBack(target, volume)).toEqual([true, true, false]);
+        expect(await readBack(target, volume)).toEqual(['stored', 'stored', 'unreadable']);
       }));
 
     test('needs nothing of what clients have deleted or replaced', () =>
@@ -494,25 +605,36 @@ describe('with the import', () => {
         await target.send('DELETE', { path: 'bucket/a' });
         await target.send('PUT', { path: 'bucket/b', body: Buffer.from('new') });
         cutOff(target, ({ path }) => path === 'bucket/b');
-        expect(await readBack(target, volume)).toEqual([true, true]);
+        expect(await readBack(target, volume)).toEqual(['superseded', 'superseded']);
         for (const path of ['bucket/b', 'bucket']) await target.send('DELETE', { path });
-        expect(await readBack(target, volume)).toEqual([true, true]);
+        expect(await readBack(target, volume)).toEqual(['superseded', 'superseded']);
       }));
+
+    test.each<[string, string, VersionOptions, KeyComparison]>([
+      ['nothing', 'c', {}, 'stored'],
+      ['its data', 'x', {}, 'different'],
+      ['its time', 'c', { modifiedMs: CONVERTED_MS }, 'different'],
+      ['its tags', 'c', { metadata: { 'X-Amz-Tagging': 'a=b' } }, 'superseded'],
+      ['its metadata', 'c', { metadata: { 'X-Amz-Meta-A': 'b' } }, 'superseded'],
+    ])('compares a version of which MinIO has changed %s', (_name, data, options, result) =>
+      withGateway(async (target) => {
+        await run(target, await convert((builder) => builder.putObject('bucket', 'c', 'c')), 'keep');
+        const changed = await convert((builder) => builder.putObject('bucket', 'c', data, options));
+        expect((await readBack(target, changed))[2]).toBe(result);
+      }),
+    );
 
     test('does not take a denial for a deletion', () =>
       withGateway(async (target) => {
         target.send = () => Promise.reject(new S3ClientError('denied', { status: 403 }));
-        expect(await readBack(target, await convert())).toEqual([false, false]);
+        expect(await readBack(target, await convert())).toEqual(['unreadable', 'unreadable']);
       }));
   });
 
-  test('what MinIO has overwritten replaces nothing, and does not count as stored', () =>
+  test('what MinIO has overwritten replaces nothing', () =>
     withGateway(async (target) => {
       await run(target, await convert(), 'delete');
       const changed = await convert((builder) => builder.putObject('bucket', 'a', 'new'));
-      const isStored = createComparison(clock, target);
-      const keys = await Array.fromAsync(changed.volume.walk('bucket'));
-      expect(await Promise.all(keys.map((key) => isStored('bucket', key)))).toEqual([false, true]);
       expect(await run(target, changed, 'delete')).toEqual(['rejected a']);
     }));
 });
