@@ -318,6 +318,18 @@ const SUITES: Readonly<Record<string, Suite>> = {
     },
     commands: [[...JEST, '--runInBand', 'minio-compat.release', 'minio-statefulset.release']],
   },
+  'minio-takeover': {
+    description: 'the chart replaces a Helm release of MinIO; needs Helm, kubectl, mc and DHT_TEST_MINIO_IMAGE',
+    usesKubernetes: true,
+    checkPrerequisites: () => {
+      requireCommand('helm', 'version');
+      requireCommand('kubectl', 'version', '--client');
+      requireProgram('mc');
+      if ((process.env['DHT_TEST_MINIO_IMAGE'] ?? '') === '')
+        throw new Error('Set DHT_TEST_MINIO_IMAGE to an image that has "minio" on its PATH.');
+    },
+    commands: [[...JEST, 'minio-takeover.release']],
+  },
   'minio-volume': {
     description: 'reads and converts the drives of real MinIO releases; needs mc, and MINIO_RELEASES_DIR',
     checkPrerequisites: () => {

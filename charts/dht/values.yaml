@@ -31,7 +31,7 @@ image:
 imagePullSecrets: []
 
 # -- Number of nodes. Empty keeps the live count, so that `kubectl scale` works, and means 3 at installation and under
-# `helm template`. null also keeps the live count, but fails if it cannot be read.
+# `helm template`, or 1 with minio.claim. null also keeps the live count, but fails if it cannot be read.
 replicaCount: ""
 
 cluster:
@@ -71,6 +71,23 @@ restore:
   id: ""
   # -- Ordinals of the pods that have no snapshot. The restore removes their members.
   without: []
+
+# Takes over the data and root credentials of a single-pod MinIO in this namespace. See docs/guides/minio-helm.md.
+minio:
+  # -- Runs the nodes with MinIO's defaults and MINIO_* variables. The cluster must come from `claim`. Keep it set.
+  enabled: false
+  # -- MinIO's PVC, which a single pod copies to its own volume. Unset it once that pod is ready.
+  claim: ""
+  # -- Directory within the claim that MinIO served.
+  subPath: ""
+  # -- Secret with MinIO's root credentials, which are copied to `<fullname>-cluster`. Needed only with `claim`.
+  secret: ""
+  # -- Its key for the user: `rootUser` in MinIO's chart, `root-user` in Bitnami's, and `accesskey` in older ones.
+  userKey: rootUser
+  # -- Its key for the password: `rootPassword`, `root-password` or `secretkey`.
+  passwordKey: rootPassword
+  # -- Name of an additional Service for port 9000, which replaces MinIO's. Set it once that has been removed.
+  serviceName: ""
 
 shutdown:
   # -- Whether a node leaves the cluster on SIGTERM. auto: leave on scale-down, otherwise restart. never: always

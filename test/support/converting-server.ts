@@ -14,13 +14,18 @@ export class ConvertingServer {
   readonly adminUrl: string;
   readonly #port: number;
 
-  constructor(port: number, drives: readonly string[], variables: Readonly<Record<string, string>> = {}) {
+  constructor(
+    port: number,
+    drives: readonly string[],
+    variables: Readonly<Record<string, string>> = {},
+    main?: string,
+  ) {
     this.#port = port;
     this.adminUrl = `http://127.0.0.1:${port + 2}`;
     const addresses = ['--address', `127.0.0.1:${port}`, '--console-address', `:${port + 1}`];
     const root = { MINIO_ROOT_USER: ROOT.id, MINIO_ROOT_PASSWORD: ROOT.secret };
     const environment = { HOME: directory, DHT_ADMIN_PORT: String(port + 2), ...root, ...variables };
-    this.program = new Program(['server', ...addresses, ...drives], environment);
+    this.program = new Program(['server', ...addresses, ...drives], environment, null, main);
   }
 
   /** @param line - For example "GET /bucket/key?versionId=null". */

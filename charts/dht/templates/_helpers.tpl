@@ -136,7 +136,7 @@ imagePullSecrets:
 {{- $names := list -}}
 {{- $svc := printf "%s.svc" .Release.Namespace -}}
 {{- range $domain := list "" (printf ".%s" .Release.Namespace) (printf ".%s" $svc) (printf ".%s.%s" $svc (trimSuffix "." .Values.cluster.domain)) -}}
-{{- range $host := list (include "dht.fullname" $) (printf "%s-console" (include "dht.fullname" $)) (include "dht.headlessName" $) (printf "*.%s" (include "dht.headlessName" $)) -}}
+{{- range $host := list (include "dht.fullname" $) (printf "%s-console" (include "dht.fullname" $)) (include "dht.headlessName" $) (printf "*.%s" (include "dht.headlessName" $)) ($.Values.minio).serviceName | compact -}}
 {{- $names = append $names (printf "%s%s" $host $domain) -}}
 {{- end -}}
 {{- end -}}
@@ -280,7 +280,7 @@ true
 {{- include "dht.rejectOldRelease" . -}}
 {{- $errors := include "dht.codeErrors" . | fromJsonArray -}}
 {{- $errors = concat $errors (include "dht.scalingErrors" . | fromJsonArray) (include "dht.sourceRangeErrors" . | fromJsonArray) -}}
-{{- $errors = concat $errors (include "dht.declarationErrors" . | fromJsonArray) -}}
+{{- $errors = concat $errors (include "dht.declarationErrors" . | fromJsonArray) (include "dht.minioErrors" . | fromJsonArray) -}}
 {{- if and (kindIs "string" .Values.replicaCount) .Values.replicaCount -}}
 {{- $errors = append $errors "replicaCount must be a number without quotes, or empty to keep the live count" -}}
 {{- end -}}

@@ -35,7 +35,7 @@ The default also keeps the live count: when Helm reuses values, a null that repl
 {{- if $live -}}
 {{- $live -}}
 {{- else if kindIs "string" .Values.replicaCount -}}
-3
+{{- if (.Values.minio).claim }}1{{ else }}3{{ end -}}
 {{- else -}}
 {{- fail (printf "\n\nreplicaCount=null keeps the live count, but the StatefulSet %s does not exist or cannot be read, as under `helm template`. Set replicaCount to the number of nodes.\n" (include "dht.fullname" .)) -}}
 {{- end -}}

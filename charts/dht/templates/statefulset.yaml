@@ -5,6 +5,7 @@
 {{- $mountsDeclaration := not (include "dht.hasOwnDeclarationFile" .) }}
 {{- $suppliedSecret := include "dht.resolveSecret" (list $ .Values.cluster.existingSecret) }}
 {{- $declaredSecrets := include "dht.declaredSecrets" . | fromJsonArray }}
+{{- $minio := .Values.minio | default dict }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -98,16 +99,25 @@ spec:
         {{- include "dht.spread" (dict "root" . "mode" .Values.topologySpread.hostname "key" "kubernetes.io/hostname") | trim | nindent 8 }}
         {{- include "dht.spread" (dict "root" . "mode" .Values.topologySpread.zone "key" "topology.kubernetes.io/zone") | trim | nindent 8 }}
       {{- end }}
-      {{- with .Values.initContainers }}
+      {{- if or .Values.initContainers $minio.claim }}
       initContainers:
+        {{- with .Values.initContainers }}
         {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if $minio.claim }}
+        {{- include "dht.minioCheck" . | nindent 8 }}
+        {{- end }}
       {{- end }}
       containers:
         - name: dht
           image: {{ include "dht.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           # Run Node.js directly, because a shell or npm wrapper would swallow SIGTERM.
+          {{- if $minio.enabled }}
+          command: ["node", "/opt/dht/bin/dht.js", "server", "/data", "--address=:{{ .Values.gateway.port }}", "--console-address=:{{ .Values.console.port }}"]
+          {{- else }}
           command: ["node", "/opt/dht/bin/dht.js", "node"]
+          {{- end }}
           # Kills a hung node. The kubelet stops probing a terminating pod, and would wait for the whole grace period.
           lifecycle:
             preStop:
@@ -221,7 +231,13 @@ spec:
             - name: DHT_PROBE_PORT
               value: {{ $probesPort | quote }}
             - name: DHT_DATA_DIR
-              value: /var/lib/dht
+              value: {{ if $minio.enabled }}/data/.dht{{ else }}/var/lib/dht{{ end }}
+            {{- if $minio.claim }}
+            - name: MINIO_ROOT_USER_FILE
+              value: /etc/dht/minio/user
+            - name: MINIO_ROOT_PASSWORD_FILE
+              value: /etc/dht/minio/password
+            {{- end }}
             {{- if .Values.cluster.code }}
             - name: DHT_CODE
               value: {{ .Values.cluster.code | quote }}
@@ -379,6 +395,17 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/dht
+            {{- if $minio.claim }}
+            - {{ include "dht.minioMount" . }}
+            - name: minio-root
+              mountPath: /etc/dht/minio
+              readOnly: true
+            {{- end }}
+            {{- if $minio.enabled }}
+            # `dht server` writes only here, so the volume has the same layout under both commands.
+            - name: data
+              mountPath: /data/.dht
+            {{- end }}
             - name: tmp
               mountPath: /tmp
             {{- if and $suppliedSecret .Values.kubernetes.enabled }}
@@ -443,6 +470,9 @@ spec:
         {{- if not .Values.persistence.enabled }}
         - name: data
           emptyDir: {}
+        {{- end }}
+        {{- if $minio.claim }}
+        {{- include "dht.minioVolumes" . | nindent 8 }}
         {{- end }}
         - name: cluster
           secret:

@@ -71,19 +71,10 @@ export async function loadClusterSecret(
   installation: Installation | null,
   { command, kmsKey }: ServerOptions,
 ): Promise<ClusterSecret | null> {
-  const { clusterSecret, clusterSecretFile, storedSecret = null, protocolMax, dataDir, join, noJoin } = settings;
+  const { protocolMax, dataDir, join, noJoin } = settings;
   const parse = (text: string): ClusterSecret => parseStoredSecret(text, kmsKey);
-  const given = clusterSecret ?? storedSecret;
-  if (given !== null) return parse(given);
-  if (clusterSecretFile !== null) {
-    const read =
-      installation === null
-        ? files.read(clusterSecretFile, MAX_SECRET_FILE_BYTES)
-        : readIfPopulated(files, clusterSecretFile, MAX_SECRET_FILE_BYTES);
-    const bytes = await read;
-    if (bytes !== null) return parse(bytes.toString('utf8'));
-  }
-  if (installation !== null) return parse(await installation.ensureSecret());
+  const configured = await readConfiguredSecret(settings, files, installation);
+  if (configured !== null) return parse(configured);
   if (settings.insecureTransport) return null;
   const localSecret = loadLocalSecret(
     { files: new NodeLocalFiles(), generate: () => generateStoredSecret(random, { kmsKey, protocolMax }), log },
@@ -96,6 +87,25 @@ export async function loadClusterSecret(
   const text = await localSecret.finally(() => timer.cancel());
   onBlocked?.(null);
   return text === null ? null : parse(text);
+}
+
+/** Returns the text of the cluster secret, or null if only the data directory can have one. */
+export async function readConfiguredSecret(
+  { clusterSecret, clusterSecretFile, storedSecret = null }: NodeSettings,
+  files: SettingFiles,
+  installation: Installation | null,
+): Promise<string | null> {
+  const given = clusterSecret ?? storedSecret;
+  if (given !== null) return given;
+  if (clusterSecretFile !== null) {
+    const read =
+      installation === null
+        ? files.read(clusterSecretFile, MAX_SECRET_FILE_BYTES)
+        : readIfPopulated(files, clusterSecretFile, MAX_SECRET_FILE_BYTES);
+    const bytes = await read;
+    if (bytes !== null) return bytes.toString('utf8');
+  }
+  return (await installation?.ensureSecret()) ?? null;
 }
 
 export function createSecretFile(settings: NodeSettings, { command }: ServerOptions): NodeSecretFile {

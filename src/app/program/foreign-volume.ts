@@ -2,7 +2,7 @@
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { isSystemEntry } from '../../common/domain/drives/system-entries.ts';
-import { rejectNestedVolume, rejectServerVolume } from '../../compat/minio/server/server-volume.ts';
+import { CONVERSION_FILE, rejectNestedVolume, rejectServerVolume } from '../../compat/minio/server/server-volume.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import {
   listNodeDirectories,
@@ -36,6 +36,7 @@ export async function rejectForeignVolumes(settings: NodeSettings, isSupervisor:
     const names = await listing.catch((): string[] => []);
     if (listNodeDirectories(names).length === 0) rejectServerVolume(directory, names);
     if (names.every(isSystemEntry)) await rejectNestedVolume(isDirectory, directory);
+    if (names.includes(CONVERSION_FILE)) await rejectPartialCopy(directory);
     if (!isSupervisor && names.includes(MANIFEST_FILE)) await rejectFormerDrive(settings, names);
     if (!isSupervisor && names.length > 0)
       await rejectTokenVolume(new NodeDisk(), getNodeDirectory(directory, settings));
@@ -76,6 +77,17 @@ export async function rejectDriveOfCluster(settings: NodeSettings): Promise<void
     (await readManifestText(dataDir)) === null ? [] : await readMembers(getNodeDirectory(dataDir, settings));
   // The node itself reports an unusable directory.
   rejectLoneDrive(host, await withFileTimeout(read(), new NodeClock(), DRIVE_TIMEOUT_MS, dataDir).catch(() => []));
+}
+
+/** A pod's volume is its data directory under both commands, and only `dht server` resumes a conversion. */
+async function rejectPartialCopy(directory: string): Promise<void> {
+  const { readState } = await import('../../migration/conversion/state-files.ts');
+  const state = await readState(new NodeLocalFiles(), directory);
+  if (state === null || state === 'corrupt' || state.phase === 'converted') return;
+  throw new DhtError(
+    'DHT_ERR_DATA_DIR_FOREIGN',
+    `${directory} holds an unfinished conversion from MinIO. Resume it with "dht server", or with the chart's minio values`,
+  );
 }
 
 /** Nodes may share an ordinary data directory, but one with a manifest belongs to a single node. */

@@ -3,6 +3,8 @@ import path from 'node:path';
 import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import { parseRootKey } from '../../compat/minio/server/root-credentials.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { SUPPLIED_ENTRIES, type SuppliedEntries } from '../../platform/kubernetes/cluster-agreement.ts';
 import { DisruptionGuard, type DisruptionGuardDeps } from '../../platform/kubernetes/disruption-guard.ts';
@@ -89,12 +91,14 @@ export async function loadInstallationRootKey(
   settings: NodeSettings,
   installation: Installation | null,
   files: SettingFiles,
+  { command }: ServerOptions,
 ): Promise<NodeSettings> {
   const { anonymous, rootAccessKey, kubernetesSecretDir: directory } = settings;
   if (installation === null || anonymous || rootAccessKey !== null) return settings;
   const mounted =
     directory === null ? null : await readIfPopulated(files, path.join(directory, 'rootKey'), MAX_ENTRY_BYTES);
   const rootKey = mounted?.toString('utf8').trim() || (await installation.ensureRootKey());
+  if (command === 'server') return { ...settings, ...parseRootKey(rootKey) };
   return withRootKey(settings, rootKey, 'The "rootKey" entry of the Kubernetes Secret');
 }
 

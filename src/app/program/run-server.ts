@@ -26,6 +26,7 @@ import { announceServer } from './local-server.ts';
 import { runProcess, warnIfRuntimeUnpatched } from './run-node.ts';
 import { serve, StalePlanError } from './serve.ts';
 import { createServerFiles, retryAfterStall } from './server-files.ts';
+import { prepareTakeover } from './takeover.ts';
 
 export async function runServer(args: readonly string[]): Promise<void> {
   try {
@@ -62,11 +63,12 @@ async function runPlan(plan: ServerPlan, createPlan: () => Promise<ServerPlan>, 
 
 /** Returns null after a wait for another server. */
 async function prepareVolume(plan: ServerPlan, log: Log): Promise<ServerSetup | null> {
-  const setup = { ...plan, settings: toSettings(plan) };
+  const { serving, converting } = await prepareTakeover(plan, toSettings(plan), log);
+  const setup = { ...plan, settings: serving };
   if (!plan.isFromMinio) return setup;
   // Imported lazily, so that other volumes load neither the reader nor the import.
   const { runConversion } = await import('./run-conversion.ts');
-  const options = await runConversion(setup, log);
+  const options = await runConversion({ ...setup, settings: converting }, log);
   return options && { ...setup, options };
 }
 

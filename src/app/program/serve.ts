@@ -192,7 +192,7 @@ async function loadContext(
   scope.run('permission-check', () => files.checkPermissions(log));
   const configured = await loadRootKey(parsedSettings, files);
   const installation = await loadInstallation(configured, { scope, random, log, meter });
-  const settings = await loadInstallationRootKey(configured, installation, files);
+  const settings = await loadInstallationRootKey(configured, installation, files, base.options);
   if (settings.certificates !== undefined) trustAuthorities(settings.certificates.authorities);
   const state = { ...INITIAL_STATE };
   return {
@@ -515,7 +515,12 @@ async function startNode(
   const transport = settings.insecureTransport || state.secret === null ? 'plaintext' : 'tls-psk';
   const nodeOptions = {
     ...toNodeOptions(settings, options, getBindInterfaces(settings).listen, transport, connections.peers),
-    deployment: { command: options.command, isSupervised: supervisor !== null, manager: detectProcessManager() },
+    deployment: {
+      // The chart's pods are named, added and replaced in the same way under either command.
+      command: installation === null ? options.command : 'node',
+      isSupervised: supervisor !== null,
+      manager: detectProcessManager(),
+    },
     zone: await resolveZone(settings, installation),
     // The chart lists the same seeds at any scale, but the bootstrap count follows the StatefulSet.
     ...(installation !== null && { hasPlannedPeers: settings.bootstrapExpect > 1 }),

@@ -186,7 +186,10 @@ async function hasUsedNode(disk: NodeDisk, dataDirectory: string): Promise<boole
   return false;
 }
 
-async function readState(files: Pick<NodeLocalFiles, 'read'>, dataDirectory: string): Promise<DriveFinding['state']> {
+export async function readState(
+  files: Pick<NodeLocalFiles, 'read'>,
+  dataDirectory: string,
+): Promise<DriveFinding['state']> {
   const read = async (name: string): Promise<DriveFinding['state']> => {
     try {
       return decodeState((await files.read(posix.join(dataDirectory, name), MAX_STATE_BYTES)).toString());

@@ -144,6 +144,18 @@ export class ClusterAgreement {
     return record.rootKey ?? '';
   }
 
+  /** Stores MinIO's root key, unless a cluster already runs with another. Returns the stored one. */
+  async adoptRootKey(rootKey: string): Promise<string> {
+    const record = await this.#updateAtStartup('rootKey', (stored) =>
+      stored.clusterId === null || stored.rootKey === null ? { rootKey } : null,
+    );
+    return record.rootKey ?? '';
+  }
+
+  async readClusterId(): Promise<string | null> {
+    return (await this.#updateAtStartup('clusterId', () => null)).clusterId;
+  }
+
   /** Returns the supplied cluster ID if the nodes may not read their own Secret, as with the Role of release 0.5.0. */
   async #readFallbackClusterId(): Promise<string | null> {
     const { info, log, readSupplied } = this.#deps;

@@ -93,6 +93,16 @@ export class Installation {
     return this.#agreement.ensureRootKey();
   }
 
+  /** See `ClusterAgreement.adoptRootKey`. Waits until the key is stored. */
+  adoptRootKey(rootKey: string): Promise<string> {
+    return this.#agreement.adoptRootKey(rootKey);
+  }
+
+  /** Returns null if the Secret records no cluster. Waits until it is readable. */
+  readClusterId(): Promise<string | null> {
+    return this.#agreement.readClusterId();
+  }
+
   /**
    * Returns the initial cluster size, or null if it cannot be read. It is the desired replica count, at most three, or
    * the width of the code.

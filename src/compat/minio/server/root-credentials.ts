@@ -9,7 +9,7 @@ const VARIABLE_PAIRS = [
   ['MINIO_ROOT_USER', 'MINIO_ROOT_PASSWORD'],
   ['MINIO_ACCESS_KEY', 'MINIO_SECRET_KEY'],
 ] as const;
-type VariablePair = (typeof VARIABLE_PAIRS)[number];
+type VariablePair = readonly [idName: string, secretName: string];
 /** MinIO's image names these Docker secrets in the _FILE variables, whether or not they exist. */
 const DEFAULT_SECRETS = ['access_key', 'secret_key'] as const;
 /** The limits are MinIO's. A space, comma or equals sign cannot appear in a signed request's credential. */
@@ -42,6 +42,17 @@ export async function readRootKey(environment: ServerEnvironment, files: ServerF
 
 export function hasOwnRootKey({ variables }: ServerEnvironment): boolean {
   return ['DHT_ROOT_ACCESS_KEY', 'DHT_ROOT_KEY_FILE'].some((name) => name in variables);
+}
+
+/**
+ * Parses the entry of the chart's Secret, ACCESS_KEY:SECRET_KEY, with MinIO's limits instead of those of `dht node`.
+ *
+ * @throws DhtError DHT_ERR_SETTING_INVALID if it is malformed.
+ */
+export function parseRootKey(text: string): { readonly rootAccessKey: string; readonly rootSecretKey: string } {
+  const [, id = '', secret = ''] = /^(.*?):(.*)$/s.exec(text) ?? [];
+  toRootKey(['access key in the Secret\'s "rootKey"', 'secret key in the Secret\'s "rootKey"'], id, secret);
+  return { rootAccessKey: id, rootSecretKey: secret };
 }
 
 function toRootKey([idName, secretName]: VariablePair, id?: string, secret?: string): Credential | null {

@@ -194,7 +194,7 @@ async function requireRootKey({ environment, files, warnings }: Inputs): Promise
     rejectSetting('MINIO_API_ROOT_ACCESS=off is not supported: the root key cannot be disabled');
   const rootKey = await readRootKey(environment, files);
   const hasOwnKey = hasOwnRootKey(environment);
-  if (rootKey === null && !hasOwnKey)
+  if (rootKey === null && !hasOwnKey && !('DHT_KUBERNETES_SECRET' in environment.variables))
     rejectSetting('set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. Unlike MinIO, dht has no default credentials');
   if (rootKey !== null && hasOwnKey)
     rejectSetting('set the root key with either MINIO_* variables or a node setting, not both');

@@ -2,6 +2,7 @@ import * as fs from 'node:fs';
 import { expect, test } from '@jest/globals';
 import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import { rejectForeignVolumes, rejectUnmountedVolume } from '../../../../src/app/program/foreign-volume.ts';
+import { createState, encodeState } from '../../../../src/migration/conversion/conversion-state.ts';
 import { directory } from '../../../support/program.ts';
 
 const check = (dataDir: string): Promise<void> => rejectForeignVolumes({ ...DEFAULT_SETTINGS, dataDir }, true);
@@ -20,6 +21,14 @@ test.each([
 
   fs.mkdirSync(`${volume}/localhost_7400`);
   await expect(check(volume)).resolves.toBeUndefined();
+});
+
+test('a node serves a conversion from MinIO only once it has finished', async () => {
+  const file = `${directory}/minio-conversion.json`;
+  fs.writeFileSync(file, encodeState(createState({ phase: 'blocked' })));
+  await expect(check(directory)).rejects.toThrow('unfinished conversion');
+  fs.writeFileSync(file, encodeState(createState({ phase: 'converted' })));
+  await expect(check(directory)).resolves.toBeUndefined();
 });
 
 test('a node does not start empty on the mount point of an unmounted drive', async () => {

@@ -40,6 +40,14 @@ test('the two parts of the root key are added to an existing Secret, and follow 
   expect(readEntry('rootAccessKey')).toBe('root');
 });
 
+test("MinIO's root key replaces the stored one only until a cluster runs with it", async () => {
+  api.updateSecret({ rootKey: 'root:generated' });
+  expect(await createAgreement().adoptRootKey('admin:first')).toBe('admin:first');
+  await createAgreement().recordMember('c', 'u1');
+  expect(await createAgreement().adoptRootKey('admin:regenerated')).toBe('admin:first');
+  expect([readEntry('rootAccessKey'), readEntry('rootSecretKey')]).toEqual(['admin', 'first']);
+});
+
 describe('a supplied Secret that release 0.5.0 has filled', () => {
   const SUPPLIED = { clusterId: 'first', statefulSetUid: 'u1', rootKey: 'root:supplied-secret' };
 
