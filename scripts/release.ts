@@ -342,6 +342,15 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'minio-volume/conversion.release'],
     ],
   },
+  'minio-fs-volume': {
+    description: "reads and converts volumes of MinIO's file system mode; needs mc, and MINIO_FS_RELEASES_DIR",
+    checkPrerequisites: () => {
+      requireProgram('mc');
+      if (!existsSync(process.env['MINIO_FS_RELEASES_DIR'] ?? ''))
+        throw new Error('Set MINIO_FS_RELEASES_DIR; see docs/internals/minio-format.md.');
+    },
+    commands: [[...JEST, 'minio-volume/fs-mode.release']],
+  },
   'minio-deletion': {
     description: 'kills conversions that delete the files of nearly full volumes; needs root and MINIO_RELEASES_DIR',
     checkPrerequisites: () => {

@@ -58,7 +58,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['the only copy is overwritten', ', keepsImported: true', ''],
   ]),
   ...createMutants('src/migration/sources/minio-volume/volume-source.ts', UNIT, [
-    ['the check reads no data', 'await this.#checkData(version);', ';'],
+    ['the check reads no data', 'await this.#checkData(verified);', ';'],
     ['the check ignores metadata', 'checkHeaders(modifiedMs, object, this.#checkClock);', ''],
   ]),
   ...createMutants(`${DIRECTORY}/conversion-rules.ts`, UNIT, [

@@ -114,7 +114,8 @@ export class CrashingDrives implements ReadOnlyFiles, FileRemover {
     return Promise.try(() => {
       const entry = this.entries.get(this.#resolve(root, path));
       const size = Buffer.isBuffer(entry) ? entry.length : 0;
-      return entry === undefined ? null : { kind: toKind(entry), size, allocatedBytes: size, stamp: String(size) };
+      const status = { isLink: false, modifiedMs: 0, size, allocatedBytes: size, stamp: String(size) };
+      return entry === undefined ? null : { kind: toKind(entry), ...status };
     });
   }
 

@@ -46,7 +46,8 @@ export class MemoryFiles implements ReadOnlyFiles {
       const file = this.#resolve(root, relative);
       const [kind, entry] = [this.#getKind(file), this.entries.get(file)];
       const bytes = Buffer.isBuffer(entry) ? entry : Buffer.alloc(0);
-      return kind && { kind, size: bytes.length, allocatedBytes: bytes.length, stamp: hash('md5', bytes) };
+      const sizes = { size: bytes.length, allocatedBytes: bytes.length };
+      return kind && { kind, isLink: kind === 'other', modifiedMs: 0, ...sizes, stamp: hash('md5', bytes) };
     });
   }
 

@@ -38,11 +38,12 @@ export interface VolumeFixture {
 }
 
 export const FIXTURE_DIRECTORY = path.join(import.meta.dirname, '../unit/migration/sources/minio-volume/fixtures');
+export const FS_FIXTURE_DIRECTORY = path.join(FIXTURE_DIRECTORY, '../fs/fixtures');
 /** Encrypts the identities and the configuration of the single-drive fixtures. */
 export const FIXTURE_KMS_KEY = Buffer.alloc(32, 7);
 
-export function readFixture(name: string): VolumeFixture {
-  return JSON.parse(brotliDecompressSync(readFileSync(path.join(FIXTURE_DIRECTORY, name))).toString()) as VolumeFixture;
+export function readFixture(name: string, directory = FIXTURE_DIRECTORY): VolumeFixture {
+  return JSON.parse(brotliDecompressSync(readFileSync(path.join(directory, name))).toString()) as VolumeFixture;
 }
 
 /** Omits the buckets that `served` lacks, and the times that it does not know. */

@@ -13,7 +13,7 @@ const NO_IDENTITIES = { status: 200, headers: new Map(), body: Buffer.from('{"en
 
 export async function importBuiltVolume(
   gateway: S3Gateway,
-  builder: MinioVolumeBuilder,
+  builder: Pick<MinioVolumeBuilder, 'open'>,
   options: Partial<VolumeImportOptions> = {},
 ): Promise<{ readonly uncarried: UncarriedEntry[]; readonly differences: string[] }> {
   const clock = new NodeClock();

@@ -232,7 +232,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
     'bucketReplication',
     'notifications',
   ],
-  'mime-types': ['commands'],
+  'mime-types': ['commands', 'volumeSource'],
   'p-map': [
     'copy',
     'volumeSource',

@@ -19,10 +19,12 @@ export async function runConversion(setup: ServerSetup, log: Log): Promise<Serve
     log.info('Stopping; the next start resumes from here', { signal });
     exitProcess(EXIT.OK);
   });
+  const readRootKey = (): ReturnType<typeof loadRootKey> =>
+    loadRootKey(settings, createSettingFiles(settings, new NodeClock()));
   const options = await prepareMinioVolume(setup, {
     log,
-    readRootUser: async () =>
-      (await loadRootKey(settings, createSettingFiles(settings, new NodeClock()))).rootAccessKey,
+    readRootUser: async () => (await readRootKey()).rootAccessKey,
+    readRootPassword: async () => (await readRootKey()).rootSecretKey,
     showProgress: (liveOptions, progress, scope) => showProgress(settings, liveOptions, { progress, scope, log }),
     stopServing: (error) => stopServing(error, log),
   });

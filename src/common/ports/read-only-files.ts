@@ -27,6 +27,10 @@ export type DirectoryEntry = readonly [name: string, kind: FileKind];
 
 export interface FileStatus {
   readonly kind: FileKind;
+  /** Whether it is a symbolic link. */
+  readonly isLink: boolean;
+  /** In Unix milliseconds, rounded down. */
+  readonly modifiedMs: number;
   readonly size: number;
   readonly allocatedBytes: number;
   /** Changes if the file is modified or replaced, but not with its owner or mode, or when it is mounted elsewhere. */

@@ -45,6 +45,7 @@ export async function scanForChanges(deps: ChangeScanDeps, state: ConversionStat
   const areIdentitiesUnknown = identities.problems.length > 0 && !(await hasNewIdentity());
   const recorded = new Map(state.fingerprint.buckets.map((bucket) => [bucket.name, bucket]));
   const known = {
+    ...fingerprint,
     identities: (areIdentitiesUnknown && state.fingerprint.identities) || fingerprint.identities,
     buckets: fingerprint.buckets.map((found) => {
       const { name } = found;

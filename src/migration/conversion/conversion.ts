@@ -41,6 +41,7 @@ import {
 } from './preflight/preflight.ts';
 import { SpacePlan } from './preflight/space-plan.ts';
 import { withPrivateCluster } from './private-cluster.ts';
+import { DELETE_COMMAND } from './state-files.ts';
 import * as list from './uncarried-list.ts';
 import { importVolume, type VolumeImportOptions } from './volume-import.ts';
 import type { VolumeScan } from './volume-scan.ts';
@@ -102,8 +103,8 @@ async function convertLocked(host: MinioHost, survey: Survey, previous: Conversi
   });
 }
 
-async function requireSpace({ setup }: MinioHost, { plan, demand }: Survey): Promise<void> {
-  if (plan === null) await checkSpace(setup, demand);
+async function requireSpace({ setup }: MinioHost, { plan, demand, volume }: Survey): Promise<void> {
+  if (plan === null) await checkSpace(setup, demand, volume.format);
   else checkSpacePlan(plan);
 }
 
@@ -122,7 +123,11 @@ async function decideSystemRemoval(host: MinioHost, state: ConversionState): Pro
 async function surveyVolume(host: MinioHost, volume: MinioVolume, previous: ConversionState | null): Promise<Survey> {
   const { setup, progress, log } = host;
   const traces = await host.readTraces();
-  const deletes = setup.settings.minioFiles === 'delete';
+  const deletes = setup.settings.minioFiles === 'delete' && volume.format !== 'fs';
+  if (!deletes && setup.settings.minioFiles === 'delete')
+    log.warn("DHT_MINIO_FILES has no effect on MinIO's file system mode", {
+      advice: `run "${DELETE_COMMAND}" after the conversion`,
+    });
   const plan = deletes ? new SpacePlan(getInitialCode(setup), await measureDrives(setup)) : null;
   const demand = new Demand(getInitialCode(setup));
   const total = { versions: 0, bytes: 0 };
@@ -210,7 +215,7 @@ async function resumeDeletion(host: MinioHost, survey: Survey, previous: Convers
   const isDone = previous.phase === 'blocked' && isSameFingerprint(previous.fingerprint, fingerprint);
   if (isDone && (await recheckList(host, survey, previous.uncarried)) === 'unchanged') return previous;
   host.log.info('Resuming the conversion');
-  if (survey.plan === null) await checkSpace(host.setup, survey.demand);
+  if (survey.plan === null) await checkSpace(host.setup, survey.demand, survey.volume.format);
   return await host.files.write({ ...previous, phase: 'copying', fingerprint, minioBytes });
 }
 

@@ -8,6 +8,8 @@ const SHORT_DIGEST_LENGTH = 12;
 export const fingerprintSchema = z.object({
   /** Covers the deployment's ID, and its users, keys, groups and policies. */
   identities: z.string(),
+  /** Absent for the current format. It outlasts format.json, without which plain files look like a damaged volume. */
+  format: z.literal('fs').exactOptional(),
   /** `settings` is a digest, and `keys` a sum of digests. */
   buckets: z.array(z.object({ name: z.string(), settings: z.string(), keys: z.string().regex(/^[0-9a-f]+$/) })),
 });

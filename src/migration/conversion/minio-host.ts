@@ -1,15 +1,20 @@
 /** What the conversion and the later checks share: the settings, the state files, and read access to MinIO's files. */
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
+import { AdminError } from '../../compat/minio/admin/admin-error.ts';
+import { BodyCipher } from '../../compat/minio/admin/body-cipher.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import { MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { readCreationTime } from '../../platform/runtime/conversion/minio-activity.ts';
 import { NodeFileRemover } from '../../platform/runtime/conversion/node-file-remover.ts';
 import { NodeReadOnlyFiles } from '../../platform/runtime/conversion/node-read-only-files.ts';
+import { deriveArgon2Key } from '../../platform/runtime/secrets/node-argon2.ts';
+import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
 import { readActivityTrace } from '../sources/minio-volume/activity-trace.ts';
 import type { MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../sources/minio-volume/open-volume.ts';
+import type { SystemFiles } from '../sources/minio-volume/system-files.ts';
 import type { ConversionState } from './conversion-state.ts';
 import type { SystemRemovalDeps } from './deletion/system-removal.ts';
 import type { ServerSetup } from './private-cluster.ts';
@@ -26,6 +31,7 @@ export interface ConversionDeps {
   readonly log: Log;
   /** Returns the access key of the root user, if one is set. */
   readonly readRootUser: () => Promise<string | null>;
+  readonly readRootPassword: () => Promise<string | null>;
   /** Holds the public ports and reports the progress, until the returned function is called. */
   readonly showProgress: (options: ServerOptions, progress: Progress, scope: TaskScope) => Promise<() => Promise<void>>;
   /** Must end the process, because MinIO has changed the volume that it serves. */
@@ -64,9 +70,9 @@ export class MinioDrives {
   }
 
   /** @throws DhtError DHT_ERR_MINIO_VOLUME */
-  openVolume(): Promise<MinioVolume> {
+  openVolume(decryptWithRootKey?: SystemFiles['decryptWithRootKey']): Promise<MinioVolume> {
     const directories = this.files.directories.map((it) => (this.files.isStalled(it) ? NO_DIRECTORY : it));
-    return openMinioVolume(this.#minioFiles, directories);
+    return openMinioVolume(this.#minioFiles, directories, decryptWithRootKey);
   }
 
   /** @param drives - Those on which the state must be durable before anything is deleted. */
@@ -92,6 +98,17 @@ export class MinioHost extends MinioDrives {
     this.deps = deps;
     this.log = log;
     this.kmsKey = kmsKey === null ? undefined : Buffer.from(kmsKey.key, 'base64');
+  }
+
+  override openVolume(): Promise<MinioVolume> {
+    const cipher = new BodyCipher({ clock: this.clock, random: new NodeRandom(), deriveArgon2Key });
+    return super.openVolume(async (bytes) => {
+      const password = `${(await this.deps.readRootUser()) ?? ''}:${(await this.deps.readRootPassword()) ?? ''}`;
+      return await cipher.decrypt(password, bytes).catch((error: unknown) => {
+        if (error instanceof AdminError) return undefined;
+        throw error;
+      });
+    });
   }
 
   /** @throws DhtError DHT_ERR_MINIO_VOLUME */

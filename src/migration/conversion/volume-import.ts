@@ -21,6 +21,7 @@ import type { Progress } from './progress.ts';
 import type { UncarriedEntry } from './uncarried-list.ts';
 import type { VolumeScan } from './volume-scan.ts';
 
+const STALE_ETAG = 'its file no longer matches its ETag, so it is converted as MinIO served it, with a new one';
 const CONCURRENCY = 16;
 /** Several drives take seconds to confirm a bucket setting, but do little meanwhile. */
 const SETTINGS_CONCURRENCY = 64;
@@ -88,7 +89,8 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
       );
     },
     onKeyDone: async (result) => {
-      const { entry, readBytes } = result.history as VolumeHistory;
+      const { entry, readBytes, hasStaleEtag } = result.history as VolumeHistory;
+      if (hasStaleEtag) deps.onDifference(`${result.bucket}/${entry.key}: ${STALE_ETAG}`);
       const bytes = entry.versions.reduce((sum, { problem, size }) => sum + (problem === null ? size : 0), 0);
       progress.add(entry.versions.length, bytes - readBytes);
       if ((await sorter.finishKey(result)) && result.isComplete) verified.add(result.history);

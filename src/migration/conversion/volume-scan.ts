@@ -40,7 +40,11 @@ export async function scanVolume(
     buckets.push({ ...bucket, hasVersionIds, hasLocks });
     summaries.push({ name: bucket.name, settings: digestSettings(bucket), keys });
   }
-  const fingerprint = { identities: computeHexDigest([volume.deploymentId, identities.digest]), buckets: summaries };
+  const fingerprint = {
+    identities: computeHexDigest([volume.deploymentId, identities.digest]),
+    buckets: summaries,
+    ...(volume.format === 'fs' && { format: volume.format }),
+  };
   return { fingerprint, minioBytes, buckets, identities };
 }
 

@@ -20,7 +20,8 @@ interface SentPart {
   readonly headers: HttpResponse['headers'];
 }
 
-const MAX_PUT_BYTES = 5 * 2 ** 30;
+/** Also the limit of a part. */
+export const MAX_PUT_BYTES = 5 * 2 ** 30;
 const MAX_PARTS = 10_000;
 const MIN_RANGE_BYTES = 64 * 2 ** 20;
 const PART_CONCURRENCY = 4;

@@ -14,10 +14,11 @@ export const USER_KEY = { accessKeyId: 'alice', secretAccessKey: 'alice-secret' 
 const MIB = 2 ** 20;
 const UNTIL = '2099-01-02T03:04:05.000Z';
 const PATTERN = Buffer.from(Array.from({ length: 251 }, (_, i) => i));
-const createData = (size: number): Buffer => Buffer.alloc(size, PATTERN);
-const formatTagging = (key: string, value: string): string =>
+export const createData = (size: number): Buffer => Buffer.alloc(size, PATTERN);
+export const formatTagging = (key: string, value: string): string =>
   `<Tagging><TagSet><Tag><Key>${key}</Key><Value>${value}</Value></Tag></TagSet></Tagging>`;
-const formatPolicy = (...Statement: readonly object[]): string => JSON.stringify({ Version: '2012-10-17', Statement });
+export const formatPolicy = (...Statement: readonly object[]): string =>
+  JSON.stringify({ Version: '2012-10-17', Statement });
 
 /** Creates the buckets "plain", "versioned", "locked" and "empty", identities, and an incomplete upload. */
 export async function populate(minio: RealMinio): Promise<void> {
@@ -75,7 +76,7 @@ async function populatePlain(minio: RealMinio): Promise<void> {
   await minio.send('PUT', 'minio/admin/v3/set-bucket-quota', { query: { bucket: 'plain' }, body: quota });
 }
 
-async function upload(
+export async function upload(
   minio: RealMinio,
   object: string,
   parts: Readonly<Record<number, Buffer>>,

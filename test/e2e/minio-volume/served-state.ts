@@ -32,7 +32,22 @@ export async function readServedBuckets(minio: RootClient): Promise<BucketState[
   return buckets;
 }
 
-async function readBucket(minio: RootClient, name: string): Promise<BucketState> {
+/** The file system mode cannot list versions. */
+export async function readServedFsBuckets(minio: RootClient): Promise<BucketState[]> {
+  const buckets = [];
+  for (const bucket of findElements(parseXmlResponse((await minio.send('GET', '')).body), 'Bucket')) {
+    const name = getChildText(bucket, 'Name');
+    const versions: VersionState[] = [];
+    for (const entry of findElements(parseXmlResponse((await minio.send('GET', name)).body), 'Contents')) {
+      const [key, modifiedMs] = [getChildText(entry, 'Key'), Date.parse(getChildText(entry, 'LastModified'))];
+      versions.push({ key, versionId: 'null', modifiedMs, object: await readObject(minio, `${name}/${key}`, 'null') });
+    }
+    buckets.push({ name, settings: await readSettings(minio, name), versions });
+  }
+  return buckets;
+}
+
+async function readSettings(minio: RootClient, name: string): Promise<BucketState['settings']> {
   const settings: Record<string, unknown> = {};
   for (const setting of SETTINGS) {
     const { status, body } = await minio.try('GET', name, { query: { [setting]: '' } });
@@ -40,7 +55,12 @@ async function readBucket(minio: RootClient, name: string): Promise<BucketState>
       settings[setting] = describeSetting(setting, body);
   }
   const quota = await minio.try('GET', 'minio/admin/v3/get-bucket-quota', { query: { bucket: name } });
-  if (describeSetting('quota', quota.body) !== 0) settings['quota'] = describeSetting('quota', quota.body);
+  const limit = quota.status === 200 ? describeSetting('quota', quota.body) : 0;
+  return limit === 0 ? settings : { ...settings, quota: limit };
+}
+
+async function readBucket(minio: RootClient, name: string): Promise<BucketState> {
+  const settings = await readSettings(minio, name);
   const listing = parseXmlResponse((await minio.send('GET', name, { query: { versions: '' } })).body);
   const versions: VersionState[] = [];
   for (const entry of listing?.children.filter((child) => /^(?:Version|DeleteMarker)$/.test(child.name)) ?? []) {

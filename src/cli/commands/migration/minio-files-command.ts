@@ -18,7 +18,7 @@ import { printNotice, printResult } from '../output.ts';
 
 const REASONS: Readonly<Record<KeptReason, string>> = {
   'not-converted': 'with versions that were not converted',
-  unverified: 'that differ in dht, although no client is known to have deleted or changed them',
+  unverified: 'that are missing or different in dht, and may be the only copy',
   damaged: 'whose metadata is damaged',
   unreadable: 'whose copy in dht cannot be read',
   undeletable: 'that are converted, but have files that cannot be read or deleted',

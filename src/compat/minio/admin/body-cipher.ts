@@ -67,7 +67,7 @@ export class BodyCipher {
 
   /** @throws AdminError if the body is malformed, truncated or encrypted with another password. */
   async decrypt(password: string, body: Buffer, caller = ANY_CALLER): Promise<Buffer> {
-    if (body.length < HEADER_BYTES + TAG_BYTES || body.readUInt8(SALT_BYTES) > PBKDF2_AES_GCM) throw decryptionError();
+    if (!hasCipherHeader(body)) throw decryptionError();
     const header = body.subarray(0, HEADER_BYTES);
     const key = await this.#deriveKey(password, header, caller);
     const isChaCha = header[SALT_BYTES] === ARGON2_CHACHA20;
@@ -91,6 +91,11 @@ export class BodyCipher {
         : deriveArgon2Key({ password, salt, ...ARGON2_COST });
     });
   }
+}
+
+/** Never true of JSON, which has no control character where the header names its algorithm. */
+export function hasCipherHeader(body: Buffer): boolean {
+  return body.length >= HEADER_BYTES + TAG_BYTES && body.readUInt8(SALT_BYTES) <= PBKDF2_AES_GCM;
 }
 
 /**

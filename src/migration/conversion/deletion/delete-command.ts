@@ -1,4 +1,5 @@
 /** Connects `dht minio-files delete` to the drives of this host. */
+import { createHash } from 'node:crypto';
 import { digestProtection } from '../../../common/domain/http/import-state.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import { isUntouchedSince } from '../../../platform/runtime/conversion/minio-activity.ts';
@@ -8,7 +9,7 @@ import { findMetadataDifferences } from '../../copy/object-headers.ts';
 import { isReportable, retry } from '../../copy/run.ts';
 import { digestDownload } from '../../copy/transfer.ts';
 import type { MinioFilesReport, MinioFilesRequest } from '../../minio-files.ts';
-import type { MinioVersion } from '../../sources/minio-volume/minio-volume.ts';
+import { MinioDamageError, type MinioVersion } from '../../sources/minio-volume/minio-volume.ts';
 import { openMinioRemains } from '../../sources/minio-volume/open-volume.ts';
 import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import { selectState, type ConversionState } from '../conversion-state.ts';
@@ -47,7 +48,7 @@ export async function deleteMinioFiles(request: MinioFilesRequest): Promise<Mini
     const driveDeps = host.createDeletionDeps(withState);
     const deps: ReclaimDeps = {
       ...{ ...driveDeps, drives, isUntouchedSince },
-      volume: await openMinioRemains(driveDeps.files, drives),
+      volume: await openMinioRemains(driveDeps.files, drives, state.fingerprint.format),
       readUncarried: () => readRecordedList(drives.map(getDataDirectory), state.uncarried),
       requireSafety: () => request.requireHealth().then(requireSameTraces),
       cluster: request.cluster,
@@ -91,13 +92,16 @@ export function createComparison(
   const compareVersion = async (bucket: string, key: string, version: MinioVersion): Promise<KeyComparison> => {
     const { versionId, modifiedMs, etag, size, isDeleteMarker } = version;
     const { version: stored } = await readState(scope, { bucket, key, versionId });
-    if (stored === null || stored.origin === 'client') return 'superseded';
+    // Any program may have written a plain file, so it goes only if dht returns the same bytes.
+    const isPlainFile = version.verifyEtag !== undefined;
+    if (stored === null || stored.origin === 'client') return isPlainFile ? 'different' : 'superseded';
     const { object } = stored;
     if (stored.modifiedMs !== modifiedMs) return 'different';
     if (object === null) return isDeleteMarker ? 'stored' : 'different';
-    if (isDeleteMarker || object.etag !== etag || object.size !== size) return 'different';
+    if (isDeleteMarker || (object.etag !== etag && !isPlainFile) || object.size !== size) return 'different';
     const download = target.download({ path: `${bucket}/${key}`, query: { versionId } });
-    await digestDownload(download);
+    const sha256 = await digestDownload(download);
+    if (isPlainFile && sha256 !== (await digestFile(version))) return 'different';
     const differences = findMetadataDifferences(
       new Map(Object.entries(version.headers)),
       (await download).headers,
@@ -116,6 +120,18 @@ export function createComparison(
     }
     return results.has('different') ? 'different' : results.has('superseded') ? 'superseded' : 'stored';
   };
+}
+
+/** Returns the SHA-256 in hex, or null if the file is unreadable or changing. */
+async function digestFile({ read }: MinioVersion): Promise<string | null> {
+  const digest = createHash('sha256');
+  try {
+    for await (const chunk of read()) digest.update(chunk);
+  } catch (error) {
+    if (error instanceof MinioDamageError) return null;
+    throw error;
+  }
+  return digest.digest('hex');
 }
 
 function createProgress({ clock }: MinioDrives, request: MinioFilesRequest): ReclaimDeps['onProgress'] {

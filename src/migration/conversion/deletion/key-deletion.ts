@@ -194,7 +194,8 @@ export class KeyDeletion {
       for (const directory of dataDirectories.map(toByteString))
         if (!(await remover.removeEmptyDirectory(drive, directory))) unsynced.push([drive, directory]);
       // A killed run may have deleted them without a sync.
-      if (dataDirectories.length > 0 || isReplay) unsynced.push([drive, posix.dirname(toByteString(metadataFile))]);
+      if (metadataFile !== null && (dataDirectories.length > 0 || isReplay))
+        unsynced.push([drive, posix.dirname(toByteString(metadataFile))]);
     }
     removal.copies = key.files.map(({ drive, metadataFile, allocatedBytes }) => ({
       drive,
@@ -206,7 +207,8 @@ export class KeyDeletion {
 
   async #removeMetadata({ entry, copies, unsynced }: Removal): Promise<void> {
     const { volume, remover } = this.#deps;
-    for (const { drive, metadataFile } of copies) await remover.removeFile(drive, toByteString(metadataFile));
+    for (const { drive, metadataFile } of copies)
+      if (metadataFile !== null) await remover.removeFile(drive, toByteString(metadataFile));
     for (const drive of volume.drives) {
       let path = toByteString(`${entry.bucket}/${entry.key.replace(/\/$/, DIRECTORY_SUFFIX)}`);
       // The bucket's directory is part of the fingerprint.

@@ -125,9 +125,9 @@ class Tally {
 
   count(total: { keys: number; bytes: number }, files: MinioKey['files']): void {
     total.keys++;
-    for (const { partFiles, allocatedBytes } of files) {
+    for (const { partFiles, metadataFile, allocatedBytes } of files) {
       total.bytes += allocatedBytes;
-      this.namedFiles += partFiles.length + 1;
+      this.namedFiles += partFiles.length + (metadataFile === null ? 0 : 1);
     }
   }
 
@@ -184,6 +184,7 @@ async function visitKeys(pass: Pass): Promise<Tally> {
     const keys = deps.volume.walk(bucket, { includesLeftovers: true });
     for await (const [key, reason] of pMapIterable(keys, check, { concurrency: READ_CONCURRENCY })) {
       deps.onProgress('deleting', ++count);
+      if (reason === null && key.files.length === 0) continue;
       if (reason !== null) tally.keep(reason, `${bucket}/${key.key}`, key.files);
       else if (deletion === null) tally.count(tally.deletable, key.files);
       else if (!isJournaled(bucket, key)) await deletion.offer(bucket, key, 0, () => Promise.resolve(true));
@@ -210,6 +211,7 @@ async function wasConverted({ deps, state, uncarried }: Pass, bucket: BucketSurv
   const untilMs = getConvertedUntil(state);
   if (key.versions.some(({ modifiedMs }) => modifiedMs > untilMs)) return false;
   for (const { drive, metadataFile } of key.files) {
+    if (metadataFile === null) return false;
     const path = metadataFile.slice(bucket.name.length + 1);
     if (!(await deps.isUntouchedSince(`${drive}/${bucket.name}`, path, untilMs))) return false;
   }
@@ -237,7 +239,7 @@ export async function listSystemReasons(
   if ((tally?.listKept().length ?? 0) > 0) reasons.push('the files of some keys are kept');
   const { count, example } = await countRemainingFiles(files, drives);
   const others = count - (tally?.namedFiles ?? 0);
-  const kind = tally === undefined ? 'files' : 'files that no verified xl.meta names';
+  const kind = tally === undefined ? 'files' : 'files that no converted key names';
   if (others > 0) reasons.push(`${kind} are kept (${others}, such as ${example ?? ''})`);
   return reasons;
 }

@@ -7,6 +7,8 @@ import { fromByteString, toByteString } from '../../sources/minio-volume/codecs.
 import type { ConversionState } from '../conversion-state.ts';
 
 const FORMAT_FILE = 'format.json';
+/** The second says that the settings are encrypted with the root key. */
+const MINIO_FILES = [FORMAT_FILE, 'backend-encrypted'];
 const OBJECT_FILE = /\/(?:xl\.meta|part\.\d+)$/;
 
 export interface RemainingFiles {
@@ -34,7 +36,7 @@ export async function countRemainingFiles(files: ReadOnlyFiles, drives: readonly
       if (kind === 'file' && isWellKnownSystemEntry(name)) continue;
       const child = path === '' ? name : `${path}/${name}`;
       if (path === MINIO_DIRECTORY) {
-        if (kind !== 'directory' && name !== FORMAT_FILE && !name.startsWith('.')) add(drive, child);
+        if (kind !== 'directory' && !MINIO_FILES.includes(name) && !name.startsWith('.')) add(drive, child);
       } else if (path !== '' || name === MINIO_DIRECTORY || (mayBeBucket(name) && kind !== 'file')) {
         if (kind === 'directory') await visit(drive, child);
         else add(drive, child);
@@ -84,10 +86,11 @@ export async function removeSystemFiles(deps: SystemRemovalDeps, marked: Convers
 }
 
 async function removeTree(deps: SystemRemovalDeps, drive: string, path: string, hasOwnFiles: boolean): Promise<void> {
-  for (const [name, kind] of (await deps.files.list(drive, path)) ?? []) {
-    if (isWellKnownSystemEntry(name)) continue;
-    if (kind === 'directory') await removeTree(deps, drive, `${path}/${name}`, hasOwnFiles);
-    else if (hasOwnFiles) await deps.remover.removeFile(drive, `${path}/${name}`);
-  }
+  for await (const entries of deps.files.readDirectory(drive, path))
+    for (const [name, kind] of entries) {
+      if (isWellKnownSystemEntry(name)) continue;
+      if (kind === 'directory') await removeTree(deps, drive, `${path}/${name}`, hasOwnFiles);
+      else if (hasOwnFiles) await deps.remover.removeFile(drive, `${path}/${name}`);
+    }
   await deps.remover.removeEmptyDirectory(drive, path);
 }

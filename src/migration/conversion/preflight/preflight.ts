@@ -93,12 +93,14 @@ export async function measureDrives({ settings, options }: ServerSetup): Promise
 }
 
 /** @throws DhtError with the numbers, if the copy would not fit. */
-export async function checkSpace(setup: ServerSetup, demand: Demand): Promise<void> {
+export async function checkSpace(setup: ServerSetup, demand: Demand, format: MinioVolume['format']): Promise<void> {
   const shortages = findSpaceShortages(demand, await measureDrives(setup));
   if (shortages.length > 0)
     rejectConversion(
       `there is not enough space for a copy beside MinIO's files. ${shortages.join('. ')}. Enlarge the volume, or ` +
-        "set DHT_MINIO_FILES=delete, which deletes MinIO's files as they are converted and gives up the way back",
+        (format === 'fs'
+          ? `copy to other drives with "${IMPORT_COMMAND}". Plain files are deleted only after the conversion`
+          : "set DHT_MINIO_FILES=delete, which deletes MinIO's files as they are converted and gives up the way back"),
       UNCHANGED,
     );
 }

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { isSystemEntry } from '../../../common/domain/drives/system-entries.ts';
 import { parseXmlResponse } from '../../../common/s3-client/xml-response.ts';
 import { MINIO_BUCKET_NAME } from '../../../compat/minio/server/server-volume.ts';
-import { computeJsonDigest, parseJson } from './codecs.ts';
+import { computeJsonDigest, parseJson, type Codecs } from './codecs.ts';
 import { describeDamage, isAccessDenied } from './damage.ts';
 import {
   findCandidates,
@@ -23,7 +23,7 @@ import {
   type VolumeProblem,
 } from './minio-volume.ts';
 import { bytesSchema } from './stored-version.ts';
-import { decodeBinaryFile, MALFORMED, readSystemFile } from './system-files.ts';
+import { decodeBinaryFile, MALFORMED, openSystemFiles, readSystemFile } from './system-files.ts';
 import { rejectConversion } from './volume-refusal.ts';
 
 const FIELDS: Readonly<Record<BucketSettingName, string>> = {
@@ -45,7 +45,7 @@ const LEGACY_LOCK_SETTINGS = {
   ),
 };
 const BUCKET_CONCURRENCY = 8;
-const SETTINGS_FILE = '.metadata.bin';
+export const SETTINGS_FILE = '.metadata.bin';
 const SAMPLED_KEYS = 100;
 
 /** A MessagePack extension with 64 bits of seconds and 32 of nanoseconds. */
@@ -53,6 +53,11 @@ const timeSchema = z
   .object({ data: bytesSchema.refine(({ length }) => length === 12) })
   .transform(({ data }) => Number(data.readBigInt64BE()) * 1000 + Math.floor(data.readUInt32BE(8) / 1e6));
 const metadataSchema = z.looseObject({ Created: z.unknown(), LockEnabled: z.boolean() });
+
+/** The documents that old releases keep in separate files. `lockFlag` says that the bucket was created with a lock. */
+export type LegacySettings = Partial<
+  Record<Exclude<BucketSettingName, 'versioning' | 'replication'> | 'lockFlag', Buffer>
+>;
 
 /** @throws DhtError DHT_ERR_MINIO_VOLUME if too few drives can be listed. */
 export async function listVolumeBuckets(deployment: MinioDeployment): Promise<MinioBuckets> {
@@ -66,7 +71,10 @@ export async function listVolumeBuckets(deployment: MinioDeployment): Promise<Mi
   );
   const read = async (name: string): Promise<MinioBucket | typeof pMapSkip> =>
     (await isSystemFolder(deployment, name)) ? pMapSkip : await readBucket(deployment, root, name);
-  const buckets = await pMap(names, read, { concurrency: BUCKET_CONCURRENCY });
+  return summarizeBuckets(await pMap(names, read, { concurrency: BUCKET_CONCURRENCY }));
+}
+
+export function summarizeBuckets(buckets: readonly MinioBucket[]): MinioBuckets {
   const summarize = ({ settings, problem, ...bucket }: MinioBucket): string =>
     computeJsonDigest([
       bucket,
@@ -100,20 +108,33 @@ async function readBucket(deployment: MinioDeployment, root: Directory, name: st
   const fail = (problem: VolumeProblem): MinioBucket => ({ name, createdMs: null, settings: {}, problem });
   if (deployment.sets.every((set) => countDrives(set, root, name).present < set.size / 2))
     return fail(describeDamage('no quorum of the drives agrees that it exists'));
-  const bytes = await readSystemFile(deployment, `buckets/${name}/${SETTINGS_FILE}`);
-  if (bytes === null)
-    return (await hasLostSettings(deployment, name))
-      ? fail(describeDamage('its settings are missing', 'set them again in MinIO'))
-      : { name, createdMs: null, settings: {}, problem: null };
-  if (!Buffer.isBuffer(bytes)) return fail(bytes);
-  const metadata = decodeBinaryFile(deployment, bytes, metadataSchema);
-  if (metadata === undefined) return fail(MALFORMED);
-  const settings: Partial<Record<string, Buffer>> = metadata.LockEnabled ? { ...LEGACY_LOCK_SETTINGS } : {};
+  const bytes = await readSystemFile(openSystemFiles(deployment), `buckets/${name}/${SETTINGS_FILE}`);
+  if (bytes === null && (await hasLostSettings(deployment, name)))
+    return fail(describeDamage('its settings are missing', 'set them again in MinIO'));
+  return bytes === null || Buffer.isBuffer(bytes) ? decodeBucket(deployment.codecs, name, bytes) : fail(bytes);
+}
+
+/**
+ * @param bytes - The bucket's .metadata.bin, if it has one.
+ * @param legacy - These take precedence, as in MinIO.
+ */
+export function decodeBucket(
+  codecs: Codecs,
+  name: string,
+  bytes: Buffer | null,
+  legacy: LegacySettings = {},
+): MinioBucket {
+  const malformed = { name, createdMs: null, settings: {}, problem: MALFORMED };
+  const metadata: z.infer<typeof metadataSchema> | undefined =
+    bytes === null ? { Created: null, LockEnabled: false } : decodeBinaryFile(codecs, bytes, metadataSchema);
+  if (metadata === undefined) return malformed;
+  const hasLock = metadata.LockEnabled || 'object-lock' in legacy || legacy.lockFlag?.includes(':true') === true;
+  const settings: Partial<Record<string, Buffer>> = hasLock ? { ...LEGACY_LOCK_SETTINGS } : {};
   for (const [setting, field] of Object.entries(FIELDS)) {
-    const document = bytesSchema.nullish().safeParse(metadata[field]);
-    if (!document.success) return fail(MALFORMED);
+    const document = bytesSchema.nullish().safeParse(legacy[setting as keyof LegacySettings] ?? metadata[field]);
+    if (!document.success) return malformed;
     if (!document.data?.length) continue;
-    if (!(field.endsWith('JSON') ? parseJson(document.data) : parseXmlResponse(document.data))) return fail(MALFORMED);
+    if (!(field.endsWith('JSON') ? parseJson(document.data) : parseXmlResponse(document.data))) return malformed;
     settings[setting] = Buffer.from(document.data);
   }
   const createdMs = timeSchema.safeParse(metadata.Created).data ?? 0;

@@ -1,8 +1,7 @@
 /** Finds the settings that `mc admin config` has stored. Their values may be secrets, and are never returned. */
 import { z } from 'zod';
-import type { MinioDeployment } from './drive-formats.ts';
 import type { MinioConfiguration, MinioEnvironment } from './minio-volume.ts';
-import { decodeJsonFile, MALFORMED, readSystemFile } from './system-files.ts';
+import { decodeJsonFile, MALFORMED, readSystemFile, type SystemFiles } from './system-files.ts';
 
 const FILE = 'config/config.json';
 const DEFAULT_TARGET = '_';
@@ -14,17 +13,21 @@ const DEFAULTS = new Set(
       'list_quorum=strict list_quorum=optimal replication_priority=auto replication_max_workers=500 ' +
       'replication_max_lrg_workers=10 transition_workers=100 stale_uploads_cleanup_interval=6h ' +
       'stale_uploads_expiry=24h delete_cleanup_interval=5m disable_odirect=off odirect=on gzip_objects=off ' +
-      'root_access=on sync_events=off object_max_versions=9223372036854775807 object_max_versions=10000',
+      'root_access=on sync_events=off object_max_versions=9223372036854775807 object_max_versions=10000 ' +
+      'replication_workers=250 replication_workers=500 replication_failed_workers=8 extend_list_cache_life=0s',
     batch: 'replication_workers_wait=0ms keyrotation_workers_wait=0ms expiration_workers_wait=0ms',
     browser:
       'hsts_seconds=0 hsts_include_subdomains=off hsts_preload=off referrer_policy=strict-origin-when-cross-origin',
     drive: 'max_timeout=30s',
-    heal: 'bitrotscan=off max_sleep=250ms max_sleep=1s max_io=100',
+    heal: 'bitrotscan=off max_sleep=250ms max_sleep=1s max_io=100 max_io=10',
+    kms_vault: 'auth_type=approle',
     identity_openid: 'claim_name=policy redirect_uri_dynamic=off',
     identity_tls: 'skip_verify=off',
     ilm: 'transition_workers=100 expiration_workers=100',
-    scanner: 'speed=default alert_excess_versions=100 alert_excess_folders=50000',
-    storage_class: 'rrs=EC:1 optimize=availability',
+    scanner:
+      'speed=default alert_excess_versions=100 alert_excess_folders=50000 delay=2 delay=10 max_wait=5s max_wait=15s ' +
+      'cycle=1m',
+    storage_class: 'rrs=EC:1 rrs=EC:2 optimize=availability',
   }).flatMap(([subsystem, pairs]) => pairs.split(' ').map((pair) => `${subsystem} ${pair}`)),
 );
 const DEFAULT_CSP = /^default-src 'self' 'unsafe-eval' 'unsafe-inline';(?: +[a-z]+-src 'self' https:\/\/unpkg\.com;)*$/;
@@ -51,16 +54,25 @@ const HARMLESS_OPENID_KEYS = /^(?:display_name|redirect_uri|redirect_uri_dynamic
 const name = z.string().regex(/^[^\p{C}]{1,256}$/u);
 const targetSchema = z.array(z.object({ key: name, value: z.string() })).nullable();
 const configurationSchema = z.record(name, z.record(name, targetSchema).nullable());
+/** Releases before 2019-11 store a tree of settings with a version. */
+const legacySchema = z.object({
+  version: z.string(),
+  worm: z.unknown().optional(),
+  policy: z.object({ opa: z.object({ url: z.string().nullish() }) }).optional(),
+  ldapserverconfig: z.object({ serverAddr: z.string() }).optional(),
+});
 
 export async function readMinioConfiguration(
-  deployment: MinioDeployment,
+  system: SystemFiles,
   environment: MinioEnvironment,
   kmsKey: Buffer | undefined,
 ): Promise<MinioConfiguration> {
-  const content = await readSystemFile(deployment, FILE);
+  const content = await readSystemFile(system, FILE);
   if (content === null) return { settings: [], problem: null };
-  const decoded = decodeJsonFile(FILE, content, kmsKey);
+  const decoded = await decodeJsonFile(system, FILE, content, kmsKey);
   if (!('json' in decoded)) return { settings: [], problem: decoded };
+  const legacy = legacySchema.safeParse(decoded.json).data;
+  if (legacy !== undefined) return { settings: listLegacySettings(legacy), problem: null };
   const { success, data } = configurationSchema.safeParse(decoded.json);
   if (!success) return { settings: [], problem: MALFORMED };
   const settings = Object.entries(data).flatMap(([subsystem, targets]) =>
@@ -71,12 +83,24 @@ export async function readMinioConfiguration(
   return { settings, problem: null };
 }
 
+function listLegacySettings(legacy: z.infer<typeof legacySchema>): MinioConfiguration['settings'] {
+  const isSet = {
+    worm: legacy.worm === 'on' || legacy.worm === true,
+    policy_opa: (legacy.policy?.opa.url ?? '') !== '',
+    identity_ldap: (legacy.ldapserverconfig?.serverAddr ?? '') !== '',
+  };
+  const restricting = Object.entries(isSet).flatMap(([name, value]) => (value ? { name, restrictsAccess: true } : []));
+  return [...restricting, { name: 'of a release before 2019-11', restrictsAccess: false }];
+}
+
 function classifyTarget(
   subsystem: string,
   target: string,
   values: ReadonlyMap<string, string>,
   environment: MinioEnvironment,
 ): MinioConfiguration['settings'] {
+  // Old releases store their root key, which dht takes only from variables.
+  if (subsystem === 'credentials') return [];
   const [label, suffix] = target === DEFAULT_TARGET ? [subsystem, ''] : [`${subsystem}:${target}`, `_${target}`];
   const readVariable = (key: string): string => environment[`MINIO_${subsystem}_${key}`.toUpperCase() + suffix] ?? '';
   const hasSwitch = SWITCHED.test(subsystem) || subsystem === 'identity_ldap' || subsystem === 'identity_openid';

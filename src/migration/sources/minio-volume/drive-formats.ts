@@ -48,10 +48,38 @@ const formatSchema = z.object({
     sets: z.array(z.array(z.guid()).min(1).max(MAX_SET_SIZE)).min(1),
   }),
 });
+/** Releases before mid-2018 store no ID. */
+const fsFormatSchema = z.object({
+  version: z.literal('1'),
+  format: z.literal('fs'),
+  id: z.string().default(''),
+  fs: z.object({ version: z.enum(['1', '2']) }),
+});
 
 interface FormattedDrive extends z.infer<typeof formatSchema> {
   readonly root: string;
   readonly isHealing: boolean;
+}
+
+/**
+ * Returns the drive of a MinIO in file system mode, or null if there is none.
+ *
+ * @throws DhtError DHT_ERR_MINIO_VOLUME if another directory is a drive of MinIO too.
+ */
+export async function findFsDrive(
+  files: ReadOnlyFiles,
+  roots: readonly string[],
+): Promise<{ readonly root: string; readonly deploymentId: string } | null> {
+  for (const root of roots) {
+    const bytes = await readPlainFile(files, root, 'format.json').catch(catchDamage);
+    const format = Buffer.isBuffer(bytes) ? fsFormatSchema.safeParse(parseJson(bytes)).data : undefined;
+    if (format === undefined) continue;
+    for (const other of roots.filter((it) => it !== root))
+      if ((await files.stat(other, SYSTEM_BUCKET).catch(catchDamage)) !== null)
+        rejectConversion(`${root} is MinIO's only drive, but ${other} is unreadable or has ${SYSTEM_BUCKET} too.`);
+    return { root, deploymentId: format.id };
+  }
+  return null;
 }
 
 /** @throws DhtError DHT_ERR_MINIO_VOLUME */
@@ -121,10 +149,10 @@ async function readFormat(files: ReadOnlyFiles, root: string): Promise<z.infer<t
   if (bytes === null) return 'missing';
   if (bytes instanceof MinioDamageError) return bytes.message;
   const json = parseJson(bytes);
-  const kind = kindSchema.safeParse(json).data?.format;
-  if (kind === undefined) return 'malformed';
-  const description = kind === 'fs' ? "the format of MinIO's former file system mode" : 'an older or unknown format';
-  return formatSchema.safeParse(json).data ?? rejectConversion(`${root} has ${description}.`, IMPORT_INSTEAD);
+  if (!kindSchema.safeParse(json).success) return 'malformed';
+  return (
+    formatSchema.safeParse(json).data ?? rejectConversion(`${root} has an older or unknown format.`, IMPORT_INSTEAD)
+  );
 }
 
 /** Recent releases keep the file after the heal. */

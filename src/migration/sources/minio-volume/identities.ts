@@ -6,10 +6,8 @@ import { parseExpiration } from '../../../compat/minio/admin/accounts.ts';
 import { MAX_UNZIPPED_BYTES, MAX_VALUES, writeIamExport } from '../../iam/iam-export.ts';
 import { computeJsonDigest, parseJson } from './codecs.ts';
 import { describeDamage } from './damage.ts';
-import { SYSTEM_BUCKET, type MinioDeployment } from './drive-formats.ts';
-import { walkKeys } from './key-reader.ts';
 import type { MinioIdentities, NamedProblem, VolumeProblem } from './minio-volume.ts';
-import { decodeJsonFile, MALFORMED, readContent } from './system-files.ts';
+import { decodeJsonFile, MALFORMED, readContent, type SystemFiles } from './system-files.ts';
 
 /** One kind of IAM file. */
 interface Collection {
@@ -123,10 +121,7 @@ const TOO_LARGE = {
   ...describeDamage('they exceed the limits of the IAM import', 'remove unused ones in MinIO'),
 };
 
-export async function readIdentities(
-  deployment: MinioDeployment,
-  kmsKey: Buffer | undefined,
-): Promise<MinioIdentities> {
+export async function readIdentities(system: SystemFiles, kmsKey: Buffer | undefined): Promise<MinioIdentities> {
   const entries = createEntries();
   const problems: NamedProblem[] = [];
   let isAnyUserAffected = false;
@@ -134,7 +129,7 @@ export async function readIdentities(
   let totalValues = 0;
   for (const file of COLLECTION_NAMES) {
     const { label, directory, canRestrict } = COLLECTIONS[file];
-    for await (const { name, key, result } of readCollection(deployment, COLLECTIONS[file], kmsKey)) {
+    for await (const { name, key, result } of readCollection(system, COLLECTIONS[file], kmsKey)) {
       const text = Buffer.from(JSON.stringify([key, result]));
       totalBytes += text.length;
       totalValues += countJsonValues(text);
@@ -160,19 +155,19 @@ export async function readIdentities(
 
 /** The name is null for an unreadable directory. */
 async function* readCollection(
-  deployment: MinioDeployment,
+  system: SystemFiles,
   { directory, suffix, schema }: Collection,
   kmsKey: Buffer | undefined,
 ): AsyncGenerator<{ name: string | null; key: string; result: { readonly entry: unknown } | VolumeProblem }> {
   const prefix = `config/iam/${directory}`;
-  for await (const stored of walkKeys(deployment, `${SYSTEM_BUCKET}/${prefix}`)) {
+  for await (const stored of system.walk(prefix)) {
     const { key, problem } = stored;
     // An unreadable directory is named with a final slash.
     const file = problem === null ? key : key.replace(/\/$/, '');
     const name = file.endsWith(suffix) ? file.slice(0, -suffix.length) : null;
     const content = name === null ? problem : await readContent(stored);
     if (content === null) continue;
-    const decoded = decodeJsonFile(`${prefix}/${key}`, content, kmsKey);
+    const decoded = await decodeJsonFile(system, `${prefix}/${key}`, content, kmsKey);
     const entry = 'json' in decoded ? schema.safeParse(decoded.json).data : undefined;
     yield { name, key, result: entry === undefined ? ('json' in decoded ? MALFORMED : decoded) : { entry } };
   }

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import pMap, { pMapIterable } from 'p-map';
 import { computeJsonDigest, fromByteString, toByteString } from './codecs.ts';
-import { catchDamage, describeDamage, HEAL_ADVICE, IMPORT_ADVICE } from './damage.ts';
+import { catchDamage, createUnreadableKey, describeDamage, HEAL_ADVICE, IMPORT_ADVICE } from './damage.ts';
 import {
   DIRECTORY_SUFFIX,
   findCandidates,
@@ -157,8 +157,4 @@ function describeListingError({ message }: MinioDamageError): VolumeProblem {
 function describeMetadataError(results: readonly (XlMeta | MinioDamageError | null)[]): VolumeProblem {
   const fault = results.find((result) => result instanceof MinioDamageError)?.message ?? 'on too few drives';
   return describeDamage(`its metadata is ${fault}`, /format|large/.test(fault) ? IMPORT_ADVICE : HEAL_ADVICE);
-}
-
-function createUnreadableKey(key: string, problem: VolumeProblem): MinioKey {
-  return { key, versions: [], problem, digest: computeJsonDigest([key, null]), files: [] };
 }

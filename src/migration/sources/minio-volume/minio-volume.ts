@@ -7,6 +7,8 @@
  * @see docs/internals/minio-format.md
  */
 export interface MinioVolume {
+  /** `fs` is the former file system mode. Its objects are plain files without checksums, which any program may edit. */
+  readonly format: 'xl' | 'fs';
   readonly deploymentId: string;
   /** The given directories that are drives of the deployment. */
   readonly drives: readonly string[];
@@ -42,7 +44,7 @@ export interface WalkOptions {
 }
 
 export interface VolumeProblem {
-  readonly kind: 'encrypted' | 'compressed' | 'tiered' | 'damaged';
+  readonly kind: 'encrypted' | 'compressed' | 'tiered' | 'damaged' | 'rejected';
   /** A lowercase clause, which includes the way out if there is one. */
   readonly reason: string;
 }
@@ -100,8 +102,8 @@ export interface KeyFiles {
   readonly partFiles: readonly string[];
   /** They may also hold other keys, so remove them only if they are empty. */
   readonly dataDirectories: readonly string[];
-  /** The xl.meta. */
-  readonly metadataFile: string;
+  /** The xl.meta. Null in file system mode, where a key is one part file, or one empty data directory. */
+  readonly metadataFile: string | null;
   /** Identifies the versions in this xl.meta, even if the other drives have none. */
   readonly digest: string;
   /** Of all the above. */
@@ -138,6 +140,18 @@ export interface MinioVersion {
    * @throws RangeError if the range is not within the version.
    */
   readonly read: (range?: VersionRange) => AsyncIterable<Buffer>;
+  /**
+   * Set if `etag` and `parts` may be missing or stale. Reads the data, and returns the version to copy, in which they
+   * fit it. A missing or wrong MD5 is replaced.
+   *
+   * @throws MinioDamageError as `read` does.
+   */
+  readonly verifyEtag?: () => Promise<VerifiedVersion>;
+}
+
+export interface VerifiedVersion extends MinioVersion {
+  /** Whether the data is no longer what MinIO stored, because it was edited or has decayed. */
+  readonly isStale: boolean;
 }
 
 export interface VersionRange {

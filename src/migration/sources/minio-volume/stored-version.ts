@@ -148,13 +148,9 @@ function describeObject(object: StoredObject): VersionCopy {
   const parts = listParts(object);
   const attributes = {
     ...createAttributes(object.ID, modifiedNs),
-    etag: user.get('etag') ?? user.get('md5sum') ?? '',
+    ...describeMetadata(user),
     size: object.Size,
     parts,
-    headers: pickHeaders(user),
-    tags: parseTags(user.get('x-amz-tagging') ?? ''),
-    ...parseLock(user),
-    storageClass: user.get('x-amz-storage-class') ?? 'STANDARD',
     checksums: parseChecksums(Buffer.from(system.get(`${INTERNAL}crc`) ?? '', 'latin1')),
     problem: findProblem(object),
   };
@@ -168,8 +164,21 @@ function describeObject(object: StoredObject): VersionCopy {
   };
 }
 
+/** @throws MinioDamageError if the lock is malformed. */
+export function describeMetadata(
+  user: Fields,
+): Pick<MinioVersion, 'etag' | 'headers' | 'tags' | 'retention' | 'legalHold' | 'storageClass'> {
+  return {
+    etag: user.get('etag') ?? user.get('md5sum') ?? '',
+    headers: pickHeaders(user),
+    tags: parseTags(user.get('x-amz-tagging') ?? ''),
+    ...parseLock(user),
+    storageClass: user.get('x-amz-storage-class') ?? 'STANDARD',
+  };
+}
+
 /** Lowercases the names. Of two spellings, MinIO uses the lowercase one, which sorts last. */
-function toFields(record: Readonly<Record<string, Buffer | null>> | null | undefined): Fields {
+export function toFields(record: Readonly<Record<string, Buffer | null>> | null | undefined): Fields {
   const entries = Object.entries(record ?? {}).sort(([a], [b]) => compareStrings(a, b));
   return new Map(entries.map(([name, value]) => [name.toLowerCase(), value?.toString('latin1') ?? '']));
 }
@@ -193,19 +202,24 @@ function listParts({ PartNums: numbers, PartSizes: sizes, Size: total }: StoredO
 
 function findProblem(object: StoredObject): VolumeProblem | null {
   const { MetaSys: system, EcM: dataShards, EcN: parityShards, EcDist: distribution } = object;
-  const names = [...system.keys(), ...object.MetaUsr.keys()];
   if (system.get(`${INTERNAL}transition-status`) === 'complete')
     return { kind: 'tiered', reason: `its data is in a remote tier; ${IMPORT_ADVICE}` };
-  if (names.some((name) => /^x-minio-internal-(?:server-side-encryption|encrypted)/.test(name)))
-    return { kind: 'encrypted', reason: `it is encrypted; ${IMPORT_ADVICE}` };
-  if (names.includes(`${INTERNAL}compression`))
-    return { kind: 'compressed', reason: `it is compressed; ${IMPORT_ADVICE}` };
+  const transformation = findTransformation([...system.keys(), ...object.MetaUsr.keys()]);
+  if (transformation !== null) return transformation;
   if (object.EcAlgo !== REED_SOLOMON || object.CSumAlgo !== HIGHWAY_HASH || !BLOCK_SIZES.includes(object.EcBSize))
     return describeDamage('its erasure code or checksum algorithm is unknown', IMPORT_ADVICE);
   const isPermutation = distribution.toSorted((a, b) => a - b).every((number, i) => number === i + 1);
   if (dataShards < 1 || parityShards < 0 || distribution.length !== dataShards + parityShards || !isPermutation)
     throw createMalformedError();
   return null;
+}
+
+/** Returns why the stored bytes are not the object's, given the lowercase names of its metadata. */
+export function findTransformation(names: readonly string[]): VolumeProblem | null {
+  if (names.some((name) => /^x-minio-internal-(?:server-side-encryption|encrypted)/.test(name)))
+    return { kind: 'encrypted', reason: `it is encrypted; ${IMPORT_ADVICE}` };
+  const isCompressed = names.includes(`${INTERNAL}compression`);
+  return isCompressed ? { kind: 'compressed', reason: `it is compressed; ${IMPORT_ADVICE}` } : null;
 }
 
 function pickHeaders(user: Fields): MinioVersion['headers'] {

@@ -1,11 +1,11 @@
 /** Reads the objects in which MinIO keeps its own state. */
 import { createDecipheriv, createHmac } from 'node:crypto';
 import { z } from 'zod';
-import { decryptStream } from '../../../compat/minio/admin/body-cipher.ts';
-import { parseJson } from './codecs.ts';
+import { decryptStream, hasCipherHeader } from '../../../compat/minio/admin/body-cipher.ts';
+import { parseJson, type Codecs } from './codecs.ts';
 import { catchDamage, describeDamage } from './damage.ts';
 import { SYSTEM_BUCKET, type MinioDeployment } from './drive-formats.ts';
-import { readKey } from './key-reader.ts';
+import { readKey, walkKeys } from './key-reader.ts';
 import type { MinioKey, VolumeProblem } from './minio-volume.ts';
 
 const MAX_FILE_BYTES = 4 * 2 ** 20;
@@ -21,12 +21,25 @@ const wrappedKeySchema = z.object({ iv: base64, nonce: base64, bytes: base64 });
 
 export const MALFORMED = describeDamage('its file is malformed', 'set it again in MinIO');
 
+/** The bucket .minio.sys, in either format. */
+export interface SystemFiles {
+  /** The keys are relative to the directory. */
+  readonly walk: (directory: string) => AsyncIterable<MinioKey>;
+  readonly readKey: (name: string) => Promise<MinioKey | null>;
+  /** Decrypts what the releases from 2019-11 to 2021-04 wrote. Returns undefined if the root key is not theirs. */
+  readonly decryptWithRootKey?: ((bytes: Buffer) => Promise<Buffer | undefined>) | undefined;
+}
+
+export function openSystemFiles(deployment: MinioDeployment): SystemFiles {
+  return {
+    walk: (directory) => walkKeys(deployment, `${SYSTEM_BUCKET}/${directory}`),
+    readKey: (name) => readKey(deployment, SYSTEM_BUCKET, name),
+  };
+}
+
 /** Returns null if the file does not exist. */
-export async function readSystemFile(
-  deployment: MinioDeployment,
-  name: string,
-): Promise<Buffer | VolumeProblem | null> {
-  const key = await readKey(deployment, SYSTEM_BUCKET, name);
+export async function readSystemFile(system: SystemFiles, name: string): Promise<Buffer | VolumeProblem | null> {
+  const key = await system.readKey(name);
   return key && (await readContent(key));
 }
 
@@ -41,7 +54,7 @@ export async function readContent({ problem, versions: [version] }: MinioKey): P
 }
 
 /** Returns undefined if the file is malformed or of an unknown version. */
-export function decodeBinaryFile<T>({ codecs }: MinioDeployment, bytes: Buffer, schema: z.ZodType<T>): T | undefined {
+export function decodeBinaryFile<T>(codecs: Codecs, bytes: Buffer, schema: z.ZodType<T>): T | undefined {
   if (!bytes.subarray(0, BINARY_HEADER.length).equals(BINARY_HEADER)) return undefined;
   try {
     return schema.safeParse(codecs.decode(bytes.subarray(BINARY_HEADER.length))).data;
@@ -52,28 +65,39 @@ export function decodeBinaryFile<T>({ codecs }: MinioDeployment, bytes: Buffer, 
 }
 
 /**
- * Parses a configuration or IAM file, which MinIO encrypts if it has a KMS.
+ * Parses a configuration or IAM file, which MinIO encrypts if it has a KMS, and once did with its root key.
  *
  * @param name - The file's key in the system bucket, to which its encryption is bound.
  */
-export function decodeJsonFile(
+export async function decodeJsonFile(
+  { decryptWithRootKey }: SystemFiles,
   name: string,
   content: Buffer | VolumeProblem,
   kmsKey: Buffer | undefined,
-): { readonly json: unknown } | VolumeProblem {
+): Promise<{ readonly json: unknown } | VolumeProblem> {
   if (!Buffer.isBuffer(content)) return content;
-  const plaintext = content[0] === ENVELOPE_VERSION ? kmsKey && decrypt(name, content, kmsKey) : content;
-  if (plaintext === undefined)
-    return { kind: 'encrypted', reason: 'its file is encrypted; set the MINIO_KMS_SECRET_KEY that MinIO had' };
+  if (decryptWithRootKey !== undefined && hasCipherHeader(content))
+    return parsePlaintext(
+      await decryptWithRootKey(content),
+      'root user and password that MinIO had, on Node.js 24.7 or later',
+    );
+  if (content[0] !== ENVELOPE_VERSION) return parsePlaintext(content, '');
+  // A release of 2021 left out the bucket when it re-encrypted the files.
+  const plaintext = kmsKey && (decrypt(`${SYSTEM_BUCKET}/${name}`, content, kmsKey) ?? decrypt(name, content, kmsKey));
+  return parsePlaintext(plaintext, 'MINIO_KMS_SECRET_KEY that MinIO had');
+}
+
+function parsePlaintext(plaintext: Buffer | undefined, key: string): { readonly json: unknown } | VolumeProblem {
+  if (plaintext === undefined) return { kind: 'encrypted', reason: `its file is encrypted; set the ${key}` };
   const json = parseJson(plaintext);
   return json === undefined ? MALFORMED : { json };
 }
 
-function decrypt(name: string, bytes: Buffer, kmsKey: Buffer): Buffer | undefined {
+function decrypt(path: string, bytes: Buffer, kmsKey: Buffer): Buffer | undefined {
   try {
     const end = ENVELOPE_HEADER_BYTES + bytes.readUInt32LE(1);
     const { kmskey, algorithm, nonce } = envelopeSchema.parse(parseJson(bytes.subarray(ENVELOPE_HEADER_BYTES, end)));
-    const dataKey = unwrapKey(kmskey, kmsKey, JSON.stringify({ [SYSTEM_BUCKET]: `${SYSTEM_BUCKET}/${name}` }));
+    const dataKey = unwrapKey(kmskey, kmsKey, JSON.stringify({ [SYSTEM_BUCKET]: path }));
     return decryptStream(dataKey, nonce, algorithm.startsWith('ChaCha20'), bytes.subarray(end));
   } catch {
     return undefined;

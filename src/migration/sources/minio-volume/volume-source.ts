@@ -11,7 +11,7 @@ import { pickMetadata, toProtectionHeaders } from '../../copy/object-headers.ts'
 import { formatPlaceholderId } from '../../copy/placeholders.ts';
 import { ImportError, UnreadableVersionError } from '../../copy/run.ts';
 import type * as source from '../../copy/source.ts';
-import { isCheckedOnWrite, matchesMultipartEtag } from '../../copy/transfer.ts';
+import { isCheckedOnWrite, matchesMultipartEtag, MAX_PUT_BYTES } from '../../copy/transfer.ts';
 import {
   MinioDamageError,
   type BucketSettingName,
@@ -78,7 +78,7 @@ function openBucket(
     },
     listHistories: async function* () {
       for await (const entry of volume.walk(name, { isMetadataOnly: true }))
-        yield new VolumeHistory(name, entry, onRead, checkClock);
+        yield new VolumeHistory(name, entry, onRead, checkClock, true);
     },
     hasVersion: async ({ key, versionId }) =>
       (await volume.readKey(name, key))?.versions.some((version) =>
@@ -91,11 +91,21 @@ export class VolumeHistory implements source.KeyHistory {
   readonly entry: MinioKey;
   /** Of the data of all versions, including retries. */
   readBytes = 0;
+  hasStaleEtag = false;
   readonly #bucket: string;
   readonly #onRead: (bytes: number) => void;
   readonly #checkClock: Clock | null;
+  readonly #verifiesEtags: boolean;
 
-  constructor(bucket: string, entry: MinioKey, onRead: (bytes: number) => void, checkClock: Clock | null = null) {
+  /** @param verifiesEtags - Required for a copy. If set, describing a version may read all its data. */
+  constructor(
+    bucket: string,
+    entry: MinioKey,
+    onRead: (bytes: number) => void,
+    checkClock: Clock | null = null,
+    verifiesEtags = false,
+  ) {
+    this.#verifiesEtags = verifiesEtags;
     this.#checkClock = checkClock;
     this.entry = entry;
     this.#bucket = bucket;
@@ -118,14 +128,22 @@ export class VolumeHistory implements source.KeyHistory {
       const listed = { bucket: this.#bucket, key, versionId, modifiedMs, etag, size, isMarker };
       const withRank = { ...listed, isLatest: version === versions[0] };
       const read = async (): Promise<source.SourceObject | null> => {
-        const object = this.#describe(withRank, version);
+        const verified = await this.#verifyEtag(version);
+        const object = this.#describe({ ...withRank, etag: verified.etag }, verified);
         if (this.#checkClock === null) return object;
-        if (object !== null) await this.#checkData(version);
+        if (object !== null) await this.#checkData(verified);
         checkHeaders(modifiedMs, object, this.#checkClock);
         return object;
       };
       yield { ...withRank, read };
     }
+  }
+
+  async #verifyEtag(version: MinioVersion): Promise<MinioVersion> {
+    if (!this.#verifiesEtags || version.verifyEtag === undefined || version.problem !== null) return version;
+    const verified = await version.verifyEtag().catch(rethrowDamage);
+    this.hasStaleEtag = verified.isStale;
+    return verified;
   }
 
   /** Finds what a copy would: a corrupt shard, or data that does not match an ETag that the import compares. */
@@ -160,7 +178,8 @@ export class VolumeHistory implements source.KeyHistory {
       ...listed,
       headers: new Map(headers),
       protection: { tags: tags.map(([name, value]) => [name, value]), retention, legalHold },
-      countParts: () => Promise.resolve(parts.length > 0 ? parts.length : null),
+      countParts: () =>
+        Promise.resolve(parts.length > 0 && parts.every(({ size }) => size <= MAX_PUT_BYTES) ? parts.length : null),
       open: (selector) => Promise.try(() => this.#open(version, toRange(version, selector))),
     };
   }
@@ -168,9 +187,7 @@ export class VolumeHistory implements source.KeyHistory {
   #open(version: MinioVersion, { offset, size }: VersionRange): source.SourceData {
     const chunks = version.read({ offset, size })[Symbol.asyncIterator]();
     const next = async (): Promise<Buffer | null> => {
-      const step = await chunks.next().catch((error: unknown) => {
-        throw error instanceof MinioDamageError ? new UnreadableVersionError(error.message) : error;
-      });
+      const step = await chunks.next().catch(rethrowDamage);
       if (step.done === true) return null;
       this.readBytes += step.value.length;
       this.#onRead(step.value.length);
@@ -178,6 +195,10 @@ export class VolumeHistory implements source.KeyHistory {
     };
     return { offset, size, body: { next, cancel: () => void chunks.return?.().catch(() => undefined) } };
   }
+}
+
+function rethrowDamage(error: unknown): never {
+  throw error instanceof MinioDamageError ? new UnreadableVersionError(error.message) : error;
 }
 
 /** @param object - Null for a delete marker. @throws ImportError if dht would reject the version. */

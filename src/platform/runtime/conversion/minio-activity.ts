@@ -11,7 +11,7 @@ export function canSeeAllProcesses(): boolean {
   return process.platform === 'linux' && kind !== 'container' && kind !== 'kubernetes';
 }
 
-/** Returns the ID of a visible `minio server` process whose arguments name one of the directories, or null. */
+/** Returns the ID of a visible `minio server` or `minio gateway nas` process whose arguments name one of the directories, or null. */
 export function findMinioProcess(directories: readonly string[]): number | null {
   const identify = (path: string): string | undefined => {
     const status = attempt(() => statSync(path, { bigint: true }));
@@ -25,7 +25,7 @@ export function findMinioProcess(directories: readonly string[]): number | null 
     // dht may be started under that name too.
     const program = attempt(() => readlinkSync(`/proc/${pid}/exe`)) ?? '';
     const args = basename(program).startsWith('minio') && program !== process.execPath ? read('cmdline') : [];
-    if (!args.includes('server')) return false;
+    if (!args.includes('server') && !args.includes('nas')) return false;
     const volumes = read('environ').flatMap((line) => /^MINIO_VOLUMES=(.*)/.exec(line)?.[1]?.split(' ') ?? []);
     // The first drive of a range stands for all.
     const paths = [...args, ...volumes].map((text) =>

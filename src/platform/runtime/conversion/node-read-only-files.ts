@@ -136,6 +136,8 @@ function getKind(entry: Dirent<string | Buffer> | BigIntStats): FileKind {
 function toStatus(stats: BigIntStats): FileStatus {
   return {
     kind: getKind(stats),
+    isLink: stats.isSymbolicLink(),
+    modifiedMs: Number(stats.mtimeMs),
     size: Number(stats.size),
     allocatedBytes: Number(stats.blocks) * BLOCK_BYTES,
     stamp: `${stats.ino}:${stats.mtimeNs}:${stats.size}`,

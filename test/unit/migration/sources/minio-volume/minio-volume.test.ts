@@ -119,7 +119,7 @@ describe('opening', () => {
     );
 
   test.each([
-    ['the file system mode', '"format":"xl"', '"format":"fs"', 'file system mode'],
+    ['an unknown format', '"format":"xl"', '"format":"fs"', 'unknown format'],
     ['an older version', '"version":"3"', '"version":"2"', 'unknown format'],
     ['another deployment', /"id":"[^"]*"/, `"id":"${UUID}"`, 'different MinIO deployments'],
     ['a drive that its sets lack', /"this":"[^"]*"/, `"this":"${UUID}"`, 'contradict'],
