@@ -4,6 +4,7 @@ import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
 import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
+import { sampleDirectory } from '../../platform/runtime/disk/directory-sample.ts';
 import { cacheDuringStandby } from '../../platform/runtime/disk/polled-directory.ts';
 
 const LIST_TIMEOUT_MS = 15_000;
@@ -12,7 +13,7 @@ export function createServerFiles(): ServerFiles {
   const disk = new NodeDisk();
   const files = new NodeLocalFiles();
   return {
-    list: (directory) => disk.list(directory),
+    list: (directory, limit) => (limit === undefined ? disk.list(directory) : sampleDirectory(directory, limit)),
     isDirectory: (path) => files.isDirectory(path),
     read: (path, maxBytes) => files.read(path, maxBytes),
   };
@@ -22,7 +23,7 @@ export function createServerFiles(): ServerFiles {
 export function createPolledFiles(volumes: readonly string[], isStandby: () => boolean): ServerFiles {
   const files = createServerFiles();
   const lists = new Map(volumes.map((path) => [path, cacheDuringStandby(path, isStandby, () => files.list(path))]));
-  return { ...files, list: (directory) => lists.get(directory)?.() ?? files.list(directory) };
+  return { ...files, list: (directory, limit) => lists.get(directory)?.() ?? files.list(directory, limit) };
 }
 
 /**
@@ -35,8 +36,8 @@ export async function retryAfterStall<T>(
 ): Promise<T> {
   const { files, clock, onStall } = deps;
   const stalled = new Map<string, Promise<unknown>>();
-  const list: ServerFiles['list'] = (directory) => {
-    const listing = files.list(directory);
+  const list: ServerFiles['list'] = (directory, limit) => {
+    const listing = files.list(directory, limit);
     return withFileTimeout(listing, clock, LIST_TIMEOUT_MS, `Cannot access ${directory}`).catch((error: unknown) => {
       if (getErrnoCode(error) === 'ETIMEDOUT') stalled.set(directory, listing);
       throw error;

@@ -4,8 +4,12 @@ import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts'
 import { rejectSetting } from './server-error.ts';
 
 export interface ServerFiles {
-  /** Returns the sorted entry names, or none if the directory does not exist. */
-  list(directory: string): Promise<readonly string[]>;
+  /**
+   * Returns the sorted entry names, or none if the directory does not exist.
+   *
+   * @param limit - If there are more entries, any that many are returned.
+   */
+  list(directory: string, limit?: number): Promise<readonly string[]>;
   /** Follows symbolic links. */
   isDirectory(path: string): Promise<boolean>;
   read(path: string, maxBytes: number): Promise<Buffer>;

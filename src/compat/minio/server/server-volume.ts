@@ -21,6 +21,8 @@ const NODE_ENTRY = /^(?:node\.json|log(?:[.-].+)?)$/;
 /** Default shares whose names are too common to identify a NAS. An empty one may be meant as a bucket. */
 const NAS_SHARES = ['docker', 'domains', 'home', 'music', 'photo', 'system', 'video', 'web'];
 const MAX_LISTED_NAMES = 10;
+/** A bucket of MinIO can have millions. */
+const SAMPLED_ENTRIES = 10_000;
 
 export interface ServerVolume {
   readonly directory: string;
@@ -161,7 +163,7 @@ export async function classifyEntry(files: ServerFiles, directory: string, name:
   // A dangling symbolic link counts as a file.
   if (!(await files.isDirectory(path).catch(() => false))) return 'file';
   // An unreadable directory may hold data.
-  const entries = await files.list(path).catch(() => null);
+  const entries = await files.list(path, SAMPLED_ENTRIES).catch(() => null);
   if (entries?.every(isSystemEntry) === true) return isBucketName(name) ? 'bucket' : 'invalid-name';
   if (entries === null ? isNodeName(name) : await isStore(files, path, entries)) return 'store';
   return isBucketName(name) && !NAS_SHARES.includes(name) ? 'data' : 'unrelated';
@@ -172,7 +174,8 @@ async function isStore(files: ServerFiles, path: string, entries: readonly strin
   // The name alone proves nothing: "Trip_2019" has the same form.
   const paths = [path, ...entries.map((name) => posix.join(path, name))];
   for (const candidate of paths.filter((each) => isNodeName(posix.basename(each))))
-    if ((await files.list(candidate).catch(() => [])).some((name) => NODE_ENTRY.test(name))) return true;
+    if ((await files.list(candidate, SAMPLED_ENTRIES).catch(() => [])).some((name) => NODE_ENTRY.test(name)))
+      return true;
   return false;
 }
 

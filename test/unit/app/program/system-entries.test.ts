@@ -35,6 +35,12 @@ test('a certificate directory with only system entries leaves TLS off', async ()
   expect((await readCertsDirectory(createServerFiles(), directory, [])).defaultPair).toBeNull();
 });
 
+test('a listing with a limit returns only that many names', async () => {
+  createFiles('bucket/a', 'bucket/b', 'bucket/c');
+  expect(await createServerFiles().list(`${directory}/bucket`, 2)).toHaveLength(2);
+  expect(await createServerFiles().list(`${directory}/missing`, 2)).toEqual([]);
+});
+
 test('a conversion that starts over keeps system entries, but no node', async () => {
   createFiles('.DS_Store', 'localhost_7400/node.json', 'localhost_7400/log/@eaDir/index', 'localhost_7401/node.json');
   await clearDirectory(directory, 'state');
