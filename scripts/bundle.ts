@@ -35,6 +35,7 @@ export const BUNDLE_OPTIONS = {
     'src/app/main.ts',
     'src/platform/runtime/digests/digest-worker.ts',
     'src/platform/runtime/brokers/broker-worker.ts',
+    'src/platform/runtime/conversion/snapshot-worker.ts',
   ],
   // The program finds its other files relative to this directory; see src/platform/runtime/program/program-files.ts.
   outdir: 'dist/app',

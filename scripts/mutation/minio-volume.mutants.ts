@@ -23,7 +23,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['breaks a tie between drives', '&& rival === undefined', ''],
   ]),
   ...createMutants(`${DIRECTORY}/key-files.ts`, TESTS, [
-    ['mixes the shards of two writes', 'copy.version.layout?.digest !== layout.digest', 'false'],
+    ['mixes the shards of two writes', 'copy.version.layout?.signature !== layout.signature', 'false'],
   ]),
   ...createMutants(`${DIRECTORY}/open-volume.ts`, TESTS, [
     ['accepts a subset of the pools', 'listed.length !== pools.size', 'false'],

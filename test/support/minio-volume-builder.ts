@@ -1,4 +1,4 @@
-/** Writes volumes in MinIO's format, in memory or on disk. Parity shards hold zeros, so MinIO cannot heal them. */
+/** Writes volumes in MinIO's format, in memory or on disk. */
 import { hash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -14,6 +14,7 @@ import {
 import { fromByteString, loadCodecs, toByteString } from '../../src/migration/sources/minio-volume/codecs.ts';
 import type { MinioVolume } from '../../src/migration/sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../../src/migration/sources/minio-volume/open-volume.ts';
+import { interpolateCell } from '../../src/migration/sources/minio-volume/version-data.ts';
 
 const codecs = await loadCodecs();
 const BLOCK_BYTES = 2 ** 20;
@@ -273,8 +274,11 @@ function encodeShard(data: Buffer, position: number, dataShards: number): Buffer
   const frames: Uint8Array[] = [];
   for (let offset = 0; offset < data.length; offset += BLOCK_BYTES) {
     const block = data.subarray(offset, offset + BLOCK_BYTES);
-    const chunk = Buffer.alloc(Math.ceil(block.length / dataShards));
-    block.subarray(position * chunk.length).copy(chunk);
+    const size = Math.ceil(block.length / dataShards);
+    const cells = Array.from({ length: dataShards }, (_, index) => {
+      return { index, bytes: Buffer.concat([block.subarray(index * size)], size) };
+    });
+    const chunk = cells[position]?.bytes ?? interpolateCell(cells, position);
     frames.push(codecs.hashShard(chunk), chunk);
   }
   return Buffer.concat(frames);

@@ -178,7 +178,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   s3Source: ['domain', 'ports', 's3Client', 'copy'],
   minioFiles: ['domain', 'copy'],
   iamImport: ['domain', 'operations', 'access', 'copy', 'identity', 'api', 'minio'],
-  volumeSource: ['domain', 'ports', 's3Client', 'copy', 'api', 'runtime', 'minio', 'iamImport'],
+  volumeSource: ['domain', 'encoding', 'ports', 's3Client', 'copy', 'api', 'runtime', 'minio', 'iamImport'],
   conversion: [
     ...COMMON,
     's3Client',

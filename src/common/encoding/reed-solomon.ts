@@ -171,12 +171,16 @@ function combineBytes(
  * @returns `output`.
  */
 export function computeCell(sources: readonly Cell[], target: number, output: Buffer): Buffer {
+  return combineCells(sources, getCoefficients(sources, target), output);
+}
+
+/** Like `computeCell`, for any linear code over this field. */
+export function combineCells(sources: readonly Cell[], coefficients: readonly number[], output: Buffer): Buffer {
   const { length } = output;
   assert(
     sources.every(({ bytes }) => bytes.length === length),
     'the cells of a stripe must have equal lengths',
   );
-  const coefficients = getCoefficients(sources, target);
   const { tables, kernel } = (codec ??= loadCodec());
   const vectorEnd = kernel === null || length < MIN_KERNEL_BYTES ? 0 : length - (length % VECTOR_BYTES);
   if (kernel !== null) combineVectors(kernel, sources, coefficients, output, vectorEnd);

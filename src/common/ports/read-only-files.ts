@@ -18,12 +18,38 @@ export interface ReadOnlyFiles {
   readDirectory(root: string, path: string): AsyncIterable<readonly DirectoryEntry[]>;
   stat(root: string, path: string): Promise<FileStatus | null>;
   open(root: string, path: string): Promise<ReadOnlyFile | null>;
+  /**
+   * Reads many small subdirectories of `path` at a fraction of the cost of the other methods.
+   *
+   * @param fileName - The file in each directory whose head is read too.
+   * @returns For each name, null if it does not exist, or undefined if only the other methods can tell what it is.
+   */
+  takeSnapshots?(
+    root: string,
+    path: string,
+    names: readonly string[],
+    fileName: string,
+  ): Promise<readonly (DirectorySnapshot | null | undefined)[]>;
 }
 
 /** "other" is a symbolic link, FIFO, socket or device. */
 export type FileKind = 'file' | 'directory' | 'other';
 
 export type DirectoryEntry = readonly [name: string, kind: FileKind];
+
+export interface DirectorySnapshot {
+  readonly entries: readonly SnapshotEntry[];
+  readonly head?: FileHead | undefined;
+}
+
+/** A subdirectory may come with its own snapshot, which is null if it has vanished. */
+export type SnapshotEntry = readonly [name: string, kind: FileKind, snapshot?: DirectorySnapshot | null | undefined];
+
+export interface FileHead {
+  readonly status: FileStatus;
+  /** The whole file if it is small, or else at least its first 8 KiB. */
+  readonly bytes: Uint8Array;
+}
 
 export interface FileStatus {
   readonly kind: FileKind;

@@ -1,7 +1,7 @@
 /** Decides whether anything still needs .minio.sys, and removes it if not. Source: docs/internals/conversion.md. */
 import { isWellKnownSystemEntry } from '../../../common/domain/drives/system-entries.ts';
 import type { FileRemover } from '../../../common/ports/file-remover.ts';
-import { UnreadableFileError, type ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
+import { UnreadableFileError, type DirectoryEntry, type ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
 import { isVisibleFileName, MINIO_BUCKET_NAME, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import { fromByteString, toByteString } from '../../sources/minio-volume/codecs.ts';
 import type { ConversionState } from '../conversion-state.ts';
@@ -26,21 +26,24 @@ export async function countRemainingFiles(files: ReadOnlyFiles, drives: readonly
     count++;
     if (example === null || OBJECT_FILE.test(example)) example = `${drive}/${fromByteString(path)}`;
   };
+  const visitEntry = async (drive: string, path: string, [name, kind]: DirectoryEntry): Promise<void> => {
+    // A directory of such a name may be a key.
+    if (kind === 'file' && isWellKnownSystemEntry(name)) return;
+    const child = path === '' ? name : `${path}/${name}`;
+    if (path === MINIO_DIRECTORY) {
+      if (kind !== 'directory' && !MINIO_FILES.includes(name) && !name.startsWith('.')) add(drive, child);
+    } else if (path !== '' || name === MINIO_DIRECTORY || (mayBeBucket(name) && kind !== 'file')) {
+      if (kind === 'directory') await visit(drive, child);
+      else add(drive, child);
+    }
+  };
   const visit = async (drive: string, path: string): Promise<void> => {
-    const listing = await files.list(drive, path).catch((error: unknown) => {
+    try {
+      for await (const entries of files.readDirectory(drive, path))
+        for (const entry of entries) await visitEntry(drive, path, entry);
+    } catch (error) {
       if (!(error instanceof UnreadableFileError)) throw error;
-      return add(drive, path);
-    });
-    for (const [name, kind] of listing ?? []) {
-      // A directory of such a name may be a key.
-      if (kind === 'file' && isWellKnownSystemEntry(name)) continue;
-      const child = path === '' ? name : `${path}/${name}`;
-      if (path === MINIO_DIRECTORY) {
-        if (kind !== 'directory' && !MINIO_FILES.includes(name) && !name.startsWith('.')) add(drive, child);
-      } else if (path !== '' || name === MINIO_DIRECTORY || (mayBeBucket(name) && kind !== 'file')) {
-        if (kind === 'directory') await visit(drive, child);
-        else add(drive, child);
-      }
+      add(drive, path);
     }
   };
   for (const drive of drives) await visit(drive, '');

@@ -7,12 +7,13 @@ import { MINIO_BUCKET_NAME } from '../../../compat/minio/server/server-volume.ts
 import { computeJsonDigest, parseJson, type Codecs } from './codecs.ts';
 import { describeDamage, isAccessDenied } from './damage.ts';
 import {
-  findCandidates,
   findListingError,
   listDirectory,
   listSubdirectories,
+  mayHaveChild,
   type Directory,
-} from './directory-tree.ts';
+} from './directory-listing.ts';
+import { findCandidates } from './directory-tree.ts';
 import { SYSTEM_BUCKET, type MinioDeployment, type ErasureSet } from './drive-formats.ts';
 import { walkKeys } from './key-reader.ts';
 import {
@@ -98,7 +99,7 @@ function countDrives(set: ErasureSet, { listings }: Directory, name: string): { 
   for (const drive of set.drives) {
     const listing = listings.get(drive);
     if (listing instanceof MinioDamageError) continue;
-    if ((listing?.get(name) ?? 'file') !== 'file') counts.present++;
+    if (mayHaveChild(listing, name)) counts.present++;
     else if (!drive.isHealing) counts.absent++;
   }
   return counts;

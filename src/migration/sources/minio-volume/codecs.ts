@@ -111,7 +111,7 @@ export function toByteString(text: string): string {
 }
 
 export function fromByteString(bytes: string): string {
-  return Buffer.from(bytes, 'latin1').toString();
+  return /[\x80-\xff]/.test(bytes) ? Buffer.from(bytes, 'latin1').toString() : bytes;
 }
 
 export function compareStrings(a: string, b: string): number {

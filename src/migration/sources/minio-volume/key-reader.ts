@@ -1,21 +1,16 @@
 /** Reads keys from all drives of a deployment. */
 import { isUtf8 } from 'node:buffer';
-import pMap, { pMapIterable } from 'p-map';
+import pMap from 'p-map';
+import type { ReadOnlyFile } from '../../../common/ports/read-only-files.ts';
 import { computeJsonDigest, fromByteString, toByteString } from './codecs.ts';
 import { catchDamage, createUnreadableKey, describeDamage, HEAL_ADVICE, IMPORT_ADVICE } from './damage.ts';
-import {
-  DIRECTORY_SUFFIX,
-  findCandidates,
-  findListingError,
-  listDirectory,
-  METADATA_FILE,
-  toCandidate,
-  type KeyCandidate,
-} from './directory-tree.ts';
+import { findListingError, isListed, listDirectory, METADATA_FILE, type Directory } from './directory-listing.ts';
+import { DIRECTORY_SUFFIX, findCandidates, hasMetadata, type KeyCandidate } from './directory-tree.ts';
 import type { MinioDeployment, SetDrive, ErasureSet } from './drive-formats.ts';
 import { describeFiles, locateShards, takeInventory, type Inventory } from './key-files.ts';
 import {
   MinioDamageError,
+  type KeyFiles,
   type MinioKey,
   type MinioVersion,
   type VolumeProblem,
@@ -23,13 +18,17 @@ import {
 } from './minio-volume.ts';
 import { readData } from './version-data.ts';
 import { agreeOnVersions, lacksQuorum, type AgreedVersion, type SetCopies } from './version-quorum.ts';
-import { LargeMetadataError, MAX_METADATA_BYTES, XlMetaReader, type XlMeta } from './xl-meta.ts';
+import { HEAD_BYTES, LargeMetadataError, MAX_METADATA_BYTES, XlMetaReader, type XlMeta } from './xl-meta.ts';
 
+const BATCH_KEYS = 64;
 const KEY_CONCURRENCY = 16;
-/** Keys with more metadata are read one at a time, and drive by drive. */
+/** Keys with more metadata are read one at a time. */
 const CONCURRENT_METADATA_BYTES = 64 * 1024;
 const MAX_KEY_BYTES = 1024;
 const INVALID_COMPONENT = /(?:^|\/)\.{0,2}(?:\/|$)|\0/;
+
+/** The metadata or the index of the inline data extends beyond the head that was read with the listing. */
+class BeyondHeadError extends Error {}
 
 /** @param directory - A bucket, or a directory within one. The keys are relative to it. */
 export async function* walkKeys(
@@ -40,81 +39,125 @@ export async function* walkKeys(
   if (INVALID_COMPONENT.test(directory)) return;
   const root = await listDirectory(deployment, toByteString(directory));
   const candidates = findCandidates(deployment, root, '', after === undefined ? null : toByteString(after));
-  const prefetch = async (candidate: KeyCandidate): Promise<readonly [KeyCandidate, MinioKey | null]> => {
+  const prefetch = async (candidate: KeyCandidate): Promise<MinioKey | null | undefined> => {
     try {
-      return [candidate, await loadKey(deployment, candidate, isMetadataOnly, CONCURRENT_METADATA_BYTES)];
+      const key = await loadKey(deployment, candidate, isMetadataOnly, CONCURRENT_METADATA_BYTES);
+      if (candidate.listingError !== undefined || !isDamaged(key)) return key;
+      // The drives were read at different times, between which a running MinIO may have replaced or deleted the key.
+      const again = await findCandidate(deployment, candidate.key, candidate.directory.path);
+      return again && (await loadKey(deployment, again, isMetadataOnly, CONCURRENT_METADATA_BYTES));
     } catch (error) {
-      if (error instanceof LargeMetadataError) return [candidate, null];
+      if (error instanceof LargeMetadataError) return undefined;
       throw error;
     }
   };
-  for await (const [candidate, prefetched] of pMapIterable(candidates, prefetch, { concurrency: KEY_CONCURRENCY })) {
-    const key = prefetched ?? (await loadKey(deployment, candidate, isMetadataOnly, MAX_METADATA_BYTES));
-    if (includesLeftovers || key.versions.length > 0 || key.problem !== null) yield key;
-  }
+  for await (const batch of toBatches(candidates))
+    for (const [i, prefetched] of (await pMap(batch, prefetch, { concurrency: KEY_CONCURRENCY })).entries()) {
+      if (prefetched === null) continue;
+      const key = prefetched ?? (await loadKey(deployment, batch[i] as KeyCandidate, isMetadataOnly));
+      if (includesLeftovers || key.versions.length > 0 || key.problem !== null) yield key;
+    }
 }
 
 export async function readKey(deployment: MinioDeployment, bucket: string, key: string): Promise<MinioKey | null> {
   const path = `${bucket}/${key.replace(/\/$/, DIRECTORY_SUFFIX)}`;
   if (INVALID_COMPONENT.test(path)) return null;
-  const directory = await listDirectory(deployment, toByteString(path));
-  const candidate = toCandidate(toByteString(key), directory);
-  if (candidate !== null) return await loadKey(deployment, candidate, false, MAX_METADATA_BYTES);
-  const [error] = deployment.sets.flatMap((set) => findListingError(set, directory) ?? []);
-  return error === undefined ? null : createUnreadableKey(key, describeListingError(error));
+  const candidate = await findCandidate(deployment, toByteString(key), toByteString(path));
+  return candidate && (await loadKey(deployment, candidate, false));
+}
+
+async function* toBatches(candidates: AsyncIterable<KeyCandidate>): AsyncGenerator<readonly KeyCandidate[]> {
+  const batch: KeyCandidate[] = [];
+  for await (const candidate of candidates) if (batch.push(candidate) === BATCH_KEYS) yield batch.splice(0);
+  yield batch;
+}
+
+async function findCandidate(deployment: MinioDeployment, key: string, path: string): Promise<KeyCandidate | null> {
+  const directory = await listDirectory(deployment, path);
+  if (hasMetadata(directory)) return { key, directory };
+  const [listingError] = deployment.sets.flatMap((set) => findListingError(set, directory) ?? []);
+  return listingError === undefined ? null : { key, directory, listingError };
+}
+
+function isDamaged({ problem, versions }: MinioKey): boolean {
+  return problem !== null || versions.some((version) => version.problem?.kind === 'damaged');
 }
 
 async function loadKey(
   deployment: MinioDeployment,
   candidate: KeyCandidate,
   isMetadataOnly: boolean,
-  maxBytes: number,
+  maxBytes = MAX_METADATA_BYTES,
 ): Promise<MinioKey> {
-  const { path, entries, listingError } = candidate;
+  const { directory, listingError } = candidate;
   const key = fromByteString(candidate.key);
   if (listingError !== undefined) return createUnreadableKey(key, describeListingError(listingError));
-  if (candidate.key.length > MAX_KEY_BYTES || !isUtf8(Buffer.from(candidate.key, 'latin1')))
+  if (candidate.key.length > MAX_KEY_BYTES || (key !== candidate.key && !isUtf8(Buffer.from(candidate.key, 'latin1'))))
     return createUnreadableKey(key, describeDamage('its name is too long or not UTF-8', 'rename its directory'));
   const reader = new XlMetaReader(deployment.codecs, maxBytes);
-  const concurrency = maxBytes > CONCURRENT_METADATA_BYTES ? 1 : Infinity;
   const sources: SetCopies[] = [];
   for (const set of deployment.sets) {
-    if (!set.drives.some((drive) => typeof entries.get(drive) === 'string')) continue;
-    const results = await pMap(set.drives, (drive) => readCopy(deployment, reader, candidate, drive), { concurrency });
+    if (!hasMetadata(directory, set.drives)) continue;
+    const results: (XlMeta | MinioDamageError | null)[] = [];
+    for (const drive of set.drives) results.push(await readCopy(deployment, reader, directory, drive));
     const source = collectCopies(set, results);
     if (lacksQuorum(source)) return createUnreadableKey(key, describeMetadataError(results));
     sources.push(source);
   }
-  const copies = isMetadataOnly ? [] : sources.flatMap((source) => [...source.copies]);
-  const found = await pMap(copies, async ([drive, meta]) => {
-    const inventory = await takeInventory(deployment, drive, path, meta);
-    return { drive, inventory, files: describeFiles(drive, path, meta, inventory) };
-  });
-  const inventories = isMetadataOnly ? null : new Map(found.map(({ drive, inventory }) => [drive, inventory]));
+  const inventories = isMetadataOnly ? null : new Map<SetDrive, Inventory>();
+  const files: KeyFiles[] = [];
+  for (const { copies } of isMetadataOnly ? [] : sources)
+    for (const [drive, meta] of copies) {
+      const inventory = await takeInventory(deployment, drive, directory, meta);
+      inventories?.set(drive, inventory);
+      files.push(describeFiles(drive, directory.path, meta, inventory));
+    }
   const agreed = agreeOnVersions(sources);
-  return {
-    key,
-    versions: agreed.map((version) => presentVersion(deployment, version, path, inventories)),
-    problem: null,
-    digest: computeJsonDigest([key, ...agreed.map(({ version }) => version.digest)]),
-    files: found.map(({ files }) => files),
-  };
+  const versions = agreed.map((version) => presentVersion(deployment, version, directory, inventories));
+  return { key, versions, problem: null, digest: digestKey(key, sources, agreed), files };
+}
+
+/**
+ * Fingerprints that 0.5.0 recorded take an xl.meta of an old format for unreadable, and so does this digest. It still
+ * changes with the key, because MinIO writes only the current format.
+ */
+function digestKey(key: string, sources: readonly SetCopies[], agreed: readonly AgreedVersion[]): string {
+  if (!sources.some(({ copies }) => [...copies.values()].some(({ isOld }) => isOld)))
+    return computeJsonDigest([key, ...agreed.map(({ version }) => version.digest)]);
+  const current = sources.map((source) => ({
+    ...source,
+    copies: new Map([...source.copies].filter(([, { isOld }]) => !isOld)),
+  }));
+  return current.some(lacksQuorum) ? computeJsonDigest([key, null]) : digestKey(key, current, agreeOnVersions(current));
 }
 
 async function readCopy(
   { files }: MinioDeployment,
   reader: XlMetaReader,
-  { path, entries }: KeyCandidate,
+  { path, listings }: Directory,
   drive: SetDrive,
 ): Promise<XlMeta | MinioDamageError | null> {
-  const entry = entries.get(drive) ?? null;
-  if (typeof entry !== 'string') return entry;
-  if (entry === 'legacy') return new MinioDamageError('in the legacy format xl.json');
+  const listing = listings.get(drive) ?? null;
+  if (!isListed(listing)) return listing;
+  const { metadata, head } = listing;
+  if (metadata === null) return null;
+  if (metadata === 'legacy') return new MinioDamageError('in the legacy format xl.json');
   try {
-    const file = await files.open(drive.root, `${path}/${METADATA_FILE}`);
-    return file && (await reader.read(file).finally(() => file.close()));
+    if (head !== undefined) {
+      const bytes = Buffer.from(head.bytes.buffer, head.bytes.byteOffset, head.bytes.length);
+      return await reader.read({ status: head.status, read: () => Promise.reject(new BeyondHeadError()) }, bytes);
+    }
+  } catch (error) {
+    if (!(error instanceof BeyondHeadError)) return catchDamage(error);
+  }
+  let file: ReadOnlyFile | null = null;
+  try {
+    file = await files.open(drive.root, `${path}/${METADATA_FILE}`);
+    return file && (await reader.read(file, await file.read(0, Math.min(file.status.size, HEAD_BYTES))));
   } catch (error) {
     return catchDamage(error);
+  } finally {
+    await file?.close();
   }
 }
 
@@ -130,12 +173,12 @@ function collectCopies(set: ErasureSet, results: readonly (XlMeta | MinioDamageE
 function presentVersion(
   deployment: MinioDeployment,
   agreed: AgreedVersion,
-  path: string,
+  directory: Directory,
   inventories: ReadonlyMap<SetDrive, Inventory> | null,
 ): MinioVersion {
   const { attributes, layout } = agreed.version;
   const hasData = layout !== null && attributes.size > 0 && attributes.problem === null;
-  const shards = hasData ? locateShards(agreed, layout, path, inventories) : [];
+  const shards = hasData ? locateShards(agreed, layout, directory, inventories) : [];
   const problem = Array.isArray(shards) ? attributes.problem : shards;
   return {
     ...attributes,

@@ -1,8 +1,9 @@
 /** Decodes one version of an xl.meta, and presents its metadata as MinIO's S3 API does. */
 import { z } from 'zod';
-import { compareStrings, computeJsonDigest, createMalformedError, fromByteString, type Codecs } from './codecs.ts';
+import { compareStrings, computeJsonDigest, createMalformedError, fromByteString } from './codecs.ts';
 import { catchDamage, describeDamage, IMPORT_ADVICE } from './damage.ts';
 import type { MinioPart, MinioVersion, VolumeProblem } from './minio-volume.ts';
+import { DELETE_MARKER, formatUuid, OBJECT, type Fields, type VersionRecord } from './version-record.ts';
 
 export type VersionAttributes = Omit<MinioVersion, 'read'>;
 
@@ -25,7 +26,7 @@ export interface ShardLayout {
   /** For each drive of the set, the number of its shard, starting at 1. */
   readonly distribution: readonly number[];
   /** Equal on drives whose shards belong together, even if one missed a change of tags. */
-  readonly digest: string;
+  readonly signature: string;
 }
 
 /** A version as one drive has it. */
@@ -35,15 +36,10 @@ export interface VersionCopy {
   readonly isInline: boolean;
 }
 
-type Fields = ReadonlyMap<string, string>;
-
-const [OBJECT, DELETE_MARKER] = [1, 2] as const;
 const [REED_SOLOMON, HIGHWAY_HASH] = [1, 1];
 const BLOCK_SIZES = [2 ** 20, 10 * 2 ** 20];
 const MAX_PART_NUMBER = 10_000;
 const MAX_PART_BYTES = 5 * 2 ** 40;
-/** Far above MinIO's limit on a request's headers. */
-const MAX_FIELD_BYTES = 2 ** 20;
 const NULL_ID = '00000000-0000-0000-0000-000000000000';
 const INTERNAL = 'x-minio-internal-';
 const HEADER_NAME =
@@ -56,73 +52,47 @@ const [MULTIPART_FLAG, FULL_OBJECT_FLAG] = [64, 512];
 export const bytesSchema = z
   .custom<Uint8Array>((value) => ArrayBuffer.isView(value))
   .transform(({ buffer, byteOffset, byteLength }) => Buffer.from(buffer, byteOffset, byteLength));
-const uuid = bytesSchema
-  .refine(({ length }) => length === 16)
-  .transform((bytes) => bytes.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-'));
-const isInteger = (value: unknown): boolean => Number.isInteger(value) || typeof value === 'bigint';
-const integer = z.custom<number | bigint>(isInteger);
-/** A float could exceed the range of a Date. */
-const time = integer.transform(BigInt).refine((ns) => ns === BigInt.asIntN(64, ns));
-const count = integer.transform(Number);
-/** Unlike z.array, yields one issue however many elements are invalid. */
-const counts = z
-  .custom<readonly unknown[]>((values) => Array.isArray(values) && values.every(isInteger))
-  .nullish()
-  .transform((values) => values?.map(Number) ?? []);
-const fields = z.record(z.string(), bytesSchema.nullable()).nullish().transform(toFields);
-const headerSchema = z.tuple([uuid, time], z.unknown());
-const objectSchema = z.object({
-  ID: uuid,
-  MTime: time,
-  DDir: uuid,
-  EcAlgo: count,
-  EcM: count,
-  EcN: count,
-  EcBSize: count,
-  EcIndex: count,
-  EcDist: counts,
-  CSumAlgo: count,
-  PartNums: counts,
-  PartSizes: counts,
-  Size: count,
-  MetaSys: fields,
-  MetaUsr: fields,
-});
-const versionSchema = z.discriminatedUnion('Type', [
-  z.object({ Type: z.literal(OBJECT), V2Obj: objectSchema }),
-  z.object({ Type: z.literal(DELETE_MARKER), DelObj: z.object({ ID: uuid, MTime: time, MetaSys: fields }) }),
-]);
-type StoredObject = z.infer<typeof objectSchema>;
 
-/** @throws MinioDamageError if even the version's ID is unknown. */
-export function decodeVersion({ decode }: Codecs, header: Buffer, body: Buffer): VersionCopy {
-  const [id, modifiedNs] = headerSchema.safeParse(decode(header)).data ?? [];
-  if (id === undefined || modifiedNs === undefined) throw createMalformedError();
+/** @param record - Null if it cannot be decoded. */
+export function describeVersion(id: string, modifiedNs: bigint, record: VersionRecord | null): StoredVersion {
   try {
-    const stored = body.length > MAX_FIELD_BYTES ? undefined : versionSchema.safeParse(decode(body)).data;
-    if (stored?.Type === OBJECT && stored.V2Obj.ID === id) return describeObject(stored.V2Obj);
-    if (stored?.Type === DELETE_MARKER && stored.DelObj.ID === id) {
-      const { MTime, MetaSys } = stored.DelObj;
-      return createCopy({ ...createAttributes(id, MTime), isDeleteMarker: true }, MTime, isHidden(MetaSys));
+    if (record?.Type === OBJECT) return describeObject(id, record);
+    if (record?.Type === DELETE_MARKER) {
+      const { MTime, MetaSys } = record;
+      return createVersion({ ...createAttributes(id, MTime), isDeleteMarker: true }, MTime, isHidden(MetaSys));
     }
   } catch (error) {
     catchDamage(error);
   }
   const problem = describeDamage('its metadata is malformed or has a legacy format', IMPORT_ADVICE);
-  return createDamagedCopy(id, modifiedNs, problem);
+  return createDamagedVersion(id, modifiedNs, problem);
 }
 
-export function createDamagedCopy(id: string, modifiedNs: bigint, problem: VolumeProblem): VersionCopy {
-  return createCopy({ ...createAttributes(id, modifiedNs), problem }, modifiedNs, false);
+export function createCopy(version: StoredVersion, record: VersionRecord | null): VersionCopy {
+  return {
+    version,
+    shardNumber: record?.EcIndex ?? 0,
+    isInline: record?.MetaSys.has(`${INTERNAL}inline-data`) ?? false,
+  };
 }
 
-function createCopy(attributes: VersionAttributes, modifiedNs: bigint, isHidden: boolean): VersionCopy {
+export function createDamagedVersion(id: string, modifiedNs: bigint, problem: VolumeProblem): StoredVersion {
+  return createVersion({ ...createAttributes(id, modifiedNs), problem }, modifiedNs, false);
+}
+
+/** Conversions have recorded sums of these digests, so the attributes and their order must not change. */
+function createVersion(
+  attributes: VersionAttributes,
+  modifiedNs: bigint,
+  isHidden: boolean,
+  layout: ShardLayout | null = null,
+): StoredVersion {
   const digest = computeJsonDigest([
     { ...attributes, problem: attributes.problem?.kind },
     String(modifiedNs),
     isHidden,
   ]);
-  return { version: { attributes, modifiedNs, isHidden, layout: null, digest }, shardNumber: 0, isInline: false };
+  return { attributes, modifiedNs, isHidden, layout, digest };
 }
 
 function createAttributes(id: string, modifiedNs: bigint): VersionAttributes {
@@ -143,25 +113,23 @@ function createAttributes(id: string, modifiedNs: bigint): VersionAttributes {
   };
 }
 
-function describeObject(object: StoredObject): VersionCopy {
+function describeObject(id: string, object: VersionRecord): StoredVersion {
   const { MetaUsr: user, MetaSys: system, MTime: modifiedNs } = object;
   const parts = listParts(object);
   const attributes = {
-    ...createAttributes(object.ID, modifiedNs),
+    ...createAttributes(id, modifiedNs),
     ...describeMetadata(user),
     size: object.Size,
     parts,
-    checksums: parseChecksums(Buffer.from(system.get(`${INTERNAL}crc`) ?? '', 'latin1')),
+    checksums: parseChecksums(system.get(`${INTERNAL}crc`) ?? ''),
     problem: findProblem(object),
   };
-  const { DDir: dataDirectory, EcM: dataShards, EcBSize: blockBytes, EcDist: distribution } = object;
-  const geometry = { dataDirectory, dataShards, blockBytes, distribution };
-  const layout = { ...geometry, digest: computeJsonDigest([geometry, parts, String(modifiedNs), attributes.etag]) };
-  return {
-    version: { ...createCopy(attributes, modifiedNs, isHidden(system)).version, layout },
-    shardNumber: object.EcIndex,
-    isInline: system.has(`${INTERNAL}inline-data`),
-  };
+  const { EcM: dataShards, EcBSize: blockBytes, EcDist: distribution, PartNums, PartSizes } = object;
+  const dataDirectory = formatUuid(object.DDir);
+  const geometry = `${dataDirectory} ${dataShards} ${blockBytes} ${distribution.join()}`;
+  const signature = `${geometry} ${PartNums.join()} ${PartSizes.join()} ${modifiedNs} ${attributes.etag}`;
+  const layout = { dataDirectory, dataShards, blockBytes, distribution, signature };
+  return createVersion(attributes, modifiedNs, isHidden(system), layout);
 }
 
 /** @throws MinioDamageError if the lock is malformed. */
@@ -177,17 +145,11 @@ export function describeMetadata(
   };
 }
 
-/** Lowercases the names. Of two spellings, MinIO uses the lowercase one, which sorts last. */
-export function toFields(record: Readonly<Record<string, Buffer | null>> | null | undefined): Fields {
-  const entries = Object.entries(record ?? {}).sort(([a], [b]) => compareStrings(a, b));
-  return new Map(entries.map(([name, value]) => [name.toLowerCase(), value?.toString('latin1') ?? '']));
-}
-
 function isHidden(system: Fields): boolean {
   return system.has(`${INTERNAL}free-version`) || (system.get(`${INTERNAL}purgestatus`) ?? '') !== '';
 }
 
-function listParts({ PartNums: numbers, PartSizes: sizes, Size: total }: StoredObject): readonly MinioPart[] {
+function listParts({ PartNums: numbers, PartSizes: sizes, Size: total }: VersionRecord): readonly MinioPart[] {
   let offset = 0;
   const parts = numbers.map((number, i) => {
     const size = sizes[i] ?? -1;
@@ -200,7 +162,7 @@ function listParts({ PartNums: numbers, PartSizes: sizes, Size: total }: StoredO
   return parts;
 }
 
-function findProblem(object: StoredObject): VolumeProblem | null {
+function findProblem(object: VersionRecord): VolumeProblem | null {
   const { MetaSys: system, EcM: dataShards, EcN: parityShards, EcDist: distribution } = object;
   if (system.get(`${INTERNAL}transition-status`) === 'complete')
     return { kind: 'tiered', reason: `its data is in a remote tier; ${IMPORT_ADVICE}` };
@@ -235,6 +197,7 @@ function pickHeaders(user: Fields): MinioVersion['headers'] {
 }
 
 function parseTags(query: string): MinioVersion['tags'] {
+  if (query === '') return [];
   // The "&" keeps a leading "?" in the first name.
   return [...new URLSearchParams(`&${fromByteString(query)}`)].sort(([a], [b]) => compareStrings(a, b));
 }
@@ -242,17 +205,19 @@ function parseTags(query: string): MinioVersion['tags'] {
 /** A lock that cannot be understood must not count as none. */
 function parseLock(user: Fields): Pick<MinioVersion, 'retention' | 'legalHold'> {
   const mode = user.get('x-amz-object-lock-mode')?.toUpperCase() ?? '';
-  const untilMs = Date.parse(user.get('x-amz-object-lock-retain-until-date') ?? '');
   const hold = user.get('x-amz-object-lock-legal-hold')?.toUpperCase() ?? '';
   if (hold !== '' && hold !== 'ON' && hold !== 'OFF') throw createMalformedError();
   const legalHold = hold === '' ? null : hold;
   if (mode === '') return { retention: null, legalHold };
+  const untilMs = Date.parse(user.get('x-amz-object-lock-retain-until-date') ?? '');
   if ((mode !== 'GOVERNANCE' && mode !== 'COMPLIANCE') || Number.isNaN(untilMs)) throw createMalformedError();
   return { retention: { mode, untilMs }, legalHold };
 }
 
 /** The field holds flags, the checksum, and for a multipart upload the number of parts. */
-function parseChecksums(bytes: Buffer): MinioVersion['checksums'] {
+function parseChecksums(field: string): MinioVersion['checksums'] {
+  if (field === '') return {};
+  const bytes = Buffer.from(field, 'latin1');
   const [flags, start] = readVarint(bytes, 0);
   const [name, [, size] = [0, 0]] = Object.entries(CHECKSUMS).find(([, [flag]]) => (flags & flag) !== 0) ?? [];
   if (name === undefined || start + size > bytes.length) return {};

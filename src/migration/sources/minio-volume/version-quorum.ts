@@ -2,7 +2,7 @@
 import { describeDamage } from './damage.ts';
 import type { SetDrive, ErasureSet } from './drive-formats.ts';
 import type { VolumeProblem } from './minio-volume.ts';
-import { createDamagedCopy, type StoredVersion } from './stored-version.ts';
+import { createDamagedVersion, type StoredVersion } from './stored-version.ts';
 import type { XlMeta } from './xl-meta.ts';
 
 /** What the drives of one set know about a key. A drive that is in neither collection could have anything. */
@@ -75,7 +75,7 @@ function mergeSets(newest: AgreedVersion, others: readonly AgreedVersion[]): Agr
 }
 
 function markDamaged({ attributes, modifiedNs }: StoredVersion, problem: VolumeProblem): StoredVersion {
-  return createDamagedCopy(attributes.versionId, modifiedNs, problem).version;
+  return createDamagedVersion(attributes.versionId, modifiedNs, problem);
 }
 
 /** Equal times keep their stored order. */

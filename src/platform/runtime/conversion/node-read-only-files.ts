@@ -1,4 +1,4 @@
-import { constants, type BigIntStats, type Dir, type Dirent } from 'node:fs';
+import type { Dir, Dirent } from 'node:fs';
 import { lstat, open, opendir, readdir, realpath, type FileHandle } from 'node:fs/promises';
 import { getErrnoCode } from '../../../common/domain/errors/caught-errors.ts';
 import {
@@ -10,16 +10,18 @@ import {
   type ReadOnlyFiles,
 } from '../../../common/ports/read-only-files.ts';
 import { RealRoots, toBytes } from './byte-paths.ts';
+import { getKind, NO_ACCESS_TIME, OPEN_FLAGS, toStatus } from './file-status.ts';
+import { SnapshotThreads } from './snapshot-threads.ts';
+import type { SnapshotReply } from './snapshot-worker.ts';
 
 const ABSENT_CODES = ['ENOENT', 'ENOTDIR'];
 const SHORTAGE_CODES = ['EMFILE', 'ENFILE', 'ENOMEM', 'EAGAIN', 'EINTR'];
-const OPEN_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
-const BLOCK_BYTES = 512;
 const BATCH_ENTRIES = 512;
 
 /** Node.js lacks openat, so directories are checked before use. A link that is planted in between is not noticed. */
 export class NodeReadOnlyFiles implements ReadOnlyFiles {
   readonly #realRoots = new RealRoots();
+  readonly #threads = new SnapshotThreads();
 
   list(root: string, path: string): Promise<ReadonlyMap<string, FileKind> | null> {
     return translateErrors(async () => {
@@ -59,13 +61,17 @@ export class NodeReadOnlyFiles implements ReadOnlyFiles {
       // Merely opening a device can have effects.
       const status = toStatus(await lstat(file, { bigint: true }));
       if (status.kind !== 'file') throw new UnreadableFileError('not a regular file');
-      // Only the owner may use O_NOATIME, and only on Linux.
-      const handle = await open(file, OPEN_FLAGS | (constants.O_NOATIME ?? 0)).catch((error: unknown) => {
+      const handle = await open(file, OPEN_FLAGS | NO_ACCESS_TIME).catch((error: unknown) => {
         if (getErrnoCode(error) !== 'EPERM') throw error;
         return open(file, OPEN_FLAGS);
       });
       return { status, read: (offset, length) => readFully(handle, offset, length), close: () => handle.close() };
     });
+  }
+
+  async takeSnapshots(root: string, path: string, names: readonly string[], fileName: string): Promise<SnapshotReply> {
+    const directory = await this.#resolveDirectory(root, path).catch(() => null);
+    return directory === null ? [] : await this.#threads.run(root, { directory, names, fileName });
   }
 
   async #resolve(root: string, path: string): Promise<Buffer> {
@@ -126,20 +132,4 @@ async function translateErrors<T>(run: () => Promise<T>): Promise<T | null> {
 
 function isAbsent(error: unknown): boolean {
   return ABSENT_CODES.some((code) => code === getErrnoCode(error));
-}
-
-function getKind(entry: Dirent<string | Buffer> | BigIntStats): FileKind {
-  if (entry.isFile()) return 'file';
-  return entry.isDirectory() ? 'directory' : 'other';
-}
-
-function toStatus(stats: BigIntStats): FileStatus {
-  return {
-    kind: getKind(stats),
-    isLink: stats.isSymbolicLink(),
-    modifiedMs: Number(stats.mtimeMs),
-    size: Number(stats.size),
-    allocatedBytes: Number(stats.blocks) * BLOCK_BYTES,
-    stamp: `${stats.ino}:${stats.mtimeNs}:${stats.size}`,
-  };
 }

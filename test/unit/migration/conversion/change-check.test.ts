@@ -62,7 +62,11 @@ describe('the scan after a run', () => {
   const scan = (volume: MinioVolume): Promise<VolumeScan> => scanVolume(volume, undefined, () => undefined);
   const corrupt: Edit = ({ files }) => DRIVES.forEach((drive) => files.corrupt(`${drive}/photos/a/xl.meta`, 40));
   const deleteObject: Edit = ({ files }) => DRIVES.forEach((drive) => files.remove(`${drive}/photos/b`));
-  const failDrive: Edit = ({ files }) => files.remove('/d0');
+  /** Parity would make up for the drive. */
+  const failDrive: Edit = ({ files }) => {
+    files.remove('/d0');
+    for (const file of files.entries.keys()) if (/^\/d[23]\/.*xl\.meta$/.test(file)) files.corrupt(file, -1);
+  };
   const putObject: Edit = (builder) => builder.putObject('photos', 'c', 'c', LATER);
   const putSystemFile =
     (name: string): Edit =>
@@ -91,13 +95,13 @@ describe('the scan after a run', () => {
     ['a lost drive and a deletion', [failDrive, deleteObject], 'objects of photos', true],
     [
       'a lost drive and a setting',
-      [failDrive, putSystemFile('buckets/photos/.metadata.bin')],
+      [putSystemFile('buckets/photos/.metadata.bin'), failDrive],
       'settings of photos',
       true,
     ],
     [
       'a lost drive and a user',
-      [failDrive, putSystemFile('config/iam/users/ben/identity.json')],
+      [putSystemFile('config/iam/users/ben/identity.json'), failDrive],
       'users, keys or policies',
       true,
     ],

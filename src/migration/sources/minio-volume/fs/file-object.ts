@@ -7,7 +7,7 @@ import { z } from 'zod';
 import { isWellKnownSystemEntry } from '../../../../common/domain/drives/system-entries.ts';
 import type { FileStatus } from '../../../../common/ports/read-only-files.ts';
 import { matchesMultipartEtag } from '../../../copy/transfer.ts';
-import { computeJsonDigest, fromByteString, parseJson } from '../codecs.ts';
+import { computeJsonDigest, fromByteString, parseJson, toByteString } from '../codecs.ts';
 import { catchDamage, createUnreadableKey, describeDamage } from '../damage.ts';
 import { SYSTEM_BUCKET } from '../drive-formats.ts';
 import {
@@ -20,7 +20,8 @@ import {
   type VersionRange,
   type VolumeProblem,
 } from '../minio-volume.ts';
-import { describeMetadata, findTransformation, toFields, type VersionAttributes } from '../stored-version.ts';
+import { describeMetadata, findTransformation, type VersionAttributes } from '../stored-version.ts';
+import { toFields } from '../version-record.ts';
 import { listInKeyOrder, type FsDrive, type TreeEntry } from './file-tree.ts';
 
 const MAX_KEY_BYTES = 1024;
@@ -131,8 +132,8 @@ function describeFiles({ root, path, status }: ObjectFile, keyDigest: string): K
 
 /** @throws MinioDamageError if its lock is malformed. */
 function describeFile(key: string, status: FileStatus, metadata: Metadata): VersionAttributes {
-  const entries = Object.entries(metadata.meta ?? {}).map(([name, value]) => [name, Buffer.from(value)] as const);
-  const fields = toFields(Object.fromEntries(entries));
+  const entries = Object.entries(metadata.meta ?? {}).map(([name, value]) => [name, toByteString(value)] as const);
+  const fields = toFields(entries);
   const { etag, headers, ...described } = describeMetadata(fields);
   const size = status.kind === 'file' ? status.size : 0;
   const type = (status.kind === 'file' && lookup(posix.extname(key))) || DEFAULT_TYPE;

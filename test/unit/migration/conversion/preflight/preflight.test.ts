@@ -2,9 +2,10 @@ import { checkWholeVolume } from '../../../../../src/migration/conversion/prefli
 import { openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
 import { MinioVolumeBuilder } from '../../../../support/minio-volume-builder.ts';
 
-/** The first two drives hold the data shards, also of the list of pools. */
+/** The list of pools is readable only with the first drive. */
 async function check(roots: readonly string[]): Promise<void> {
   const { files } = new MinioVolumeBuilder(['/a', '/b', '/c', '/d']);
+  for (const drive of ['/c', '/d']) files.corrupt(`${drive}/.minio.sys/pool.bin/xl.meta`, -1);
   checkWholeVolume(await openMinioVolume(files, roots), roots.length);
 }
 

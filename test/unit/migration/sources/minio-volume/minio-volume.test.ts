@@ -2,8 +2,10 @@ import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { encode } from '@msgpack/msgpack';
+import { decodeMulti, encode } from '@msgpack/msgpack';
 import { UnreadableFileError } from '../../../../../src/common/ports/read-only-files.ts';
+import { computeShortDigest } from '../../../../../src/migration/conversion/fingerprint.ts';
+import { scanVolume } from '../../../../../src/migration/conversion/volume-scan.ts';
 import { readIamExport } from '../../../../../src/migration/iam/iam-export.ts';
 import { translatePolicy } from '../../../../../src/compat/minio/admin/policy-translation.ts';
 import { readActivityTrace } from '../../../../../src/migration/sources/minio-volume/activity-trace.ts';
@@ -36,6 +38,13 @@ const FOUR = ['/a', '/b', '/c', '/d'];
 const FORMAT = '.minio.sys/format.json';
 const UUID = '00000000-1111-2222-3333-444444444444';
 const MIB = 2 ** 20;
+/** By fixture. After new fixtures, take these from a checkout of 0.5.0. */
+const RECORDED_DIGESTS: Record<string, string> = {
+  '2023.08-4.json.br': '1b18cd5b6b4c',
+  '2024.02-1.json.br': '081c52358a01',
+  '2024.12-4.json.br': '5e684cbeb79e',
+  '2025.01-1.json.br': '9420ff0d113e',
+};
 
 function createVolume(drives: readonly string[] = ['/a']): MinioVolumeBuilder {
   const builder = new MinioVolumeBuilder(drives);
@@ -67,6 +76,12 @@ const readBucket = async (builder: MinioVolumeBuilder): Promise<unknown> => summ
 const findPartFile = ({ files }: MinioVolumeBuilder, drive: string): string =>
   files.entries.keys().find((file) => file.startsWith(`${drive}/bkt/`) && file.endsWith('/part.1')) ?? '';
 
+function splitXlMeta({ files }: MinioVolumeBuilder, file: string): readonly [metadata: Buffer, inline: Buffer] {
+  const bytes = files.entries.get(file) as Buffer;
+  const end = 13 + bytes.readUInt32BE(9);
+  return [bytes.subarray(13, end), bytes.subarray(end + 5)];
+}
+
 describe.each(fs.readdirSync(FIXTURE_DIRECTORY))('the real volume %s', (name) => {
   const fixture = readFixture(name);
   const files = new MemoryFiles();
@@ -77,6 +92,20 @@ describe.each(fs.readdirSync(FIXTURE_DIRECTORY))('the real volume %s', (name) =>
 
   test('holds what MinIO served', async () => {
     expect(await readVolumeState(await opening, fixture.served, FIXTURE_KMS_KEY)).toEqual(fixture.served);
+  });
+
+  if (drives.length > 1)
+    test.each([0, 3])('holds the same without drive %i', async (lost) => {
+      const roots = drives.with(lost, '/lost');
+      const volume = await openMinioVolume(files, roots);
+      expect(await readVolumeState(volume, fixture.served, FIXTURE_KMS_KEY)).toEqual(fixture.served);
+    });
+
+  test('has the fingerprint that 0.5.0 recorded', async () => {
+    const digests: string[] = [];
+    const visit = (key: MinioKey): void => void digests.push(...key.files.map(({ digest }) => digest));
+    const { buckets } = (await scanVolume(await opening, FIXTURE_KMS_KEY, visit)).fingerprint;
+    expect(computeShortDigest([buckets, digests])).toBe(RECORDED_DIGESTS[name]);
   });
 
   test('names its compressed and encrypted objects', async () => {
@@ -148,7 +177,7 @@ describe('opening', () => {
 
   test('names an unreadable list of pools', async () => {
     const builder = createVolume(FOUR);
-    builder.files.remove('/a');
+    for (const drive of FOUR) builder.files.corrupt(`${drive}/.minio.sys/pool.bin/xl.meta`, -1);
     expect((await builder.open()).problems).toMatchObject([
       { name: 'list of pools', reason: expect.stringContaining('restart MinIO') as unknown },
     ]);
@@ -200,7 +229,7 @@ describe('quorums', () => {
     const builder = createVolume(FOUR);
     builder.putObject('bkt', 'k', 'old');
     builder.putObject('bkt', 'k', 'new', { drives: ['/b', '/c', '/d'] });
-    expect(await readBucket(builder)).toEqual({ k: ['damaged'] });
+    expect(await readBucket(builder)).toEqual({ k: ['new'] });
   });
 
   test.each([
@@ -218,7 +247,7 @@ describe('quorums', () => {
     const builder = createVolume(FOUR);
     builder.putObject('bkt', 'k', 'data');
     builder.files.entries.set('/a/bkt/k/xl.meta', builder.files.entries.get('/c/bkt/k/xl.meta') as Buffer);
-    expect(await readBucket(builder)).toEqual({ k: ['damaged'] });
+    expect(await readBucket(builder)).toEqual({ k: ['data'] });
   });
 
   test.each([
@@ -314,27 +343,71 @@ describe('data', () => {
       expect(await readAll(version.read({ offset, size: 150 }))).toEqual(data.subarray(offset, offset + 150));
   });
 
-  test.each([true, false])('a corrupt byte fails the read and closes the files (inline: %s)', async (isInline) => {
+  test.each([true, false])('parity replaces up to two corrupt shards (inline: %s)', async (isInline) => {
     const builder = createVolume(FOUR);
     builder.putObject('bkt', 'k', 'data', { isInline });
-    builder.files.corrupt(isInline ? '/b/bkt/k/xl.meta' : findPartFile(builder, '/b'), -1);
+    const corrupt = (drive: string): void =>
+      builder.files.corrupt(isInline ? `${drive}/bkt/k/xl.meta` : findPartFile(builder, drive), -1);
+    ['/b', '/c'].forEach(corrupt);
+    expect(await readBucket(builder)).toEqual({ k: ['data'] });
+    corrupt('/a');
     await expect(readAll((await readFirstVersion(builder)).read())).rejects.toThrow(MinioDamageError);
     expect(builder.files.openFiles).toBe(0);
   });
 
-  test('the walk notices a short data shard', async () => {
+  test('the walk notices too many short shards', async () => {
     const builder = createVolume(FOUR);
     builder.putObject('bkt', 'k', 'data', { isInline: false });
-    builder.files.entries.set(findPartFile(builder, '/b'), Buffer.alloc(33));
+    for (const drive of FOUR.slice(1)) builder.files.entries.set(findPartFile(builder, drive), Buffer.alloc(33));
     expect((await readFirstVersion(builder)).problem?.reason).toContain('heal it in MinIO');
   });
 
   test('inline data that was replaced after the walk is not returned', async () => {
     const builder = createVolume();
-    builder.putObject('bkt', 'k', 'old');
+    builder.putObject('bkt', 'k', 'old'.repeat(5000));
     const version = await readFirstVersion(builder);
-    builder.putObject('bkt', 'k', 'new');
+    builder.putObject('bkt', 'k', 'new'.repeat(5000));
     await expect(readAll(version.read())).rejects.toThrow('has changed');
+  });
+
+  describe.each([false, true])('with isMetadataOnly: %s', (isMetadataOnly) => {
+    const FLAG = { 'x-minio-internal-inline-data': 'true' };
+
+    test.each([
+      ['a leftover inline entry of another size', '', {}],
+      ['a leftover inline entry of the same size', 'past', {}],
+      ['the inline flag and a leftover entry', '', FLAG],
+      ['the inline flag alone', null, FLAG],
+    ])('a part file is read despite %s', async (_case, former, systemMetadata) => {
+      const builder = createVolume();
+      builder.putObject('bkt', 'former', former ?? '', { isInline: former !== null });
+      builder.putObject('bkt', 'k', 'data', { isInline: false, systemMetadata });
+      const [, inline] = splitXlMeta(builder, '/a/bkt/former/xl.meta');
+      builder.files.entries.set('/a/bkt/k/xl.meta', encodeXlMeta(splitXlMeta(builder, '/a/bkt/k/xl.meta')[0], inline));
+      expect(await summarize(await walk(builder, { isMetadataOnly }))).toMatchObject({ k: ['data'] });
+    });
+
+    test('inline data is read without its flag', async () => {
+      const builder = createVolume();
+      builder.putObject('bkt', 'k', 'data', { fields: { MetaSys: {} } });
+      expect(await summarize(await walk(builder, { isMetadataOnly }))).toEqual({ k: ['data'] });
+    });
+  });
+
+  test.each([0, 1, 2])('the format 1.%i is read, and keeps the digest of an unreadable key', async (minor) => {
+    const builder = createVolume();
+    for (const data of ['1', '2']) builder.putObject('bkt', 'k', data, { versionId: 'new', isInline: minor > 0 });
+    builder.putDeleteMarker('bkt', 'k');
+    const [metadata, inline] = splitXlMeta(builder, '/a/bkt/k/xl.meta');
+    const bodies = [...decodeMulti(metadata)].filter((_, i) => i > 3 && i % 2 === 0) as Uint8Array[];
+    const old = Buffer.concat([Buffer.from('\x81\xa8Versions\x93', 'latin1'), ...bodies.toReversed()]);
+    const withChecksum = encodeXlMeta(old, inline).fill(minor, 6, 7);
+    const files = [[Buffer.from('XL2 1   '), old], [withChecksum.subarray(0, 13), old, inline], [withChecksum]];
+    builder.files.entries.set('/a/bkt/k/xl.meta', Buffer.concat(files[minor] ?? []));
+    expect(await readBucket(builder)).toEqual({ k: ['marker', '2', '1'] });
+    const [key] = await walk(builder);
+    builder.files.corrupt('/a/bkt/k/xl.meta', 0);
+    expect(await walk(builder)).toMatchObject([{ problem: { kind: 'damaged' }, digest: key?.digest }]);
   });
 });
 
