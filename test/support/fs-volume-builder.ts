@@ -1,4 +1,4 @@
-/** Writes a volume of MinIO's file system mode, with the bucket "bkt", to a temporary directory. */
+/** Writes a volume of MinIO's file system mode, with the bucket "bkt". */
 import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,9 +8,10 @@ import { openMinioVolume } from '../../src/migration/sources/minio-volume/open-v
 import { NodeReadOnlyFiles } from '../../src/platform/runtime/conversion/node-read-only-files.ts';
 
 export class FsVolumeBuilder {
-  readonly root = fs.mkdtempSync(path.join(tmpdir(), 'dht-fs-volume-'));
+  readonly root: string;
 
-  constructor() {
+  constructor(root = fs.mkdtempSync(path.join(tmpdir(), 'dht-fs-volume-'))) {
+    this.root = root;
     this.write('.minio.sys/format.json', JSON.stringify({ version: '1', format: 'fs', fs: { version: '2' } }));
     this.write('bkt/', '');
   }

@@ -13,6 +13,7 @@ import { scanVolume } from '../../../src/migration/conversion/volume-scan.ts';
 import { openMinioVolume } from '../../../src/migration/sources/minio-volume/open-volume.ts';
 import { NodeReadOnlyFiles } from '../../../src/platform/runtime/conversion/node-read-only-files.ts';
 import { ConvertingServer, ROOT, snapshotMinioFiles } from '../../support/converting-server.ts';
+import { FsVolumeBuilder } from '../../support/fs-volume-builder.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
 import { MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
 import { directory, Program } from '../../support/program.ts';
@@ -97,6 +98,22 @@ test(
     expect(await server.program.exit).toBe(1);
     expect(server.program.stderr).toContain('Keep .dht');
     expect(server.program.stderr).not.toMatch(/dht-old|back to MinIO/);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  'plain files outlast the setting, and go with the command',
+  async () => {
+    const volume = new FsVolumeBuilder(path.join(directory, 'd0'));
+    volume.putObject('a/b', LARGE);
+    const before = snapshotMinioFiles([volume.root]);
+    const server = new ConvertingServer(port, [volume.root], DELETE);
+    await server.waitUntilReady();
+    expect(server.program.stderr).toContain('DHT_MINIO_FILES has no effect');
+    expect(snapshotMinioFiles([volume.root])).toEqual(before);
+    expect(await runCommand(server)).toMatch(/^0 /);
+    expect([list(), await server.read('/bkt/a/b')]).toEqual([['.dht'], LARGE]);
   },
   TIMEOUT_MS,
 );

@@ -96,7 +96,8 @@ export function createComparison(
     const isPlainFile = version.verifyEtag !== undefined;
     if (stored === null || stored.origin === 'client') return isPlainFile ? 'different' : 'superseded';
     const { object } = stored;
-    if (stored.modifiedMs !== modifiedMs) return 'different';
+    // A copy of the volume may have lost the files' times.
+    if (stored.modifiedMs !== modifiedMs && !isPlainFile) return 'different';
     if (object === null) return isDeleteMarker ? 'stored' : 'different';
     if (isDeleteMarker || (object.etag !== etag && !isPlainFile) || object.size !== size) return 'different';
     const download = target.download({ path: `${bucket}/${key}`, query: { versionId } });

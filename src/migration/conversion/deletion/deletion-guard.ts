@@ -1,11 +1,11 @@
 /** Keeps deletions away from a MinIO that is running. */
 import { sleep } from '../../../common/ports/clock.ts';
-import { MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import {
   canSeeAllProcesses,
   findMinioProcess,
-  readLatestChange,
 } from '../../../platform/runtime/conversion/minio-activity.ts';
+import { NodeReadOnlyFiles } from '../../../platform/runtime/conversion/node-read-only-files.ts';
+import { findLatestStaging } from '../../sources/minio-volume/activity-trace.ts';
 import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import type { MinioDrives } from '../minio-host.ts';
 
@@ -45,6 +45,8 @@ export async function requireStoppedMinio(
 }
 
 /** Returns when MinIO last wrote to one of the drives, in Unix milliseconds, or 0 if that is unknown. */
-export function readLastActivity(directories: readonly string[]): Promise<number> {
-  return readLatestChange(directories.map((directory) => `${directory}/${MINIO_DIRECTORY}/tmp`));
+export async function readLastActivity(directories: readonly string[]): Promise<number> {
+  const files = new NodeReadOnlyFiles();
+  const statuses = await Promise.all(directories.map((it) => findLatestStaging(files, it).catch(() => null)));
+  return Math.max(0, ...statuses.map((status) => status?.modifiedMs ?? 0));
 }

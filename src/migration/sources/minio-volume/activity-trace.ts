@@ -37,9 +37,11 @@ async function toStamp(status: Promise<FileStatus | null>): Promise<string> {
 
 /**
  * In file system mode, each process creates a directory in tmp, stages its uploads and its scanner's results there, and
- * removes it when it stops. Returns the one among them and tmp that has changed last.
+ * removes it when it stops. Returns the one among them and tmp that has changed last, or tmp in the other formats.
+ *
+ * @throws UnreadableFileError
  */
-async function findLatestStaging(files: ReadOnlyFiles, root: string): Promise<FileStatus | null> {
+export async function findLatestStaging(files: ReadOnlyFiles, root: string): Promise<FileStatus | null> {
   let latest = await files.stat(root, TMP);
   const format = await files.open(root, FORMAT_FILE);
   const text = await format?.read(0, MAX_FORMAT_BYTES).finally(() => format.close());

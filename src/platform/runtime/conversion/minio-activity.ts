@@ -39,12 +39,6 @@ export function findMinioProcess(directories: readonly string[]): number | null 
   return pid === undefined ? null : Number(pid);
 }
 
-/** Returns the latest modification time of these files in Unix milliseconds, or 0 if there is none. */
-export async function readLatestChange(files: readonly string[]): Promise<number> {
-  const statuses = await Promise.all(files.map((file) => lstat(file).catch(() => null)));
-  return Math.max(0, ...statuses.map((status) => status?.mtimeMs ?? 0));
-}
-
 /** Returns Unix milliseconds, or 0 if the file system does not record it. @throws If the file is missing or unreadable. */
 export async function readCreationTime(file: string): Promise<number> {
   return (await lstat(file)).birthtimeMs;

@@ -59,8 +59,9 @@ async function run(overrides: Partial<ReclaimDeps> = {}, isDryRun = false): Prom
 const listBucket = (): string[] =>
   fs.readdirSync(path.join(builder.root, 'bkt'), { recursive: true, encoding: 'utf8' }).sort();
 
-test("everything goes if dht has each file's bytes, as a dry run predicts", async () => {
+test("everything goes if dht has each file's bytes, as a dry run predicts, even if its time was lost", async () => {
   await convert();
+  fs.utimesSync(`${builder.root}/bkt/a`, 2, 2);
   const predicted = await run({}, true);
   expect(predicted).toMatchObject({ deleted: { keys: 5 }, kept: [], system: 'deleted' });
   expect(await run()).toMatchObject({ deleted: { keys: 5 }, kept: [], system: 'deleted' });

@@ -3,6 +3,7 @@ import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import path from 'node:path';
 import { BodyCipher } from '../../../../../../src/compat/minio/admin/body-cipher.ts';
+import { readLastActivity } from '../../../../../../src/migration/conversion/deletion/deletion-guard.ts';
 import { readIamExport } from '../../../../../../src/migration/iam/iam-export.ts';
 import { readActivityTrace } from '../../../../../../src/migration/sources/minio-volume/activity-trace.ts';
 import type { WalkOptions } from '../../../../../../src/migration/sources/minio-volume/minio-volume.ts';
@@ -174,6 +175,7 @@ describe('a volume', () => {
     const before = await readActivityTrace(new NodeReadOnlyFiles(), [builder.root]);
     fs.renameSync(builder.write('.minio.sys/tmp/process/upload', 'x'), `${builder.root}/bkt/key`);
     expect(await readActivityTrace(new NodeReadOnlyFiles(), [builder.root])).not.toBe(before);
+    expect(await readLastActivity([builder.root])).toBeGreaterThan(1000);
   });
 
   test('is imported with ETags that fit the files, whatever fs.json says, and a second import changes nothing', async () => {
