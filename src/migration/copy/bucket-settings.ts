@@ -42,7 +42,10 @@ const policySchema = z.looseObject({
   Statement: z.preprocess((value) => [value].flat(), z.array(z.looseObject({ Effect: z.string() }))),
 });
 const quotaSchema = z.object({ bytes: z.number().nullable() });
-const minioQuotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
+/** At a FIFO quota, old releases delete the oldest objects, whereas dht would reject writes. */
+const minioQuotaSchema = z
+  .object({ quota: z.number().default(0), size: z.number().default(0), quotatype: z.string().optional() })
+  .refine(({ quotatype }) => quotatype !== 'fifo');
 
 /** Returns the document of a bucket subresource, or null if it is not set. */
 export async function fetchSetting(server: Server, bucket: string, name: string): Promise<Buffer | null> {

@@ -4,7 +4,7 @@
  *
  * Invocations and responses are separate lines, so that a crashed run still records its in-flight operations.
  *
- * docs/internals/history-checking.md fixes these names: `head` (the header line), `f` (operation type, as in Jepsen),
+ * The file format fixes these names: `head` (the header line), `f` (operation type, as in Jepsen),
  * `op` (operation ID), `why` (failure reason), `what` (fault description), `isMarker` (delete marker) and `tag` (ETag).
  */
 import { createWriteStream, type WriteStream } from 'node:fs';

@@ -1,9 +1,6 @@
 /** Keeps deletions away from a MinIO that is running. */
 import { sleep } from '../../../common/ports/clock.ts';
-import {
-  canSeeAllProcesses,
-  findMinioProcess,
-} from '../../../platform/runtime/conversion/minio-activity.ts';
+import { canSeeAllProcesses, findMinioProcess } from '../../../platform/runtime/conversion/minio-activity.ts';
 import { NodeReadOnlyFiles } from '../../../platform/runtime/conversion/node-read-only-files.ts';
 import { findLatestStaging } from '../../sources/minio-volume/activity-trace.ts';
 import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';

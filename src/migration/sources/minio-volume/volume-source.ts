@@ -74,7 +74,9 @@ function openBucket(
     readSetting: (setting) => Promise.resolve(settings[setting as BucketSettingName] ?? null),
     readQuota: () => {
       const bytes = settings.quota === undefined ? 0 : parseMinioQuota(settings.quota);
-      return bytes === null ? Promise.reject(new ImportError('it is malformed')) : Promise.resolve(bytes);
+      return bytes === null
+        ? Promise.reject(new ImportError('it is malformed or of the type FIFO'))
+        : Promise.resolve(bytes);
     },
     listHistories: async function* () {
       for await (const entry of volume.walk(name, { isMetadataOnly: true }))

@@ -196,6 +196,7 @@ describe('a volume', () => {
     builder.putObject('parts-with-random-etags', joined, { etag: opaque }, sizes);
     builder.putObject('parts-stale', 'data', { etag: multipart }, sizes);
     builder.write('bkt/folder/', '');
+    builder.write('.minio.sys/buckets/bkt/quota.json', '{"quota":1,"quotatype":"fifo"}');
     const binary = 'application/octet-stream';
     const expected = {
       intact: [md5('data'), 'a/b', null],
@@ -215,6 +216,7 @@ describe('a volume', () => {
         const { uncarried, differences } = await importBuiltVolume(gateway, builder);
         const stale = differences.filter((text) => text.includes('ETag')).map((text) => text.split(':')[0]);
         expect([uncarried, stale.sort()]).toEqual([[], ['bkt/parts-stale', 'bkt/stale']]);
+        expect(differences).toContainEqual(expect.stringContaining('FIFO'));
       }
       for (const [key, [etag, type, count]] of Object.entries(expected)) {
         const { headers } = await gateway.send('HEAD', `/bkt/${key}?partNumber=1`);
