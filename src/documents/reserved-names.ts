@@ -23,6 +23,7 @@
  *   provisioned/...        unused; written by release 0.3.0
  *   declaration/revision   the highest revision of --declaration-file, and its conflicts
  *   fsck                   the results of `dht fsck`
+ *   minio-conversion/state present if a MinIO volume was converted into the cluster; names the lost rules
  *   auth-required          present if the cluster requires authentication; lists the revoked root keys
  *   auth-open              present if the cluster was created without credentials; auth-required overrides it
  *   root-key/MEMBER        the public key of a member's process, and the root key encrypted for it
@@ -57,6 +58,8 @@ export const PAGE_HOST_PREFIX = `${SYSTEM_PREFIX}page-host/`;
 export const PROVISIONED_PREFIX = `${SYSTEM_PREFIX}provisioned/`;
 export const DECLARATION_PREFIX = `${SYSTEM_PREFIX}declaration/`;
 export const DECLARATION_NAME = `${DECLARATION_PREFIX}revision`;
+export const MINIO_CONVERSION_PREFIX = `${SYSTEM_PREFIX}minio-conversion/`;
+export const MINIO_CONVERSION_NAME = `${MINIO_CONVERSION_PREFIX}state`;
 export const AUTH_OPEN_NAME = `${SYSTEM_PREFIX}auth-open`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;
 export const MASTER_KEY_IDS_NAME = `${SYSTEM_PREFIX}master-key-ids`;

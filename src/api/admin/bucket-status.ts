@@ -1,4 +1,4 @@
-/** Helpers for the parts of the status that come from bucket records, and the warning about leading slashes. */
+/** Helpers for the parts of the status that come from bucket records, and the warnings about MinIO's buckets. */
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
@@ -22,9 +22,28 @@ export function createStatusReader<T>(clock: Clock, read: () => Promise<T>, init
   };
 }
 
-export function formatBuckets(names: readonly string[], state: string, showsNames: boolean): string {
-  const listed = names.slice(0, MAX_LISTED_NAMES).join(', ') + (names.length > MAX_LISTED_NAMES ? ', ...' : '');
-  return `${names.length} ${names.length === 1 ? 'bucket' : 'buckets'} ${state}${showsNames ? ` (${listed})` : ''}`;
+export function formatBuckets(
+  names: readonly string[],
+  state: string,
+  showsNames: boolean,
+  count = names.length,
+): string {
+  const listed = names.slice(0, MAX_LISTED_NAMES).join(', ') + (count > MAX_LISTED_NAMES ? ', ...' : '');
+  return `${count} ${count === 1 ? 'bucket' : 'buckets'} ${state}${showsNames ? ` (${listed})` : ''}`;
+}
+
+/** Returns a function that lists the warnings about the rules that a conversion from MinIO has lost. */
+export function createLostRuleWarnings(
+  { buckets }: ObjectModel,
+  clock: Clock,
+): (showsNames: boolean) => Promise<string[]> {
+  const read = createStatusReader(clock, () => buckets.minioConversion.readLostRules(), []);
+  return async (showsNames) =>
+    (await read()).map(
+      ({ kind, buckets: names, bucketCount }) =>
+        `${formatBuckets(names, `lost some or all of MinIO's ${kind} rules`, showsNames, bucketCount)}. ` +
+        '.dht/minio-not-converted.jsonl lists them. Replace those that you need, and run "dht minio-rules dismiss".',
+    );
 }
 
 /** Returns a function that lists the warning about the buckets that `dht server` could not migrate. */

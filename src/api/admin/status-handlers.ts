@@ -22,7 +22,7 @@ import { implement, type Implementation } from '../http/routing/dispatcher.ts';
 import { checkAccess, checkEffects, describeCaller } from '../http/auth/gate.ts';
 import { parseObjectName } from '../http/request/object-name.ts';
 import type { RequestContext } from '../http/request/request-context.ts';
-import { createSlashWarning } from './bucket-status.ts';
+import { createLostRuleWarnings, createSlashWarning } from './bucket-status.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
 import { createLossWarning, fetchLostNames } from './lost-items.ts';
@@ -54,15 +54,17 @@ export function implementStatus(services: StatusServices): Implementation[] {
   const streams = new EventStreams();
   const nameLostItems = createLossWarning(node, clock);
   const listSlashWarnings = createSlashWarning(store, clock);
+  const listLostRuleWarnings = createLostRuleWarnings(store, clock);
   const readReplication = createReplicationStatus(store, clock);
   return [
     implement(operations.GetNode, (input, context) => (input.files ? listKeys(node(), input, context) : node().view())),
     implement(operations.GetCluster, async (_input, context) => {
       const showsNames = maySeeBucketNames(context);
       const showsKeys = maySeeObjectNames(context) && showsNames;
-      const [{ offsiteCopies, warnings }, slashWarnings, minioFiles] = await Promise.all([
+      const [{ offsiteCopies, warnings }, slashWarnings, ruleWarnings, minioFiles] = await Promise.all([
         readReplication({ showsNames, showsKeys }),
         listSlashWarnings(showsNames),
+        listLostRuleWarnings(showsNames),
         readMinioFiles?.(),
       ]);
       await node().refreshReports();
@@ -78,6 +80,7 @@ export function implementStatus(services: StatusServices): Implementation[] {
           ...(minioFiles ? listConversionWarnings(minioDrives, ring) : []),
           ...(listDriveWarnings?.() ?? []),
           ...warnings,
+          ...ruleWarnings,
           ...ring.warnings,
           ...slashWarnings,
           ...(services.listDeclarationWarnings?.() ?? []),

@@ -13,6 +13,7 @@ import {
   type Grantee,
   type Permission,
 } from '../../iam/access/acl.ts';
+import { isAdmin } from '../../iam/access/principal.ts';
 import type { Bucket, ObjectOwnership } from '../../model/buckets/bucket.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
 import { findUser, loadDisplayNames, type DisplayNames } from './user-lookup.ts';
@@ -93,6 +94,29 @@ export async function parseAclRequest(
     .childrenNamed('Grant')
     .map((grant) => parseGrantElement(grant, owner));
   return await resolveGrants(request, grants, [request.user, owner, ...listGranteeIds(acl)]);
+}
+
+/**
+ * Checks a PutBucketAcl or PutObjectAcl request for a bucket that ignores ACLs. Like MinIO, it accepts only the canned
+ * ACL "private", or a document whose first grant is FULL_CONTROL.
+ *
+ * @throws S3Error NotImplemented or MalformedACLError.
+ */
+export async function checkIgnoredAcl(request: S3Request, body: Buffer): Promise<void> {
+  const canned = request.header('x-amz-acl') ?? '';
+  if (canned === 'private') return;
+  const root = canned === '' && body.length > 0 ? await parseXmlBody(request, body, 'AccessControlPolicy') : null;
+  const [grant] = root?.child('AccessControlList')?.childrenNamed('Grant') ?? [];
+  if (grant?.childText('Permission') !== 'FULL_CONTROL')
+    throw new S3Error('NotImplemented', 'ACLs are disabled for this bucket. Use a bucket policy.');
+}
+
+/**
+ * Whether the caller may enable the ACLs of a bucket of this owner, given the permission for Object Ownership. A policy
+ * from MinIO may have that in `s3:*`, and a grant would outlast the policy.
+ */
+export async function mayEnableAcls({ principal, user, store }: S3Request, owner: string): Promise<boolean> {
+  return isAdmin(principal) || user === owner || !(await store.buckets.minioConversion.isConverted());
 }
 
 function listGranteeIds(acl: Acl | null): readonly string[] {

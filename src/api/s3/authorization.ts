@@ -127,7 +127,8 @@ export async function authorizeNewObject(
   const authorize = (action: Action, mode: Mode = 'upload-option'): Promise<Authorization> =>
     request.authorize(action, bucket, key, null, { mode });
   const owner = resolveNewObjectOwner(request, authz, bucket);
-  const acl: Acl | null = hasAclHeaders(request) ? await parseAclHeaders(request, owner, bucket.owner) : null;
+  const hasAcl = hasAclHeaders(request) && !(await request.store.buckets.ignoresAcls(bucket));
+  const acl: Acl | null = hasAcl ? await parseAclHeaders(request, owner, bucket.owner) : null;
   // Clients send "private" and "bucket-owner-full-control" by default, and neither shares the object.
   if (acl !== null)
     await authorize('s3:PutObjectAcl', isPrivateAcl(acl, owner, bucket.owner) ? 'unless-denied' : undefined);

@@ -11,7 +11,7 @@ export const MAX_CONFIGURATION_BODY_BYTES = 1024 * 1024;
  * Limit on the combined JSON size of lifecycle rules, CORS rules, tags and the website. All bucket settings share one
  * size-limited record, so the limit leaves space in that record for a policy and an ACL.
  */
-const MAX_RULES_AND_TAGS_BYTES = 64 * 1024;
+export const MAX_RULES_AND_TAGS_BYTES = 64 * 1024;
 
 /** @param rulesOf - The bucket, if the handler calls `checkRuleEffects`, whose memory is then reserved too. */
 export async function readConfiguration(

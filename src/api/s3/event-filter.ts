@@ -17,6 +17,10 @@ const IMPOSSIBLE_EVENTS = new Set([
 const UNSENT_EVENT =
   /^s3:(?:ObjectAccessed:(?:\*|Get\w*|Head|Attributes)|ObjectRemoved:NoOP|Bucket(?:Created|Removed):\*)$/;
 
+export function isUnsentEvent(name: string): boolean {
+  return UNSENT_EVENT.test(name);
+}
+
 /**
  * Returns the filter without the wildcards that MinIO allows and that change nothing, as in "*.jpg".
  *

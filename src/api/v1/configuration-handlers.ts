@@ -8,6 +8,7 @@ import type { ConfigBackup } from '../../maintenance/config-backup/config-backup
 import type { Declarations } from '../../services/declaration/declarations.ts';
 import type { KmsKeys, KmsKeyView } from '../../model/encryption/kms-keys.ts';
 import { changeSseKey, describeSseKey } from '../../model/encryption/sse-key-admin.ts';
+import type { ObjectModel } from '../../model/object-model.ts';
 import type { Notifications } from '../../services/notifications/notifications.ts';
 import type { NotificationTargetSummary } from '../../services/notifications/notification-targets.ts';
 import { implement, type Implementation } from '../http/routing/dispatcher.ts';
@@ -16,6 +17,7 @@ import { validate } from '../http/routing/json-requests.ts';
 import { CONFIGURATION_BYTES } from '../http/admission/request-memory.ts';
 
 export interface ConfigurationServices {
+  readonly store: Pick<ObjectModel, 'buckets'>;
   readonly notifications: Notifications;
   readonly replication: BucketReplication;
   readonly kmsKeys: KmsKeys;
@@ -25,11 +27,14 @@ export interface ConfigurationServices {
 
 export function implementConfigurationOperations(services: ConfigurationServices): Implementation[] {
   const { declarations, configBackup } = services;
+  const { minioConversion } = services.store.buckets;
   return [
     ...implementWebhooks(services.notifications),
     ...implementTargets(services.replication),
     ...implementKmsKeys(services.kmsKeys),
     ...implementSseKey(services.kmsKeys),
+    implement(operations.RecordMinioConversion, ({ body }) => minioConversion.record(body.lostRules)),
+    implement(operations.DismissLostMinioRules, () => minioConversion.dismissLostRules()),
     implement(operations.GetDeclarationStatus, () => declarations.getStatus()),
     implement(operations.ValidateDeclaration, async ({ body }, { memory }) => {
       await memory.reserve(CONFIGURATION_BYTES);

@@ -67,6 +67,8 @@ export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaul
   /** Returns null if there is no secret or it has not been loaded yet. */
   readonly clusterSecret: () => ClusterSecret | null;
   readonly secretFile?: SecretFile;
+  /** The nodes serve only a conversion from MinIO. */
+  readonly isConverting?: boolean;
   /** The webhooks and brokers from the node's settings. Defaults to none. */
   readonly declaredTargets?: readonly NotificationTarget[];
   /** As in MinIO, the root key is not stored, and all members together may return to a replaced one. */
@@ -378,6 +380,7 @@ function createDeliveryServices(
   const { random, log, meter } = deps;
   const replication = new BucketReplication({
     standby: context.standby,
+    isPassive: context.deps.isConverting,
     store,
     registers,
     keyring,

@@ -240,6 +240,7 @@ async function loadServices(context: ProcessContext, audit: Audit | null): Promi
     checkCertificates: () => state.tls && findInvalidCertificate(state.tls, clock.wallNow()),
     staleUploads: options.staleUploads,
     bucketDefaults: options.bucketDefaults,
+    isConverting: options.conversionKey !== undefined,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => state.secret,

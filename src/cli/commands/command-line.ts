@@ -23,6 +23,7 @@ import { registerImportCommand } from './migration/import-command.ts';
 import { registerKmsCommands } from './security/kms-command.ts';
 import { registerLsCommand } from './objects/ls-command.ts';
 import { registerMinioFilesCommand } from './migration/minio-files-command.ts';
+import { registerMinioRulesCommand } from './migration/minio-rules-command.ts';
 import { collectValues } from './option-parsers.ts';
 import { escapeControlCharacters, printResult } from './output.ts';
 import { registerGroupCommands, registerPolicyCommands } from './security/policy-commands.ts';
@@ -156,6 +157,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerFsckCommand(program, context);
   registerLostCommands(program, context);
   registerMinioFilesCommand(program, context);
+  registerMinioRulesCommand(program, context);
   registerCompletionCommand(program.commandsGroup('Other:'), context);
   program
     .command('version')

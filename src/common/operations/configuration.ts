@@ -122,6 +122,23 @@ export const DeleteReplicationTarget = defineOperation({
   },
 });
 
+export const RecordMinioConversion = defineOperation({
+  name: 'RecordMinioConversion',
+  route: 'PUT /v1/minio-conversion',
+  summary: 'Mark the cluster as converted from MinIO, which disables the ACLs of new buckets. For dht server only',
+  ...ADMIN_WRITE,
+  effects: ['s3:PutBucketOwnershipControls'],
+  body: z.strictObject({ lostRules: api.lostMinioRulesSchema }),
+});
+
+export const DismissLostMinioRules = defineOperation({
+  name: 'DismissLostMinioRules',
+  route: 'DELETE /v1/minio-conversion/lost-rules',
+  summary: 'Remove the rules that a conversion from MinIO has lost from the status',
+  ...ADMIN_WRITE,
+  effects: [],
+});
+
 export const ListKmsKeys = defineOperation({
   name: 'ListKmsKeys',
   route: 'GET /v1/kms/keys',

@@ -10,6 +10,7 @@ import { COLLECTIONS, type CollectionName, type RecordOf } from '../../documents
 import { RECORD_NAME } from '../../common/domain/identity/identity-names.ts';
 import {
   DECLARATION_PREFIX,
+  MINIO_CONVERSION_PREFIX,
   PROVISIONED_PREFIX,
   REVOKED_PREFIX,
   REVOKED_SESSIONS_PREFIX,
@@ -26,6 +27,7 @@ export type PortableSettings = Omit<BucketSettings, LocalState>;
 /** System records without secrets, which are copied as they are. */
 export const MARKER_PREFIXES = [
   DECLARATION_PREFIX,
+  MINIO_CONVERSION_PREFIX,
   USER_ID_PREFIX,
   PROVISIONED_PREFIX,
   REVOKED_PREFIX,

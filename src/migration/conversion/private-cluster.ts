@@ -106,8 +106,7 @@ function toPrivateSetup({ settings, options, drives }: ServerSetup, conversionKe
         websiteDomain: [],
       },
       ...{ httpConnectionsMax: null, httpRequestsMax: DEFAULT_SETTINGS.httpRequestsMax * options.volumes.length },
-      ...{ buckets: [], declarationFile: null, webhooks: null, webhooksFile: null, oidcProvidersFile: null },
-      ...{ brokers: null, brokersFile: null },
+      ...{ buckets: [], declarationFile: null, oidcProvidersFile: null },
       ...{ auditLog: null, drainDelay: 0, outAfter: 0, leavePolicy: 'never' },
       // Its start and stop would be taken for those of the server.
       logLevel: settings.logLevel === 'debug' ? 'debug' : 'error',

@@ -18,6 +18,7 @@ import {
 } from '../sources/minio-volume/volume-source.ts';
 import type { KeyDeletion } from './deletion/key-deletion.ts';
 import type { Progress } from './progress.ts';
+import { carryRules, isRuleSetting } from './rules/bucket-rules.ts';
 import type { UncarriedEntry } from './uncarried-list.ts';
 import type { VolumeScan } from './volume-scan.ts';
 
@@ -26,7 +27,14 @@ const CONCURRENCY = 16;
 /** Several drives take seconds to confirm a bucket setting, but do little meanwhile. */
 const SETTINGS_CONCURRENCY = 64;
 /** Without one of these, a bucket would protect its objects less than in MinIO, or lose its public access. */
-const BLOCKING_SETTINGS = ['policy', 'publicAccessBlock', 'object-lock', 'versioning', 'encryption'];
+const BLOCKING_SETTINGS = [
+  'policy',
+  'publicAccessBlock',
+  'ownershipControls',
+  'object-lock',
+  'versioning',
+  'encryption',
+];
 const EXPIRY = /^It expired at (\S+)\.$/;
 const CLOCK_ADVICE = "It was valid when MinIO stopped; if this host's clock is ahead, correct it and start again";
 
@@ -77,7 +85,7 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
       checksOnly ? clock : null,
     ),
     options: {
-      ...{ concurrency: CONCURRENCY, lifecycle: true, skipsFailedVersions: true, usesBatches: true },
+      ...{ concurrency: CONCURRENCY, lifecycle: false, skipsFailedVersions: true, usesBatches: true },
       ...(deletesOthers && !reclaim ? { delete: true } : { ignoresDeletions: true }),
       ...(reclaim && { verifyData: true, keepsImported: true, waitsForSpace: true }),
     },
@@ -111,6 +119,10 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
   await importAllObjects({ ...run, options: { ...run.options, dryRun: checksOnly } }, buckets);
   sorter.finishDeletions();
   // No client sees the cluster before the operator has accepted its gaps, so no setting needs to wait for them.
+  await carryRules(
+    settingsRun,
+    scan.buckets.filter(({ name }) => names.has(name)),
+  );
   await finishBuckets(settingsRun, buckets, names);
   if (hasUsers) await reportBucketDenials(iam, { sourceRootUser, policies: run.denials }, report);
   for (const warning of report.warnings) deps.onDifference(warning);
@@ -140,10 +152,13 @@ async function removeLateSettings(run: ImportRun, { name, settings }: ScannedBuc
     settings.policy && { path: name, query: { policy: '' } },
     settings.encryption && { path: name, query: { encryption: '' } },
     settings.lifecycle && { path: name, query: { lifecycle: '' } },
+    settings.replication && { path: name, query: { replication: '' } },
     settings.quota && { path: `v1/buckets/${name}/quota` },
   ];
   for (const message of messages)
     if (message !== undefined) await retry(run, () => run.target.send('DELETE', message)).catch(ignoreStatus(404));
+  const noRules = { path: name, query: { notification: '' }, body: Buffer.from('<NotificationConfiguration/>') };
+  if (settings.notification) await retry(run, () => run.target.send('PUT', noRules));
 }
 
 /** dht rejects such a version, and the operator should not accept its loss if only the clock is wrong. */
@@ -174,7 +189,8 @@ class ProblemSorter {
     // Only this host's clock says that such a key has expired. As `rejected`, it is tried again at the next start.
     if (Date.parse(EXPIRY.exec(reason)?.[1] ?? '') > this.#deps.minioStoppedMs)
       return this.#deps.onUncarried({ kind: 'rejected', ...problem, reason: `${reason} ${CLOCK_ADVICE}` });
-    const isOptional = bucket !== undefined && setting !== undefined && !BLOCKING_SETTINGS.includes(setting);
+    const isOptional =
+      bucket !== undefined && setting !== undefined && !BLOCKING_SETTINGS.includes(setting) && !isRuleSetting(setting);
     if (kind === 'difference' || isOptional) return this.#deps.onDifference(`${formatSubject(problem)}: ${reason}`);
     if (key === undefined)
       return this.#deps.onUncarried({ kind: setting === undefined ? 'rejected' : this.settingKind, ...problem });

@@ -1,5 +1,6 @@
 /** Reads all metadata of a MinIO volume once. */
 import type { MinioBucket, MinioIdentities, MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
+import { decodeRemoteTargets } from '../sources/minio-volume/remote-targets.ts';
 import type { ScannedBucket } from '../sources/minio-volume/volume-source.ts';
 import type { ConversionState, JournalEntry } from './conversion-state.ts';
 import { addToSum, computeHexDigest, EMPTY_SUM, type BucketFingerprint, type Fingerprint } from './fingerprint.ts';
@@ -37,7 +38,7 @@ export async function scanVolume(
       for (const { allocatedBytes } of entry.files) minioBytes += allocatedBytes;
       await visit(entry);
     }
-    buckets.push({ ...bucket, hasVersionIds, hasLocks });
+    buckets.push({ ...bucket, hasVersionIds, hasLocks, remoteTargets: decodeRemoteTargets(bucket, kmsKey) });
     summaries.push({ name: bucket.name, settings: digestSettings(bucket), keys });
   }
   const fingerprint = {

@@ -37,6 +37,7 @@ import {
   type BucketSettings,
 } from './bucket.ts';
 import { planDroppingBucket, type KeyScanDeps } from './legacy/key-scan.ts';
+import { MinioConversion } from './minio-conversion.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
 import { throwIfDisconnected } from '../../common/domain/registers/object-operation.ts';
 import { Coalescer } from '../../common/pacing/coalescer.ts';
@@ -75,6 +76,7 @@ const RECENT_DELETION_MS = 24 * 3600_000;
 export class Buckets {
   /** Whether this node gives the buckets of release 0.4.0 the setting to drop a leading slash. */
   readonly migratesLeadingSlash: boolean;
+  readonly minioConversion: MinioConversion;
   readonly #deps: BucketsDeps;
   readonly #cache: DocumentCache<Bucket>;
   readonly #openIds = new Coalescer((name: string) => this.#readOpenId(name));
@@ -83,6 +85,7 @@ export class Buckets {
   constructor(deps: BucketsDeps) {
     this.#deps = deps;
     this.migratesLeadingSlash = deps.bucketDefaults?.leadingSlash === 'dropped';
+    this.minioConversion = new MinioConversion(deps.documents, deps.clock);
     this.#cache = new DocumentCache(deps.documents, deps.clock, (document) =>
       parseBucket(document, this.migratesLeadingSlash),
     );
@@ -224,7 +227,7 @@ export class Buckets {
         'BucketAlreadyExists',
         `Objects already exist under ${name}/. Only an administrator can create a bucket over them.`,
       );
-    const initial = { ...newBucket(settings.owner), ...this.#deps.bucketDefaults, ...settings };
+    const initial = { ...(await this.#getDefaults(settings.owner)), ...settings };
     const isCreated = isAvailable && (await this.#insert(name, initial, existing));
     this.#cache.invalidate(BUCKET_PREFIX + name);
     if (isCreated) return;
@@ -237,8 +240,18 @@ export class Buckets {
   async createOnce(name: string, owner: string): Promise<'created' | 'exists' | 'deleted'> {
     const record = await this.#readRecord(name);
     if (record !== null) return record.state === 'deleted' ? 'deleted' : 'exists';
-    const isCreated = await this.#insert(name, { ...newBucket(owner), ...this.#deps.bucketDefaults }, null);
+    const isCreated = await this.#insert(name, await this.#getDefaults(owner), null);
     return isCreated ? 'created' : 'exists';
+  }
+
+  /** Whether the bucket accepts ACLs without effect, as MinIO does. */
+  async ignoresAcls({ access }: Bucket): Promise<boolean> {
+    return !access.hasAcls && (await this.minioConversion.isConverted());
+  }
+
+  async #getDefaults(owner: string): Promise<BucketSettings> {
+    const ownership = (await this.minioConversion.isConverted()) ? 'BucketOwnerEnforced' : null;
+    return { ...newBucket(owner), ownership, ...this.#deps.bucketDefaults };
   }
 
   /** Whether release 0.3.0 has stored objects under a name that no bucket has. */

@@ -52,6 +52,11 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
   readonly meter: Meter;
   /** Whether this is the only node in the cluster. */
   readonly isSingleNode: () => boolean;
+  /**
+   * Set for a cluster that may yet be discarded, as in a conversion from MinIO. It only reads from the targets, and
+   * leaves the backfills to its next start. No object may be written to a replicated bucket meanwhile.
+   */
+  readonly isPassive?: boolean | undefined;
 }
 
 type Destination = ReplicationConfig['destination'];
@@ -111,7 +116,7 @@ export class BucketReplication {
 
   /** Starts the periodic comparison. Changes are delivered by the outbox. */
   start(): void {
-    this.resync.start();
+    if (this.#deps.isPassive !== true) this.resync.start();
   }
 
   /**
@@ -243,9 +248,15 @@ export class BucketReplication {
    * @throws ModelError InvalidRequest if a destination fails, or what `store` throws.
    */
   async #applyChanges<T>(changes: readonly Change[], store: () => Promise<T>): Promise<T> {
+    const { isPassive = false } = this.#deps;
     for (const { name, next, keepsGaps, client } of changes) {
       // No comparison would withdraw the report during a hold. The resume writes it.
-      if (isReplicated(next) && hasEnabledRule(next.replication) && !this.#deps.store.buckets.isReplicationHeld(next))
+      if (
+        !isPassive &&
+        isReplicated(next) &&
+        hasEnabledRule(next.replication) &&
+        !this.#deps.store.buckets.isReplicationHeld(next)
+      )
         await this.resync.announceBackfill(next, client).catch(rethrowDestinationError);
       await this.resync.register(name, keepsGaps);
     }
@@ -254,7 +265,7 @@ export class BucketReplication {
       if (next === null) continue;
       // A comparison under the previous settings may have run in between.
       await this.resync.register(name, keepsGaps);
-      void this.resync.runIfDue(name);
+      if (!isPassive) void this.resync.runIfDue(name);
     }
     return result;
   }
@@ -316,6 +327,7 @@ export class BucketReplication {
     // The bucket name follows a slash in this store's ARNs, and a colon in those of AWS and MinIO.
     if ((await client.listReplicationDestinations()).some((arn) => arn.split(/[:/]/).at(-1) === name))
       throw new S3ClientError(`it is replicated to a bucket named ${name}, and replication must be one-way`);
+    if (this.#deps.isPassive === true) return;
     // An aborted upload tests the permission to write, and leaves nothing behind even under Object Lock.
     const suffix = `dht-replication-check-${this.#deps.random.hex(8)}`;
     const prefix = rules.find((rule) => rule.isEnabled && !isAmbiguousKey(rule.prefix + suffix))?.prefix ?? '';

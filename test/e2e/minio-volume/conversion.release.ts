@@ -44,7 +44,7 @@ test.each(CASES)(
     const client = new RootClient(port);
     expect(normalize(await readServedBuckets(client))).toEqual(normalize(served));
     expect((await client.send('HEAD', 'plain/a')).headers['x-amz-server-side-encryption']).toBeUndefined();
-    expect(server.program.stderr).toContain('empty notification');
+    expect(await server.read('/empty?notification=')).toContain('arn:minio:sqs::_:webhook');
     await expectApplicationKeys(server, port);
     await client.send('PUT', 'plain/from-dht', { body: 'dht' });
     expect(await server.stop('SIGTERM')).toBe(0);

@@ -90,6 +90,8 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
       'POST /v1/users/*/trust',
       'POST /v1/webhooks/*/test',
       'POST /v1/declaration/validate',
+      'PUT /v1/minio-conversion',
+      'DELETE /v1/minio-conversion/lost-rules',
       'POST /v1/config/export',
       'POST /v1/config/import',
     ],

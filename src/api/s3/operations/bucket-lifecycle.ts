@@ -56,7 +56,7 @@ export const deleteBucketLifecycle = createDeleteHandler({ lifecycle: [] });
  * @param newId - Generates an ID for a rule that has none.
  * @throws S3Error MalformedXML, InvalidArgument, InvalidRequest, InvalidTag, or NotImplemented for transitions.
  */
-function parseLifecycle(root: XmlElement, newId: () => string): readonly LifecycleRule[] {
+export function parseLifecycle(root: XmlElement, newId: () => string): readonly LifecycleRule[] {
   const rules = root.childrenNamed('Rule').map((rule) => parseRule(rule, newId));
   if (new Set(rules.map(({ id }) => id)).size < rules.length)
     throw new S3Error('InvalidArgument', 'Rule ID must be unique. Found same ID for more than one rule');

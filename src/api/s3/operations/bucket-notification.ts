@@ -26,12 +26,18 @@ export const getBucketNotificationConfiguration = createGetHandler(({ notificati
 
 export const putBucketNotificationConfiguration: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'NotificationConfiguration', bucket);
-  const rules = root.childrenNamed('QueueConfiguration').map(parseRule);
-  checkRules(rules);
+  const rules = parseNotificationRules(root);
   await request.checkRuleEffects(bucket, { notifications: rules });
   await request.service.notifications.configure(bucket, rules);
   request.respond(200);
 };
+
+/** @throws S3Error */
+export function parseNotificationRules(root: XmlElement): readonly NotificationRule[] {
+  const rules = root.childrenNamed('QueueConfiguration').map(parseRule);
+  checkRules(rules);
+  return rules;
+}
 
 function parseRule(element: XmlElement): NotificationRule {
   const arn = element.childText('Queue') ?? '';

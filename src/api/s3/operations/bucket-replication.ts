@@ -28,14 +28,11 @@ export const getBucketReplication = createGetHandler(
 
 export const putBucketReplication: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'ReplicationConfiguration', bucket);
-  const elements = root.childrenNamed('Rule');
-  const destination = parseDestination(elements);
   const configuredMs = request.store.clusterTime.getEstimate();
   // Writing the same rule again must not leave out the objects that were written since it was first set.
   const getSinceMs = (prefix: string): number =>
     bucket.replication?.rules.find((rule) => rule.isEnabled && rule.prefix === prefix)?.sinceMs ?? configuredMs;
-  const rules = elements.map((element) => parseRule(element, getSinceMs));
-  checkRules(rules);
+  const { destination, rules } = parseReplicationRules(root, getSinceMs);
   const config = { role: root.childText('Role') ?? '', destination, rules, configuredMs };
   await request.checkRuleEffects(bucket, { replication: config });
   await checkDestinationEffects(request, bucket, destination.bucket);
@@ -58,6 +55,18 @@ async function checkDestinationEffects(request: S3Request, source: Bucket, desti
     const isAffected = bucket.name === destinationName || bucket.replication?.destination.bucket === destinationName;
     if (isAffected && bucket.name !== source.name) request.checkEffects(DESTINATION_EFFECTS, bucket, '');
   });
+}
+
+/** @param getSinceMs - Returns `ReplicationRule.sinceMs` for a rule that omits existing objects. @throws S3Error */
+export function parseReplicationRules(
+  root: XmlElement,
+  getSinceMs: (prefix: string) => number,
+): Pick<ReplicationConfig, 'destination' | 'rules'> {
+  const elements = root.childrenNamed('Rule');
+  const destination = parseDestination(elements);
+  const rules = elements.map((element) => parseRule(element, getSinceMs));
+  checkRules(rules);
+  return { destination, rules };
 }
 
 function parseDestination(rules: readonly XmlElement[]): ReplicationConfig['destination'] {

@@ -4,7 +4,7 @@ import type { Action } from '../../../iam/access/actions.ts';
 import { getNewBucketOwner, isAdmin } from '../../../iam/access/principal.ts';
 import { OBJECT_OWNERSHIPS } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/errors/s3-error.ts';
-import { checkOwnership, hasAclHeaders, parseAclHeaders } from '../acl-document.ts';
+import { checkOwnership, hasAclHeaders, mayEnableAcls, parseAclHeaders } from '../acl-document.ts';
 import { accessDenied, type S3Request } from '../s3-request.ts';
 import { checkTags, MAX_BUCKET_TAGS, parseTags } from '../tag-document.ts';
 import { parseXml } from '../xml.ts';
@@ -19,8 +19,10 @@ export async function createBucket(request: S3Request): Promise<void> {
   if (location !== null && location !== '' && !/^[\w-]{1,64}$/.test(location))
     throw new S3Error('InvalidLocationConstraint', 'The specified location-constraint is not valid');
   const owner = getNewBucketOwner(principal);
-  const acl = hasAclHeaders(request) ? await parseAclHeaders(request, owner, owner) : null;
-  const ownershipHeader = request.header('x-amz-object-ownership');
+  // MinIO ignores both kinds of header.
+  const ownershipHeader = (await mayEnableAcls(request, owner)) ? request.header('x-amz-object-ownership') : null;
+  const ignoresAcl = ownershipHeader === null && (await store.buckets.minioConversion.isConverted());
+  const acl = hasAclHeaders(request) && !ignoresAcl ? await parseAclHeaders(request, owner, owner) : null;
   const ownership =
     ownershipHeader === null ? null : OBJECT_OWNERSHIPS.find((candidate) => candidate === ownershipHeader);
   if (ownership === undefined)

@@ -2,7 +2,7 @@ import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { getObjectOwner } from '../../../model/objects/authorizer.ts';
 import { S3Error } from '../../http/errors/s3-error.ts';
-import { buildAclDocument, checkObjectAcl, parseAclRequest } from '../acl-document.ts';
+import { buildAclDocument, checkIgnoredAcl, checkObjectAcl, parseAclRequest } from '../acl-document.ts';
 import { findRequestedVersion, MAX_SUBRESOURCE_BODY_BYTES, updateProtection } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
@@ -20,6 +20,10 @@ export async function getObjectAcl(request: S3Request, authz: Authorization, buc
 export async function putObjectAcl(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const body = await request.readBody(MAX_SUBRESOURCE_BODY_BYTES);
   const version = await findRequestedVersion(request, authz);
+  if (await request.store.buckets.ignoresAcls(bucket)) {
+    await checkIgnoredAcl(request, body);
+    return request.respond(200);
+  }
   const owner = getObjectOwner(version, bucket);
   const acl = await parseAclRequest(request, body, { owner, acl: version.protection.acl }, bucket.owner);
   // Reload the bucket, because its access settings may have changed while the request body was being read.

@@ -148,6 +148,19 @@ export const kmsKeyListSchema = z.object({ keys: z.array(kmsKeySchema), lost: lo
 export const targetSchema = z.object({ name: string, endpoint: string, region: string, accessKey: string });
 export type TargetJson = InferJson<typeof targetSchema>;
 
+export const LOST_RULE_KINDS = ['replication', 'lifecycle', 'notification'] as const;
+export const MAX_LOST_RULE_BUCKETS = 100;
+export const lostMinioRulesSchema = z
+  .array(
+    z.strictObject({
+      kind: z.enum(LOST_RULE_KINDS),
+      bucketCount: int.describe('The number of buckets that have lost such a rule.'),
+      buckets: z.array(string.max(63)).max(MAX_LOST_RULE_BUCKETS).describe('The names of some or all of them.'),
+    }),
+  )
+  .max(LOST_RULE_KINDS.length);
+export type LostMinioRulesJson = z.infer<typeof lostMinioRulesSchema>;
+
 export const targetListSchema = z.object({
   targets: z.array(targetSchema.extend({ buckets: strings.describe('The buckets that are replicated to it.') })),
   lost: lostNames,

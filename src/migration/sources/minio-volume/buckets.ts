@@ -76,7 +76,7 @@ export async function listVolumeBuckets(deployment: MinioDeployment): Promise<Mi
 }
 
 export function summarizeBuckets(buckets: readonly MinioBucket[]): MinioBuckets {
-  const summarize = ({ settings, problem, ...bucket }: MinioBucket): string =>
+  const summarize = ({ settings, problem, targetFile: _, ...bucket }: MinioBucket): string =>
     computeJsonDigest([
       bucket,
       problem?.kind,
@@ -139,7 +139,16 @@ export function decodeBucket(
     settings[setting] = Buffer.from(document.data);
   }
   const createdMs = timeSchema.safeParse(metadata.Created).data ?? 0;
-  return { name, createdMs: new Date(createdMs).getTime() > 0 ? createdMs : null, settings, problem: null };
+  const bucket = { name, createdMs: new Date(createdMs).getTime() > 0 ? createdMs : null, settings, problem: null };
+  const content = copyBytes(metadata['BucketTargetsConfigJSON']);
+  const encryption = copyBytes(metadata['BucketTargetsConfigMetaJSON']);
+  return content === null ? bucket : { ...bucket, targetFile: { content, encryption } };
+}
+
+/** Returns null for an empty or malformed field. */
+function copyBytes(field: unknown): Buffer | null {
+  const { data } = bytesSchema.safeParse(field);
+  return data?.length ? Buffer.from(data) : null;
 }
 
 /**

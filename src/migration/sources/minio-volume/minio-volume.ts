@@ -80,6 +80,19 @@ export interface MinioBucket {
   readonly settings: Readonly<Partial<Record<BucketSettingName, Buffer>>>;
   /** If set, the settings are unknown, not absent: the bucket may have a Deny, versioning or a lock. */
   readonly problem: VolumeProblem | null;
+  /** For `decodeRemoteTargets`. No digest covers it, because MinIO rewrites it at a start with a new KMS. */
+  readonly targetFile?: { readonly content: Buffer; readonly encryption: Buffer | null };
+}
+
+/** A destination of replication rules, which name it by its ARN. */
+export interface RemoteTarget {
+  readonly arn: string;
+  /** A URL without a path. */
+  readonly endpoint: string;
+  readonly region: string;
+  readonly bucket: string;
+  readonly accessKey: string;
+  readonly secretKey: string;
 }
 
 export interface MinioKey {

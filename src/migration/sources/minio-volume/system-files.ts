@@ -105,7 +105,7 @@ function decrypt(path: string, bytes: Buffer, kmsKey: Buffer): Buffer | undefine
 }
 
 /** Releases before mid-2024 store the three fields as JSON, and later ones concatenate them. */
-function unwrapKey(wrapped: Buffer, kmsKey: Buffer, context: string): Buffer {
+export function unwrapKey(wrapped: Buffer, kmsKey: Buffer, context: string): Buffer {
   const { iv, nonce, bytes } = wrappedKeySchema.safeParse(parseJson(wrapped)).data ?? {
     bytes: wrapped.subarray(0, -IV_BYTES - NONCE_BYTES),
     iv: wrapped.subarray(-IV_BYTES - NONCE_BYTES, -NONCE_BYTES),

@@ -14,17 +14,20 @@ import type * as source from '../../copy/source.ts';
 import { isCheckedOnWrite, matchesMultipartEtag, MAX_PUT_BYTES } from '../../copy/transfer.ts';
 import {
   MinioDamageError,
-  type BucketSettingName,
   type VersionRange,
   type MinioBucket,
   type MinioKey,
   type MinioVersion,
   type MinioVolume,
+  type RemoteTarget,
 } from './minio-volume.ts';
 
 const VERSIONING = Buffer.from('<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>');
 const OBJECT_LOCK = Buffer.from(
   '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>',
+);
+const NO_ACLS = Buffer.from(
+  '<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule></OwnershipControls>',
 );
 /** Source: [RFC 9110] "Field Names", "Field Values". */
 const FIELD_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
@@ -34,6 +37,7 @@ export interface ScannedBucket extends MinioBucket {
   /** Whether any version needs versioning, or Object Lock. */
   readonly hasVersionIds: boolean;
   readonly hasLocks: boolean;
+  readonly remoteTargets?: readonly RemoteTarget[];
 }
 
 /**
@@ -61,17 +65,20 @@ function openBucket(
   checkClock: Clock | null,
 ): source.SourceBucket {
   const { name, hasVersionIds, hasLocks } = bucket;
-  // The versions need these settings even if MinIO has lost them.
+  // The conversion carries these rule by rule.
+  const { lifecycle: _l, notification: _n, replication: _r, ...documents } = bucket.settings;
   const settings = {
+    ownershipControls: NO_ACLS,
+    // The versions need these settings even if MinIO has lost them.
     ...((hasVersionIds || hasLocks) && { versioning: VERSIONING }),
     ...(hasLocks && { 'object-lock': OBJECT_LOCK }),
-    ...bucket.settings,
+    ...documents,
   };
   return {
     name,
     isVersioned: settings.versioning !== undefined,
     hasMinioAccessRules: true,
-    readSetting: (setting) => Promise.resolve(settings[setting as BucketSettingName] ?? null),
+    readSetting: (setting) => Promise.resolve(settings[setting as keyof typeof settings] ?? null),
     readQuota: () => {
       const bytes = settings.quota === undefined ? 0 : parseMinioQuota(settings.quota);
       return bytes === null
