@@ -4,7 +4,7 @@
  */
 import { parseArgs } from 'node:util';
 import { DhtError } from '../common/domain/errors/error-catalog.ts';
-import { isLoopback, type NodeAddress } from '../common/domain/cluster/node-address.ts';
+import { formatAddress, isLoopback, type NodeAddress } from '../common/domain/cluster/node-address.ts';
 import { UNGATED_VERSION } from '../common/domain/cluster/protocol-versions.ts';
 import { describeRemovedSetting } from '../common/domain/legacy/removed-settings.ts';
 import { findWebsiteConflict } from '../common/domain/http/website-hosts.ts';
@@ -291,4 +291,14 @@ export function getOwnHost(settings: NodeSettings): { readonly name: string; rea
 /** Returns the address that peers connect to. The node replaces port 0 with the port that it binds. */
 export function getAdvertisedAddress(settings: NodeSettings): NodeAddress {
   return settings.advertise ?? { host: settings.host, port: settings.port };
+}
+
+/**
+ * Returns the nodes that should be members together with this one: the initial nodes, if it is one of them. Other seeds
+ * may be aliases or long gone.
+ */
+export function listPlannedNodes(settings: NodeSettings): readonly string[] {
+  if (settings.listedNodes !== undefined) return settings.listedNodes;
+  const initial = settings.join.slice(0, settings.bootstrapExpect).map(formatAddress);
+  return [settings, getAdvertisedAddress(settings)].some((it) => initial.includes(formatAddress(it))) ? initial : [];
 }

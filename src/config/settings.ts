@@ -429,6 +429,8 @@ export type NodeSettings = Readonly<z.output<typeof settingsSchema>> & {
   readonly explicitKeys?: readonly string[];
   /** Set by a supervisor: how many of its drives are on the file system of this one. */
   readonly directoryCount?: number;
+  /** Set by a supervisor. See `listPlannedNodes`. */
+  readonly listedNodes?: readonly string[];
   /** Set by a supervisor that has enrolled: the text of the drive's secret file, even if it could not be written. */
   readonly storedSecret?: string | null;
   /** Set by `dht server`. */

@@ -1,7 +1,7 @@
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { resolve } from 'node:path';
 import type { NodeSettings } from '../../config/settings.ts';
-import { getAdvertisedAddress } from '../../config/parse-settings.ts';
+import { getAdvertisedAddress, listPlannedNodes } from '../../config/parse-settings.ts';
 import { truncateDrivePath } from '../../common/domain/drives/member-drive.ts';
 import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
@@ -35,6 +35,7 @@ export function toNodeOptions(
     },
     join: settings.join.map(formatAddress),
     bootstrapExpect: settings.bootstrapExpect,
+    listedNodes: listPlannedNodes(settings),
     isAutoJoinDisabled: settings.noJoin,
     ...(settings.restore !== null && {
       restore: { id: settings.restore, without: settings.restoreWithout.map(formatAddress) },

@@ -524,7 +524,10 @@ async function startNode(
     },
     zone: await resolveZone(settings, installation),
     // The chart lists the same seeds at any scale, but the bootstrap count follows the StatefulSet.
-    ...(installation !== null && { hasPlannedPeers: settings.bootstrapExpect > 1 }),
+    ...(installation !== null && {
+      hasPlannedPeers: settings.bootstrapExpect > 1,
+      listedNodes: installation.listNodeNames(settings.port),
+    }),
   };
   await rejectChangedHostName(deps.disk, nodeOptions, isLockedOnThisMachine);
   const onBlocked = (detail: string | null): void => void (state.blockedReason = detail);

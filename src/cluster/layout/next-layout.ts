@@ -11,7 +11,8 @@
  *      |   every joining node has persisted the transitional layout       |  |
  *      +------------------------------------------- complete -------------+  |
  *      +------------------------------------------- abort -------------------+
- *          after abortAfterMs: a joining node is down, a moving range has no live majority, or a member is gone
+ *          after abortAfterMs: a joining node is down, a moving range has no live majority, or a member is gone;
+ *          or a joining node has been full for that long
  * ```
  * A `moving` layout is transitional: each range has an `old` (source) and a `new` (target) replica set.
  *
@@ -21,13 +22,14 @@
  * The last member cannot leave.
  * The effective replication factor is the configured one, capped at the number of members. A rebalance also starts
  * without a membership change if the present replica lists differ from the wanted ones, as they may after an update
- * (layout-update.ts). Source: protocol L3, L4, L5, L6, L11, L13.
+ * (layout-update.ts). Source: protocol L3, L4, L5, L6, L11, L13, L16.
  *
  * In a coded layout, a majority of `new` is not enough; see `canTakeOver`. A full member can therefore block a
  * rebalance, which a pending join then aborts; see `waitsForSpace`. While any member is full, the ranges that have
  * caught up are handed over early, so that it can delete them; see `planCommit`.
  */
 import { getDataShardsFor, listRequiredDomains, survivesLoss } from '../../common/domain/cluster/domain-survival.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/cluster/layout.ts';
 import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
@@ -71,6 +73,10 @@ export interface LayoutPlanInput {
   readonly live: ReadonlySet<NodeId>;
   /** Members whose volumes are known to be full. */
   readonly full?: ReadonlySet<NodeId>;
+  /** Whether the joining nodes of a transitional layout have room for their shares. If absent, they have. */
+  readonly fits?: (moving: Layout) => boolean;
+  /** How long one of `listNewcomers` has been full. Absent if none is. */
+  readonly newcomerFullMs?: number | undefined;
   /** The highest epoch that each node has reported as persisted, including this node. */
   readonly reportedEpochs: ReadonlyMap<NodeId, Epoch>;
   /** For each node, including this one, the end tokens of the ranges that it has finished streaming in this epoch. */
@@ -230,6 +236,22 @@ export function* previewRemoval(layout: Layout, removals: readonly NodeId[]): St
   );
 }
 
+/** Returns the transitional layout that would add these nodes, after a running rebalance has given way to them. */
+export function* previewJoins(layout: Layout, joins: readonly JoiningNode[]): Steps<Layout> {
+  const reportedEpochs = new Map<NodeId, Epoch>();
+  const stable = layout.phase === 'stable' ? layout : yield* suspend({ ...layout, members: admitJoining(layout) });
+  const changes = { joins, leaves: [], removals: [] };
+  const moving = yield* buildTransitionalLayout(stable, changes, { live: new Set(), reportedEpochs }, ALL_RULES);
+  return assertDefined(moving, 'a layout with members');
+}
+
+/** Returns the joining members that replace no other. */
+export function listNewcomers({ members }: Layout): LayoutMember[] {
+  return members.filter(
+    (member) => member.state === 'joining' && !members.some((other) => other !== member && other.name === member.name),
+  );
+}
+
 // ----------------------------------------------------------------------------------------------- stable -> stable
 
 /** The end of a rebalance selects voters too. This covers the cases in which no data has to move. */
@@ -279,7 +301,7 @@ function* planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rule
       (nodeId) => input.leaves.has(nodeId) && layout.code === undefined,
     );
     if (!isForced && countRemainingMembers(moving) < layout.replicas) continue;
-    if (canComplete(moving, live, rules)) return moving;
+    if (canComplete(moving, live, rules) && input.fits?.(moving) !== false) return moving;
   }
   return null;
 }
@@ -408,6 +430,9 @@ function* planRebalanceEnd(
   if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout)) return null;
   if (isBlocked(layout, input.live, rules) || isMemberGone(layout, input))
     return yield* abort(layout, input.reportedEpochs);
+  // A handover would make the full node a member, which could no longer be rolled back.
+  if (input.newcomerFullMs !== undefined && progress === 'waiting')
+    return input.newcomerFullMs < options.abortAfterMs ? null : yield* abort(layout, input.reportedEpochs);
   const committed =
     rules.commitRanges && hasJoined && progress === 'waiting' ? yield* planCommit(layout, input, rules) : null;
   if (committed !== null) return committed;
@@ -504,12 +529,9 @@ function* planCommit(layout: Layout, input: LayoutPlanInput, rules: Rules): Step
 }
 
 /** Returns the members, with each joining node admitted unless it is a replacement. */
-function admitJoining({ members }: Layout): LayoutMember[] {
-  return members.map((member) =>
-    member.state === 'joining' && !members.some((other) => other !== member && other.name === member.name)
-      ? withState(member, 'member')
-      : member,
-  );
+function admitJoining(layout: Layout): LayoutMember[] {
+  const newcomers = listNewcomers(layout);
+  return layout.members.map((member) => (newcomers.includes(member) ? withState(member, 'member') : member));
 }
 
 function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boolean {

@@ -45,7 +45,7 @@ export function findOverfilledMembers(layout: Layout, reported: ReadonlyMap<Node
   });
 }
 
-function estimateAfterCleanup(volume: MemberVolume): MemberVolume {
+export function estimateAfterCleanup(volume: MemberVolume): MemberVolume {
   // `bytesLeft` includes incoming data. A full volume receives none, and may not finish its ranges before the cleanup.
   const isReceiving = volume.rangesLeft > 0 && !isVolumeFull(volume);
   const freedBytes = isReceiving ? 0 : Math.min(volume.bytesLeft, volume.bodyBytes);

@@ -96,6 +96,8 @@ export class Join {
   #isWithdrawn = false;
   /** A setting that blocks the join until the operator corrects it. */
   #addressProblem: string | null = null;
+  /** Why the voters do not admit this node yet, or ''. */
+  #obstacle = '';
   /**
    * True until this node is a full member. If this node is replacing a member and the rebalance is aborted, the old
    * member reappears under the same name. That must not be mistaken for a replacement of this node.
@@ -121,6 +123,10 @@ export class Join {
     return this.#hasBeenActiveMember && (this.#task === null || this.#task.ifAlreadyMember === 'keep-cluster');
   }
 
+  get isJoining(): boolean {
+    return this.#isJoining;
+  }
+
   get isInProgress(): boolean {
     return this.#task !== null;
   }
@@ -134,6 +140,7 @@ export class Join {
   get detail(): string {
     const { bootstrap } = this.#deps;
     if (this.#task === null) return this.#failure ?? '';
+    if (this.#obstacle !== '') return this.#obstacle;
     if (this.#contact !== null)
       return `sent a join request to ${this.#contact.target.advertise}; waiting for the layout`;
     if (this.#addressProblem !== null) return this.#addressProblem;
@@ -203,6 +210,7 @@ export class Join {
     const { effectTracker, metrics, options } = this.#deps;
     this.#nextAttemptAt = now;
     this.#contact = null;
+    this.#obstacle = '';
     if (layout === null) {
       if (this.#task !== null) this.#task = { ...this.#task, ifAlreadyMember: 'keep-cluster' };
       return;
@@ -438,11 +446,13 @@ export class Join {
         if (this.#contact !== contact || this.#task === null) return;
         if (result.kind === 'none') {
           metrics.recordJoinAttempt('unreachable');
+          this.#obstacle = '';
           this.#contact = contact.target.nodeId === contact.seed.nodeId ? null : { ...contact, target: contact.seed };
           return;
         }
         switch (result.reply.state) {
           case 'accepted':
+            this.#recordObstacle(result.reply.detail);
             return;
           case 'member':
             this.#fetchLayout(contact);
@@ -454,6 +464,14 @@ export class Join {
         }
       },
     );
+  }
+
+  #recordObstacle(detail: string): void {
+    // The figures change with every write.
+    const omitFigures = (text: string): string => text.replaceAll(/[\d.]+/g, '');
+    if (detail !== '' && omitFigures(detail) !== omitFigures(this.#obstacle))
+      this.#deps.effectTracker.emit({ kind: 'log', level: 'warn', message: 'Join postponed', fields: { detail } });
+    this.#obstacle = detail;
   }
 
   #fetchLayout(contact: JoinContact): void {

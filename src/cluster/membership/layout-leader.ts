@@ -7,7 +7,7 @@
  * long are removed automatically (layout/automatic-removal.ts).
  *
  * Nothing here is persisted: nodes repeat their join requests, leave requests and catch-up reports. Source: protocol
- * L2, L4, L5, L6.
+ * L2, L4, L5, L6, L16.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -37,7 +37,7 @@ import {
   waitsForSpace,
   type LayoutPlanInput,
 } from '../layout/next-layout.ts';
-import { planSizeWeights, resolveJoinWeights, type Applicant } from '../layout/weights.ts';
+import { planSizeWeights, resolveJoinWeights } from '../layout/weights.ts';
 import { runSlice, type Steps } from '../../common/domain/steps.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type {
@@ -54,6 +54,7 @@ import { aimsForBalance } from '../ring/token-allocation.ts';
 import { hasDrivesOnHosts } from '../ring/token-balancing.ts';
 import type { LayoutPaxosDriver } from './layout-paxos-driver.ts';
 import type { EffectTracker } from './effect-tracker.ts';
+import { JoinSpaceCheck, type JoinApplication } from './join-space-check.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipOptions, MembershipTimes } from './membership-options.ts';
@@ -72,7 +73,7 @@ const JOIN_BATCH_MS = 2_000;
 
 const NO_NODES: ReadonlySet<NodeId> = new Set();
 
-export interface LayoutLeaderDeps extends Pick<MembershipOptions, 'getDrives' | 'weightRequest'> {
+export interface LayoutLeaderDeps extends Pick<MembershipOptions, 'getDrives' | 'getStoredBytes' | 'weightRequest'> {
   readonly self: NodeRef;
   readonly versionMax: number;
   readonly effectTracker: EffectTracker;
@@ -87,15 +88,16 @@ export interface LayoutLeaderDeps extends Pick<MembershipOptions, 'getDrives' | 
   readonly full: () => ReadonlySet<NodeId>;
 }
 
-interface PendingJoin {
-  readonly joiningNode: Applicant;
-  readonly firstRequestAt: MonotonicMs;
+interface PendingJoin extends JoinApplication {
   lastRequestAt: MonotonicMs;
+  /** Why the voters hold back joins, as last reported by one of them. */
+  relayedDetail?: string;
 }
 
 export class LayoutLeader {
   readonly #deps: LayoutLeaderDeps;
   readonly #spaceCheck: RemovalSpaceCheck;
+  readonly #joinCheck: JoinSpaceCheck;
   readonly #joins = new Map<NodeId, PendingJoin>();
   /** Time of the latest request for each forced leave. */
   readonly #leaves = new Map<NodeId, MonotonicMs>();
@@ -123,6 +125,7 @@ export class LayoutLeader {
   constructor(deps: LayoutLeaderDeps, caughtUp: ReadonlySet<Position>) {
     this.#deps = deps;
     this.#spaceCheck = new RemovalSpaceCheck(deps);
+    this.#joinCheck = new JoinSpaceCheck(deps.rules.joinChecksSpace ? deps : { ...deps, getStoredBytes: undefined });
     this.#minVersion = getMinVersion(deps.layoutState.layout);
     if (caughtUp.size > 0) this.#caughtUpRangeEnds.set(deps.self.nodeId, new Set(caughtUp));
   }
@@ -140,6 +143,12 @@ export class LayoutLeader {
         (nodeId) => this.#deps.table.getNodeRef(nodeId)?.name ?? nodeId,
       ),
     };
+  }
+
+  /** Why nodes are not admitted, and what to do. Null on all nodes but the leader, so that it is shown once. */
+  get joinObstacle(): string | null {
+    const { layout } = this.#deps.layoutState;
+    return layout !== null && this.#isLeader(layout) ? this.#joinCheck.explanation : null;
   }
 
   /** The automatic removal decision for each down member. */
@@ -182,7 +191,8 @@ export class LayoutLeader {
       this.#nextPlanAt = now;
     } else pendingJoin.lastRequestAt = now;
     if (from === nodeId) this.#forwardToVoters(layout, request);
-    return buildJoinReply('accepted', '');
+    const isVoter = layout.voters.includes(this.#deps.self.nodeId);
+    return buildJoinReply('accepted', (isVoter ? this.#joinCheck.explanation : pendingJoin?.relayedDetail) ?? '');
   }
 
   /**
@@ -247,7 +257,10 @@ export class LayoutLeader {
   #forwardToVoters(layout: Layout, request: JoinRequest | LeaveRequest): void {
     for (const voter of this.#getOtherVoters(layout)) {
       if (request.kind === 'join')
-        this.#deps.effectTracker.request<'join'>(voter, request, this.#deps.times.requestTimeoutMs, () => undefined);
+        this.#deps.effectTracker.request<'join'>(voter, request, this.#deps.times.requestTimeoutMs, (result) => {
+          const pendingJoin = this.#joins.get(request.node.nodeId);
+          if (result.kind === 'reply' && pendingJoin !== undefined) pendingJoin.relayedDetail = result.reply.detail;
+        });
       else
         this.#deps.effectTracker.request<'leave'>(voter, request, this.#deps.times.requestTimeoutMs, () => undefined);
     }
@@ -362,6 +375,7 @@ export class LayoutLeader {
     this.#planning = null;
     this.#update = null;
     this.#checkedLeaves.clear();
+    this.#joinCheck.onLayoutChanged(layout);
     // A node that asked to join before the version was raised may not support it. One that does will ask again.
     if (getMinVersion(layout) > this.#minVersion) this.#joins.clear();
     this.#minVersion = getMinVersion(layout);
@@ -397,6 +411,7 @@ export class LayoutLeader {
     if (layout !== null && rules.removalChecksSpace)
       this.#spaceCheck.tick(layout, [...this.#findRemovalCandidates(layout)], now);
     this.#expirePending(now);
+    if (layout?.voters.includes(this.#deps.self.nodeId)) this.#joinCheck.tick(layout, [...this.#joins.values()], now);
     if (this.#nextReportAt === null || isAtOrAfter(now, this.#nextReportAt)) this.#sendCatchUpReport(now);
     this.#plan(now);
   }
@@ -467,9 +482,14 @@ export class LayoutLeader {
     return isMissing && elapsedMs(layoutState.adoptedAt, now) < times.pendingChangeTtlMs;
   }
 
+  #isLeader({ voters }: Layout): boolean {
+    const { self, unreachable } = this.#deps;
+    return voters.find((voter) => !unreachable().has(voter)) === self.nodeId;
+  }
+
   #shouldPropose(layout: Layout, now: MonotonicMs): boolean {
-    const { random, self, times, unreachable } = this.#deps;
-    if (layout.voters.find((voter) => !unreachable().has(voter)) === self.nodeId) return true;
+    const { random, times } = this.#deps;
+    if (this.#isLeader(layout)) return true;
     this.#takeoverAt ??= plusMs(now, times.takeoverDelayMs * (1 + random.float()));
     return isAtOrAfter(now, this.#takeoverAt);
   }
@@ -487,7 +507,8 @@ export class LayoutLeader {
     // The leave of a member that is down restores redundancy, so it never waits.
     const selectDue = (leaves: ReadonlyMap<NodeId, MonotonicMs>): ReadonlySet<NodeId> =>
       new Set([...leaves.keys()].filter((nodeId) => !this.#defersLeaves || !isUp(nodeId)));
-    const applicants = [...this.#joins.values()].map((pending) => pending.joiningNode);
+    const pending = [...this.#joins.values()].map(({ joiningNode }) => joiningNode);
+    const applicants = this.#joinCheck.selectAdmitted(layout, pending);
     return {
       joins:
         applicants.length === 0 ? [] : resolveJoinWeights(layout, applicants, this.#deps.getDrives?.() ?? new Map()),
@@ -497,6 +518,8 @@ export class LayoutLeader {
       update: this.#update?.value ?? null,
       live: this.#getLiveNodes(layout),
       full: full(),
+      fits: (moving) => this.#joinCheck.fits(moving),
+      newcomerFullMs: this.#joinCheck.getFullMs(now),
       reportedEpochs: new Map([...table.reportedEpochs, [self.nodeId, layout.epoch]]),
       caughtUp: this.#caughtUpRangeEnds,
       layoutAgeMs: elapsedMs(layoutState.adoptedAt, now),

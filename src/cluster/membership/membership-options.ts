@@ -31,6 +31,8 @@ export interface MembershipOptions {
   readonly weightRequest?: WeightRequest | undefined;
   /** Returns the known drives of the members. */
   readonly getDrives?: (() => ReadonlyMap<NodeId, MemberDrive>) | undefined;
+  /** Returns the size of this node's replicas and shards. If absent, joins are not checked for space. */
+  readonly getStoredBytes?: (() => number) | undefined;
   /** Ring parameters for a cluster that this node bootstraps. To join a cluster, `keyBits` must match the cluster's. */
   readonly ring: BootstrapRingOptions;
   readonly needsBootstrapAuthorization: boolean;
@@ -101,6 +103,8 @@ export interface MembershipTimes {
    * member deletes the data that it has handed to a new one.
    */
   readonly cleanupWaitMs: number;
+  /** How long joining nodes wait for the others that they list. Source: protocol L16. */
+  readonly listedNodeWaitMs: number;
 }
 
 export const MEMBERSHIP_TIMES: MembershipTimes = {
@@ -132,6 +136,7 @@ export const MEMBERSHIP_TIMES: MembershipTimes = {
   abortAfterMs: 10_000,
   catchUpWaitMs: 3_000,
   cleanupWaitMs: 300_000,
+  listedNodeWaitMs: 600_000,
 };
 
 /** Interval of the periodic work of an idle node without peers. Wakeups are nearly all of its CPU usage. */

@@ -146,6 +146,7 @@ export class Membership {
         isUp,
         versionMax: options.versionMax,
         getDrives: options.getDrives,
+        getStoredBytes: options.getStoredBytes,
         weightRequest: options.weightRequest,
         paxos: this.#paxos,
         unreachable: () => failureDetector.unreachable,
@@ -265,6 +266,16 @@ export class Membership {
     const { layout } = this.#layoutState;
     const ranges = layout === null ? 0 : getAllReplicaSets(layout).filter(({ isMoving }) => isMoving).length;
     return { ...this.#leader.pending, ranges };
+  }
+
+  /** @see LayoutLeader.joinObstacle */
+  get joinObstacle(): string | null {
+    return this.#leader.joinObstacle;
+  }
+
+  /** Whether this node has yet to complete its first join, as opposed to a member or one that returns. */
+  get isNewcomer(): boolean {
+    return this.#join.isJoining;
   }
 
   /** The downtime and automatic removal decision of each down member. */

@@ -2,7 +2,8 @@
  * Holds back an automatic removal whose data would fill the other members. It would turn a cluster that merely lacks a
  * replica into one that rejects writes, and might never finish. Source: protocol L11.
  *
- * Cost: one request per member and interval, and only while a removal is otherwise due.
+ * Cost: one request per member and interval, and only while a removal is otherwise due. Every node checks, for its
+ * status.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -11,18 +12,13 @@ import { runSlice, type Steps } from '../../common/domain/steps.ts';
 import type { RemovalDecision } from '../layout/automatic-removal.ts';
 import { previewRemoval } from '../layout/next-layout.ts';
 import { findOverfilledMembers, type MemberVolume } from '../layout/rebalance-space.ts';
+import { getPollIntervalMs, pollCapacity } from './capacity-poll.ts';
 import type { EffectTracker } from './effect-tracker.ts';
 
 export interface RemovalSpaceCheckDeps {
   readonly effectTracker: EffectTracker;
   readonly isUp: (nodeId: NodeId) => boolean;
 }
-
-/** Every node checks, for its status. The interval grows with the cluster, to ten requests per second and node. */
-const INTERVAL_MIN_MS = 5_000;
-const INTERVAL_PER_MEMBER_MS = 100;
-/** Below the interval, so that each poll ends before the next. */
-const CAPACITY_TIMEOUT_MS = 4_000;
 
 export class RemovalSpaceCheck {
   readonly #deps: RemovalSpaceCheckDeps;
@@ -49,20 +45,15 @@ export class RemovalSpaceCheck {
     else if (previous.epoch === layout.epoch && (this.#deciding !== null || !isAtOrAfter(now, previous.expiresAt)))
       return this.#continueDeciding();
     this.#deciding = null;
-    const intervalMs = Math.max(INTERVAL_MIN_MS, INTERVAL_PER_MEMBER_MS * layout.members.length);
-    const poll = { epoch: layout.epoch, due: due.join(), expiresAt: plusMs(now, intervalMs) };
+    const poll = { epoch: layout.epoch, due: due.join(), expiresAt: plusMs(now, getPollIntervalMs(layout)) };
     this.#poll = poll;
     if (due.length === 0) return;
     const members = layout.members.filter(({ nodeId, state }) => state !== 'joining' && isUp(nodeId));
-    const volumes = new Map<NodeId, MemberVolume>();
-    let pendingCount = members.length;
-    for (const member of members)
-      effectTracker.request<'capacity'>(member, { kind: 'capacity' }, CAPACITY_TIMEOUT_MS, (result) => {
-        if (result.kind === 'reply') volumes.set(member.nodeId, result.reply);
-        if (--pendingCount > 0 || this.#poll !== poll) return;
-        this.#deciding = decideBySpace(layout, due, volumes);
-        this.#continueDeciding();
-      });
+    pollCapacity(effectTracker, members, (volumes) => {
+      if (this.#poll !== poll) return;
+      this.#deciding = decideBySpace(layout, due, volumes);
+      this.#continueDeciding();
+    });
   }
 
   #continueDeciding(): void {

@@ -24,6 +24,8 @@ export interface Rules {
   readonly awaitNewcomer: boolean;
   /** L15: while a member is full, a rebalance hands over each range that has caught up. */
   readonly commitRanges: boolean;
+  /** L16: listed nodes join together and only if their shares fit, and a join that fills a node is rolled back. */
+  readonly joinChecksSpace: boolean;
   /** L11: a member is removed automatically only if its data fits on the others. */
   readonly removalChecksSpace: boolean;
   /** C8, R15: unneeded data is also deleted during a rebalance, and by a node that is low on space during an outage. */
@@ -173,6 +175,7 @@ export const ALL_RULES: Rules = {
   inheritSlot: true,
   awaitNewcomer: true,
   commitRanges: true,
+  joinChecksSpace: true,
   removalChecksSpace: true,
   sweepUnsettled: true,
   repairWhenFull: true,

@@ -8,9 +8,9 @@
  * @see docs/operations/drives.md
  */
 import { z } from 'zod';
-import { getAdvertisedAddress } from '../../config/parse-settings.ts';
+import { getAdvertisedAddress, listPlannedNodes } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import { parseAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';
+import { formatAddress, parseAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import type { StaticKey } from '../../iam/identity/secret-encryption.ts';
 import { EXTERNAL_SECRET_MARKER } from '../../platform/runtime/secrets/local-secret.ts';
@@ -348,13 +348,15 @@ export interface DriveAssignment {
   readonly port: number;
   readonly manifest: DriveManifest;
   readonly driveCount: number;
+  /** The ports of all drives that may run. */
+  readonly runningPorts?: readonly number[];
   /** This drive's share of the index cache. */
   readonly cacheMib: number;
 }
 
 /** Derives the settings of one drive's node from those of the host. */
 export function deriveNodeSettings(settings: NodeSettings, assignment: DriveAssignment): NodeSettings {
-  const { directory, port, manifest, driveCount, cacheMib } = assignment;
+  const { directory, port, manifest, driveCount, runningPorts = [], cacheMib } = assignment;
   const { initialPorts, nodes } = manifest;
   const advertised = getAdvertisedAddress(settings);
   const advertise = (nodePort: number) => ({ host: advertised.host, port: advertised.port + nodePort - settings.port });
@@ -371,6 +373,7 @@ export function deriveNodeSettings(settings: NodeSettings, assignment: DriveAssi
     machine: settings.machine || advertised.host.replaceAll(':', '-'),
     join: seeds.filter((a, i) => seeds.findIndex((b) => a.host === b.host && a.port === b.port) === i),
     bootstrapExpect: initialPorts.includes(port) ? initialCount : 0,
+    listedNodes: [...new Set([...listPlannedNodes(settings), ...runningPorts.map(advertise).map(formatAddress)])],
     indexMemory: cacheMib,
     httpConnectionsMax: settings.httpConnectionsMax === null ? null : divide(settings.httpConnectionsMax),
     httpRequestsMax: isRequestLimitSet ? divide(settings.httpRequestsMax) : settings.httpRequestsMax,

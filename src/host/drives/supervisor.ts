@@ -551,10 +551,13 @@ export class Supervisor implements EnrollingDrives {
     // After a crash, a new drive that is in the manifest of another, but not set up, would look unmounted.
     await Promise.all(this.#drives.map((drive, index) => this.#setUp(drive, inspections[index], decisions[index])));
     const shared = findSharedDevices(inspections.filter((_, index) => decisions[index]?.kind === 'run'));
+    const runningPorts = decisions.flatMap((decision, index) =>
+      decision.kind === 'run' && this.#drives[index]?.state !== 'offline' ? decision.port : [],
+    );
     await Promise.all(
       this.#drives.map((drive, index) => {
         const directoryCount = shared.find((group) => group.includes(drive.directory))?.length ?? 1;
-        return this.#apply(drive, inspections[index], decisions[index], { ports, directoryCount });
+        return this.#apply(drive, inspections[index], decisions[index], { ports, directoryCount, runningPorts });
       }),
     );
   }
@@ -571,7 +574,7 @@ export class Supervisor implements EnrollingDrives {
     drive: Drive,
     inspection: Inspection | undefined,
     decision: DriveDecision | undefined,
-    { ports, directoryCount }: { readonly ports: PublicPorts; readonly directoryCount: number },
+    { ports, directoryCount, runningPorts }: { ports: PublicPorts; directoryCount: number; runningPorts: number[] },
   ): Promise<void> {
     const { directory, isDue } = drive;
     const manifest = this.#manifest;
@@ -603,7 +606,7 @@ export class Supervisor implements EnrollingDrives {
     }
     const driveCount = this.#drives.length;
     const { cacheMib } = planMemory({ indexMemory: this.#settings.indexMemory, driveCount });
-    const assignment = { directory, port: decision.port, manifest, driveCount, cacheMib };
+    const assignment = { directory, port: decision.port, manifest, driveCount, runningPorts, cacheMib };
     // A node that found no secret file would listen on the network without authentication.
     const secret = this.#deps.enroll && { storedSecret: inspection.secret ?? this.#secret };
     drive.start({ ...deriveNodeSettings(this.#settings, assignment), ...secret, directoryCount }, directoryId, ports);

@@ -257,7 +257,13 @@ function createCore(
       events,
       onCleanupDone: events.onCleanupDone,
       getSystemRecords: () => getMaintenance().systemRecords,
-      capacity: () => buildCapacityReply(store, core.repair, history),
+      capacity: () =>
+        buildCapacityReply(
+          store,
+          core.repair,
+          history,
+          core.member.membership.isNewcomer ? (options.listedNodes ?? []) : null,
+        ),
       health,
       standby,
       listPeers,
@@ -419,6 +425,7 @@ function createConfigurationCheck(
       log,
       getLayout,
       getJoinFailure,
+      getJoinObstacle: () => member.membership.joinObstacle,
       getSecretMismatches,
       getPeerAddresses,
       getAddressProblem,

@@ -1,4 +1,4 @@
-/** Messages that report a node's disk usage and rebalance progress, for display to operators. */
+/** Messages that report a node's disk usage and rebalance progress, for operators and the layout's voters. */
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
@@ -15,6 +15,8 @@ export type CapacitySample = field.ValueOf<typeof sample>;
 /** Maximum samples per reply. This many fill less than half of the maximum size of frame metadata. */
 export const MAX_CAPACITY_SAMPLES = 1_000;
 const SAMPLE_BYTES = 24;
+/** This many addresses fit beside the samples. */
+export const MAX_LISTED_NODES = 256;
 
 export const CAPACITY_MESSAGES = defineMessages({
   capacity: { type: 0xb0, channel: 'data', replies: ['capacity-reply'], fields: {} },
@@ -34,6 +36,11 @@ export const CAPACITY_MESSAGES = defineMessages({
       /** Oldest first. */
       samples: field.list(sample, MAX_CAPACITY_SAMPLES, SAMPLE_BYTES),
     },
-    appended: { index: field.struct({ usedBytes: field.u64, budgetBytes: field.u64 }), reserveBytes: field.u64 },
+    appended: {
+      index: field.struct({ usedBytes: field.u64, budgetBytes: field.u64 }),
+      reserveBytes: field.u64,
+      /** Only from a node that has yet to complete its first join. `listed`: the nodes to join together with (L16). */
+      applicant: field.struct({ bootCount: field.u64, listed: field.list(field.address, MAX_LISTED_NODES, 2) }),
+    },
   },
 });

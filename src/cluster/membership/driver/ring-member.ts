@@ -129,6 +129,7 @@ export class RingMember {
         weight,
         weightRequest,
         getDrives,
+        getStoredBytes: () => store.totals().bodyBytes,
         ring: { ...ring, minVersion: versions.min },
         needsBootstrapAuthorization: authorizeBootstrap !== null,
         times: { ...tuning.membership, tickMs: tuning.tickMs, outAfterMs },

@@ -49,6 +49,8 @@ export interface ConfigurationCheckDeps {
   readonly getAddressProblem: () => string | null;
   /** Returns why this node has given up joining a cluster, or null. */
   readonly getJoinFailure: () => string | null;
+  /** Returns why the cluster does not admit other nodes, or null. The membership code logs that itself. */
+  readonly getJoinObstacle?: () => string | null;
   readonly conflicts: { readonly conflict: ClusterConflict | null };
   /** The code that `dht server` derives from its arguments, unless the operator has set one. */
   readonly plannedCode?: ErasureCode | undefined;
@@ -98,11 +100,16 @@ export class ConfigurationCheck {
 
   /** The subset of `listWarnings` that other members show too. */
   listSettingWarnings(): readonly string[] {
-    return this.#findSettingProblems().map(({ detail }) => detail);
+    return [...this.#listJoinObstacles(), ...this.#findSettingProblems().map(({ detail }) => detail)];
   }
 
   listWarnings(): readonly string[] {
-    return this.#findProblems().map(({ detail }) => detail);
+    return [...this.#listJoinObstacles(), ...this.#findProblems().map(({ detail }) => detail)];
+  }
+
+  #listJoinObstacles(): readonly string[] {
+    const obstacle = this.#deps.getJoinObstacle?.() ?? null;
+    return obstacle === null ? [] : [obstacle];
   }
 
   /** Logs the problems that have appeared since the previous call. */

@@ -2,6 +2,7 @@
 import type { NodeId } from '../../../common/domain/ids.ts';
 import { getUnusableBytes } from '../../../common/domain/drives/space-level.ts';
 import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import { MAX_LISTED_NODES } from '../../../rpc/protocol/capacity-messages.ts';
 import type { CapacityReply } from '../../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import type { LocalStore } from '../../../storage/local-store.ts';
@@ -24,10 +25,12 @@ interface TransferProgress {
   readonly cleanup: { progress(): { readonly bytesLeft: number } | null };
 }
 
+/** @param listed - The nodes to join together with, or null unless this node is new. */
 export async function buildCapacityReply(
   store: LocalStore,
   { catchUp, cleanup }: TransferProgress,
   history: CapacityHistory,
+  listed: readonly string[] | null,
 ): Promise<CapacityReply> {
   const { totalBytes, freeBytes, reserveBytes } = store.spaceView();
   const incoming = catchUp.progress();
@@ -42,6 +45,7 @@ export async function buildCapacityReply(
     samples: await history.getSamples(),
     index: UNLIMITED_INDEX,
     reserveBytes,
+    ...(listed && { applicant: { bootCount: store.bootCount, listed: listed.slice(0, MAX_LISTED_NODES) } }),
   };
 }
 
@@ -56,7 +60,7 @@ export function buildCapacityView({ layout }: ClusterView, capacity: ReadonlyMap
     members: layout.members.map(({ nodeId, name }) => {
       const reply = capacity.get(nodeId);
       if (reply === undefined) return { name, capacity: null };
-      const { kind: _, samples: __, index: ___, ...memberCapacity } = reply;
+      const { kind: _, samples: __, index: ___, applicant: ____, ...memberCapacity } = reply;
       return { name, capacity: { ...memberCapacity, reserveBytes: Math.ceil(getUnusableBytes(reply)) } };
     }),
   };

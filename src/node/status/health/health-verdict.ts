@@ -609,7 +609,7 @@ function checkReplicaCount(cluster: Cluster): HealthCause | null {
   const missing = layout.replicas - Math.min(layout.replicas, layout.members.length);
   const withTooFewNodes =
     (cluster.listedDrives ?? 0) >= layout.replicas
-      ? 'Wait for the other drives in the arguments to join. If they do not, start their hosts and check the logs.'
+      ? 'Wait for the other drives in the arguments to join. If they do not, start their hosts and see the warnings.'
       : `Add ${missing} ${missing === 1 ? 'node' : 'nodes'}.`;
   const withEnoughNodes =
     replicas < layout.replicas

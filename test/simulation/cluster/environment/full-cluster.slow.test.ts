@@ -265,7 +265,9 @@ describe('a full cluster', () => {
   );
 });
 
-describe('a join that waits for a node that is too small', () => {
+describe('a join that waits for a node that is too small, until it is rolled back', () => {
+  const NO_ROLLBACK = { joinChecksSpace: false };
+
   async function stallJoin(cluster: FullCluster, nodes: Nodes): Promise<void> {
     await cluster.write('file');
     const volumeBytes = 2 * nodes[0].disk.usedBytes();
@@ -278,7 +280,7 @@ describe('a join that waits for a node that is too small', () => {
 
   // The fifth member comes with more replicas of the system records.
   test.each(IS_LONG_RUN ? [4, 5] : [5])('gives way to new weights for node %i', async (count) => {
-    const cluster = new FullCluster('coded', {}, count - 1);
+    const cluster = new FullCluster('coded', NO_ROLLBACK, count - 1);
     await cluster.check(async (nodes) => {
       await stallJoin(cluster, nodes);
       for (const node of cluster.cluster.nodes()) cluster.scaleObjects(node);
@@ -290,7 +292,7 @@ describe('a join that waits for a node that is too small', () => {
 
   if (IS_LONG_RUN)
     test('gives way to further joins', async () => {
-      const cluster = new FullCluster('coded', {}, 3);
+      const cluster = new FullCluster('coded', NO_ROLLBACK, 3);
       await cluster.check(async (nodes) => {
         await stallJoin(cluster, nodes);
         cluster.join('node:5');

@@ -1,0 +1,190 @@
+/**
+ * Decides which of the nodes that ask to join do so in the next rebalance. Source: protocol L16.
+ *
+ * The share of a joining node depends on which others join with it. The first of five new drives of a single server
+ * would receive all data on its own, but only half of it together with the others. Nodes that list each other therefore
+ * join together or not at all.
+ */
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import { getUnusableBytes } from '../../common/domain/drives/space-level.ts';
+import { formatBytes } from '../../common/domain/formatting/byte-text.ts';
+import { formatDuration } from '../../common/domain/formatting/duration-text.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Steps } from '../../common/domain/steps.ts';
+import { sumShares } from '../ring/shares.ts';
+import type { JoiningNode } from './initial-layout.ts';
+import { previewJoins } from './next-layout.ts';
+import { estimateAfterCleanup, estimateReplicaBytes, isVolumeFull, type MemberVolume } from './rebalance-space.ts';
+
+export interface JoinCandidate {
+  readonly node: JoiningNode;
+  /** The names or addresses of the nodes that are configured to be members together with this one. */
+  readonly listed: readonly string[];
+  /** Whether it may still wait for listed nodes that have not asked to join. */
+  readonly awaitsListed: boolean;
+  /** Candidates with the same value share a file system. */
+  readonly volumeId: string;
+  /** The `getRoomRatio` that did not suffice, if an earlier join has filled its volume. */
+  readonly failedRatio?: number | undefined;
+}
+
+/** `full` and `unproven` follow a rollback: the volume is still full, or has hardly more room than it had then. */
+export type JoinDecision =
+  | { readonly kind: 'admitted'; readonly roomRatio: number }
+  | { readonly kind: 'too-small'; readonly neededBytes: number; readonly roomBytes: number }
+  | { readonly kind: 'awaiting' | 'silent' | 'full' | 'unproven' | 'listed-with-refused' };
+
+type Volumes = ReadonlyMap<NodeId, MemberVolume>;
+
+/** By this factor a volume needs more room, or a smaller share, than when it filled. */
+const RETRY_MARGIN = 1.2;
+const MAX_NAMES = 3;
+
+/**
+ * @param candidates - Not replacements, which restore redundancy and so never wait.
+ * @param volumes - Of the members and the candidates that have reported.
+ */
+export function* decideJoins(
+  layout: Layout,
+  candidates: readonly JoinCandidate[],
+  volumes: Volumes,
+): Steps<Map<NodeId, JoinDecision>> {
+  const decisions = new Map<NodeId, JoinDecision>();
+  const missing = findMissing(layout, candidates);
+  for (const { node, listed, awaitsListed } of candidates) {
+    if (!volumes.has(node.nodeId)) decisions.set(node.nodeId, { kind: 'silent' });
+    else if (awaitsListed && listed.some((name) => missing.has(name))) decisions.set(node.nodeId, { kind: 'awaiting' });
+  }
+  // Without the refused candidates, the others have larger shares and must be checked again.
+  for (;;) {
+    const remaining = refuseListedTogether(candidates, decisions);
+    if (remaining.length === 0) return decisions;
+    const nodes = remaining.map(({ node }) => node);
+    const checked = checkJoins(yield* previewJoins(layout, nodes), remaining, volumes);
+    const refused = [...checked].filter(([, { kind }]) => kind !== 'admitted');
+    for (const [nodeId, decision] of refused.length > 0 ? refused : checked) decisions.set(nodeId, decision);
+    if (refused.length === 0) return decisions;
+  }
+}
+
+/** Returns the listed nodes that are neither members nor candidates. */
+function findMissing({ members }: Layout, candidates: readonly JoinCandidate[]): ReadonlySet<string> {
+  const present = new Set([...members, ...candidates.map(({ node }) => node)].flatMap(listNames));
+  return new Set(candidates.flatMap(({ listed }) => listed)).difference(present);
+}
+
+/** Adds to `decisions`, which so far only hold back, and returns the candidates that are left. */
+function refuseListedTogether(
+  candidates: readonly JoinCandidate[],
+  decisions: Map<NodeId, JoinDecision>,
+): readonly JoinCandidate[] {
+  for (;;) {
+    const held = candidates.filter(({ node }) => decisions.has(node.nodeId));
+    const remaining = candidates.filter(({ node }) => !decisions.has(node.nodeId));
+    const heldNames = new Set(held.flatMap(({ node }) => listNames(node)));
+    const linked = remaining.filter(({ listed }) => listed.some((name) => heldNames.has(name)));
+    if (linked.length === 0) return remaining;
+    for (const { node } of linked) decisions.set(node.nodeId, { kind: 'listed-with-refused' });
+  }
+}
+
+/** Decides for the candidates that join in this transitional layout, and have reported their volumes. */
+export function checkJoins(
+  moving: Layout,
+  candidates: readonly JoinCandidate[],
+  volumes: Volumes,
+): Map<NodeId, JoinDecision> {
+  const shares = estimateJoinBytes(moving, volumes);
+  const joining = candidates.filter(({ node }) => shares.has(node.nodeId));
+  const decisions = new Map<NodeId, JoinDecision>();
+  for (const group of Map.groupBy(joining, ({ volumeId }) => volumeId).values()) {
+    const sum = (getBytes: (nodeId: NodeId) => number | undefined): number =>
+      group.reduce((total, { node }) => total + (getBytes(node.nodeId) ?? 0), 0);
+    const neededBytes = sum((nodeId) => shares.get(nodeId));
+    // What a node has kept from an earlier membership is reused or deleted.
+    const keptBytes = sum((nodeId) => volumes.get(nodeId)?.bodyBytes);
+    for (const { node, failedRatio } of group) {
+      const volume = volumes.get(node.nodeId);
+      if (volume === undefined) continue;
+      const roomBytes = Math.max(0, volume.freeBytes + keptBytes - getUnusableBytes(volume));
+      const roomRatio = getRoomRatio(roomBytes, neededBytes);
+      const decide = (): JoinDecision => {
+        if (volume.totalBytes > 0 && roomRatio < 1) return { kind: 'too-small', neededBytes, roomBytes };
+        if (failedRatio !== undefined && isVolumeFull(volume)) return { kind: 'full' };
+        return roomRatio < RETRY_MARGIN * (failedRatio ?? 0) ? { kind: 'unproven' } : { kind: 'admitted', roomRatio };
+      };
+      decisions.set(node.nodeId, decide());
+    }
+  }
+  return decisions;
+}
+
+/** Returns the bytes that each joining node of a transitional layout will store. */
+export function estimateJoinBytes(moving: Layout, volumes: Volumes): ReadonlyMap<NodeId, number> {
+  const [before, after] = [sumShares(moving, 'old'), sumShares(moving, 'new')];
+  const holders = [...volumes].filter(([nodeId]) => before.has(nodeId));
+  const replicaBytes = estimateReplicaBytes(moving, new Map(holders.map(([id, it]) => [id, estimateAfterCleanup(it)])));
+  const joining = moving.members.filter(({ state }) => state === 'joining');
+  return new Map(joining.map(({ nodeId }) => [nodeId, Math.round((after.get(nodeId) ?? 0) * replicaBytes)]));
+}
+
+/** Returns how many times a node's share of the data fits into its room. */
+export function getRoomRatio(roomBytes: number, neededBytes: number): number {
+  return roomBytes / Math.max(1, neededBytes);
+}
+
+/**
+ * Explains to the operator why nodes do not join and what to do. Returns null if all are admitted.
+ *
+ * @param waitMs - How long a candidate waits for listed nodes.
+ */
+export function describeHeldJoins(
+  layout: Layout,
+  candidates: readonly JoinCandidate[],
+  decisions: ReadonlyMap<NodeId, JoinDecision>,
+  waitMs: number,
+): string | null {
+  const held = candidates.flatMap(({ node: { nodeId, name } }) => {
+    const decision = decisions.get(nodeId);
+    return decision === undefined || decision.kind === 'admitted' ? [] : [{ ...decision, name }];
+  });
+  const count = held.length;
+  if (count === 0) return null;
+  const subject = count === 1 ? '1 node has not joined' : `${count} nodes have not joined`;
+  const refusals = held.flatMap((decision) => describeRefusal(decision) ?? []).sort();
+  const missing = formatList([...findMissing(layout, candidates)], ', ');
+  if (refusals.length === 0)
+    return (
+      `${subject}: waiting for ${missing}, so that the data moves only once. ` +
+      `Start all listed nodes. After ${formatDuration(waitMs / 1000)}, the others join without them if the data fits.`
+    );
+  const has = (kind: JoinDecision['kind']): boolean => held.some((decision) => decision.kind === kind);
+  const canWeight = has('too-small') && !layout.isWeightedBySize && layout.members.length + count > layout.replicas;
+  const advice = [
+    ...(missing === '' ? [] : [`Start the other listed nodes: ${missing}.`]),
+    has('too-small') || has('full') || has('unproven')
+      ? 'Free or expand these volumes, add more drives, or delete objects; the join then starts by itself.'
+      : 'Check the network and the logs.',
+    ...(canWeight ? ['A smaller drive needs a smaller weight: see "dht topology weights --auto --dry-run".'] : []),
+    ...(has('unproven') ? ['To try again without more room, restart the node that filled.'] : []),
+  ];
+  return `${subject}: ${formatList(refusals, '; ')}. The cluster continues as it is. ${advice.join(' ')}`;
+}
+
+function describeRefusal(decision: JoinDecision & { readonly name: string }): string | null {
+  const { name } = decision;
+  if (decision.kind === 'too-small')
+    return `${name} would store ${formatBytes(decision.neededBytes)} but has room for ${formatBytes(decision.roomBytes)}`;
+  if (decision.kind === 'full') return `${name} filled during its join, which was rolled back, and is still full`;
+  if (decision.kind === 'unproven') return `${name} filled during its join, which was rolled back`;
+  return decision.kind === 'silent' ? `${name} does not report its free space` : null;
+}
+
+function formatList(items: readonly string[], separator: string): string {
+  const more = items.length > MAX_NAMES ? ` and ${items.length - MAX_NAMES} more` : '';
+  return items.slice(0, MAX_NAMES).join(separator) + more;
+}
+
+function listNames({ name, advertise }: JoiningNode): string[] {
+  return [name, advertise];
+}
