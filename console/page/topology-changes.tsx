@@ -149,7 +149,13 @@ export function ChangeCode({ ring, onClose }: { readonly ring: RingView; readonl
       {preview?.outcome === 'unchanged' && <p>This is the current setting.</p>}
       {preview?.outcome === 'previewed' && (
         <>
-          {preview.conversion && <ConversionSummary conversion={preview.conversion} usable={preview.usableCapacity} />}
+          {preview.conversion && (
+            <ConversionSummary
+              conversion={preview.conversion}
+              usable={preview.usableCapacity}
+              previous={preview.previousCapacity}
+            />
+          )}
           <ImpactSummary preview={preview} />
           {preview.refusal === null && (
             <ActionForm key={code} action={convert} label="Convert" isDanger>
@@ -170,13 +176,16 @@ export function ChangeCode({ ring, onClose }: { readonly ring: RingView; readonl
 function ConversionSummary({
   conversion,
   usable,
+  previous,
 }: {
   readonly conversion: ConversionJson;
   readonly usable: TopologyChangeJson['usableCapacity'];
+  readonly previous: TopologyChangeJson['previousCapacity'];
 }): JSX.Element {
   const fullest = conversion.nodes.toSorted((a, b) => b.peakBytes / b.totalBytes - a.peakBytes / a.totalBytes);
   const rows = [
     ['Usable capacity', usable === null ? 'unknown' : formatBytes(usable.totalBytes)],
+    ...(previous ? [['Before the conversion', formatBytes(previous.totalBytes)]] : []),
     ['Losses survived', `${conversion.toleratedLosses}${formatRecoveryNote(conversion)}`],
     ['Nodes that can be down', String(conversion.toleratedOutages)],
     ['Data to rewrite', `about ${formatBytes(conversion.bytesToRewrite)}`],

@@ -4,6 +4,7 @@ import type { Log } from '../common/ports/log.ts';
 import type { RequiredParity } from '../compat/minio/server/storage-class.ts';
 import type { ExternalKeyId } from '../model/encryption/object-cipher.ts';
 import type { NodeDeps } from '../node/lifecycle/node-options.ts';
+import { quoteDryRun } from '../node/status/capacity/code-capacity.ts';
 import { formatConversion } from '../node/status/previews/code-offer.ts';
 import type { NodeSettings } from '../config/settings.ts';
 
@@ -73,7 +74,7 @@ function describeParity({ variable, shards, code }: RequiredParity, actual: numb
   const command = code === undefined ? 'dht topology code' : formatConversion(code, actual);
   return (
     `${variable} is EC:${shards}, but the cluster has a parity of ${actual}. The variable applies ` +
-    `only to a new cluster. Start all hosts without it, and once their drives have joined, run "${command}". ` +
+    `only to a new cluster. Start all hosts without it, and once their drives have joined, run ${quoteDryRun(command)}. ` +
     'Afterward it may be set again'
   );
 }

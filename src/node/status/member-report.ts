@@ -52,7 +52,10 @@ export function assessRemoval(
   if (others.length === 0) return reject('this is the last member and holds the only replica of all data');
   if (layout.phase === 'moving') return reject('a rebalance is in progress');
   if (others.length < layout.replicas && (layout.code?.dataShards ?? 1) > 1)
-    return reject(`the code needs ${layout.replicas} nodes. Add a node, or narrow it with "dht topology code"`);
+    return reject(
+      `the code needs ${layout.replicas} nodes. Add a node, or narrow it with "dht topology code", ` +
+        'whose --dry-run compares the usable capacity',
+    );
   if (underReplicatedObjects > 0) return reject(`${underReplicatedObjects} objects are under-replicated`);
   const isOtherNodeUp = (nodeId: NodeId): boolean => nodeId !== self && isUp(nodeId);
   const downNames = others.filter((member) => !isUp(member.nodeId)).map((member) => member.name);

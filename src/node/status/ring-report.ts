@@ -3,6 +3,7 @@
  * health summary.
  */
 import { formatDuration } from '../../common/domain/formatting/duration-text.ts';
+import type { ErasureCode } from '../../common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import type { MemberDrive } from '../../common/domain/drives/member-drive.ts';
@@ -24,6 +25,7 @@ import { countLostItems } from './objects/lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
 import { withClusterCount } from './health/repair-report.ts';
+import { describeCodeOffer } from './previews/code-offer.ts';
 import { NO_TOLERANCE, type Tolerance } from './health/tolerance.ts';
 import { computeUsableCapacity, listBalanceWarnings, listWeightWarnings } from './capacity/usable-capacity.ts';
 
@@ -39,6 +41,8 @@ export interface RingReportInput extends HealthInput {
   readonly storageProblem: string | null;
   /** About this node's own configuration. */
   readonly localWarnings?: readonly string[];
+  /** @see NodeOptions.plannedCode */
+  readonly plannedCode?: ErasureCode | undefined;
   readonly moves: RingView['moves'];
   readonly repair: RepairView;
 }
@@ -101,13 +105,15 @@ export function buildRingReport(input: RingReportInput): RingView {
 function listWarnings(input: RingReportInput, layout: Layout, names: DriveNames, isCoded: boolean): string[] {
   const { self, reports, fork, overload, storageProblem, expectsPeers } = input;
   const member = layout.members.find(({ nodeId }) => nodeId === self);
+  const offer = input.plannedCode === undefined ? null : describeCodeOffer(layout, input.plannedCode, reports);
   return [
     ...[...reports.values()]
       .flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings))
       .filter((warning) => !isOutageWarning(warning)),
     ...listClockWarnings(layout, reports),
     ...(isStandalone({ layout, expectsPeers }) ? [] : listReplicationWarnings(layout, isCoded, input.listedDrives)),
-    ...listFailureDomainWarnings(layout),
+    ...listFailureDomainWarnings(layout, reports),
+    ...(offer === null ? [] : [offer]),
     ...listWeightWarnings(layout, reports, input.drives),
     ...listBalanceWarnings(layout),
     ...listDeliveryWarnings([...reports.values()]),

@@ -45,7 +45,8 @@ test('a grown server reports its single copy, and then offers the code of its dr
     expect(getStatus(old).safety).toContain('Degraded: Each object has only one replica');
     expect(JSON.stringify(getStatus(old))).not.toMatch(/Add (\d|a|two) node/);
     await run.settle(urls);
-    expect(getStatus(old).warnings.join()).toContain('"dht topology code 3+2"');
+    await old.nodes[0]?.refreshReports();
+    expect(getStatus(old).warnings.join()).toMatch(/"dht topology code 3\+2" \(this raises the usable capacity from/);
   }));
 
 test('empty hosts wait for the server with the data, even if it is listed last', () =>

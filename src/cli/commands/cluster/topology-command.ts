@@ -220,11 +220,16 @@ function formatResult(result: TopologyChangeJson): string[] {
     ...formatTable([['NODE', 'WEIGHT', 'STORES'], ...rows]),
     '',
     `Replication factor: ${result.replicationFactor}.`,
-    ...formatUsableCapacity(result.usableCapacity),
+    ...formatCapacityChange(result),
     ...(result.ranges === 0
       ? ['No data is copied.', ...result.risks]
       : formatMovement(isApplied ? 'The rebalance will' : 'The rebalance would', result)),
   ];
+}
+
+function formatCapacityChange({ usableCapacity, previousCapacity }: TopologyChangeJson): string[] {
+  const before = previousCapacity ? [`Before the change: ${formatBytes(previousCapacity.totalBytes)}.`] : [];
+  return formatUsableCapacity(usableCapacity).map((line) => [line, ...before].join(' '));
 }
 
 function formatVolumes({ nodes }: ConversionJson): string[] {
@@ -242,7 +247,7 @@ function formatConversion(conversion: ConversionJson, result: TopologyChangeJson
       : `Erasure code: ${code}, which stores ${Number(overhead.toFixed(2))} bytes per byte.`,
     `Losses survived: ${toleratedLosses}${formatRecoveryNote(conversion)}. ` +
       `Nodes that can be down: ${toleratedOutages}.`,
-    ...formatUsableCapacity(result.usableCapacity),
+    ...formatCapacityChange(result),
     `To copy: ${formatBytes(result.bytes)}. To rewrite: ${formatBytes(bytesToRewrite)}. ` +
       `Estimated duration: ${Math.ceil(result.seconds)} s.`,
     ...result.risks,

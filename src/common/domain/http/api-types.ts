@@ -1089,6 +1089,7 @@ export const topologyChangeSchema = previewSchema.omit({ name: true, command: tr
   replicationFactor: int,
   members: z.array(z.object({ name: string, weight: number, heldShare: number })),
   usableCapacity,
+  previousCapacity: usableCapacity.optional().describe('The usable capacity before the change.'),
   needsConfirmation: boolean.optional().describe('In a dry run, whether the change needs `acceptFewerReplicas`.'),
   conversion: conversionSchema.optional().describe('Present for a change of the code, if every member has reported.'),
 });

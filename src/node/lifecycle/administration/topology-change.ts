@@ -12,7 +12,7 @@ import type { Layout } from '../../../common/domain/cluster/layout.ts';
 import { runInSlices } from '../../../common/pacing/time-slice.ts';
 import type { ChangePreviewInput } from '../../status/previews/change-preview.ts';
 import type { TopologyRequest } from '../../status/node-service.ts';
-import { planUpdate, previewUpdate } from '../../status/previews/topology-preview.ts';
+import { estimateCapacity, planUpdate, previewUpdate } from '../../status/previews/topology-preview.ts';
 import { type LayoutChangeDeps, requestLayoutChange } from './request-layout-change.ts';
 
 /** The timeout allows for another voter to take over from the leader. */
@@ -31,7 +31,11 @@ export async function changeTopology(
   const { clock } = deps.sleeper;
   const updated = await runInSlices(clock, applyUpdateInSteps(layout, update));
   const planned = await runInSlices(clock, previewUpdate(update, updated, input));
-  const preview = { ...planned, risks: [...planned.risks, ...listWeightingRisks(layout, update)] };
+  const preview = {
+    ...planned,
+    risks: [...planned.risks, ...listWeightingRisks(layout, update)],
+    previousCapacity: estimateCapacity(layout, input),
+  };
   if (updated === null) return { ...preview, outcome: 'unchanged', epoch: layout.epoch };
   const loss = describeLossOfRedundancy(layout, update);
   if (request.dryRun === true)

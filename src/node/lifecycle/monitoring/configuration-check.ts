@@ -16,6 +16,7 @@ import type { Layout } from '../../../common/domain/cluster/layout.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
+import { quoteDryRun } from '../../status/capacity/code-capacity.ts';
 import { describeConflict, type ClusterConflict } from '../../status/health/cluster-conflict.ts';
 import { describeCodeOffer } from '../../status/previews/code-offer.ts';
 import type { NodeOptions } from '../node-options.ts';
@@ -114,7 +115,12 @@ export class ConfigurationCheck {
 
   /** Logs the problems that have appeared since the previous call. */
   logNewProblems(): void {
-    const problems = [...this.#findProblems(), ...this.#findPlacementProblems(), ...this.#findConflict()];
+    const problems = [
+      ...this.#findProblems(),
+      ...this.#findCodeOffer(),
+      ...this.#findPlacementProblems(),
+      ...this.#findConflict(),
+    ];
     for (const { level, message, ...fields } of problems)
       if (!this.#loggedDetails.includes(fields.detail)) this.#deps.log[level](message, fields);
     this.#loggedDetails = problems.map(({ detail }) => detail);
@@ -174,9 +180,10 @@ export class ConfigurationCheck {
       const detail = `${this.#name} ${addressProblem}`;
       problems.push({ level: 'error', message: 'Cannot reconnect at the new address', detail });
     }
-    return [...problems, ...this.#findSettingProblems(), ...this.#findCodeOffer()];
+    return [...problems, ...this.#findSettingProblems()];
   }
 
+  /** For the log only, because the cluster status adds the usable capacity. */
   #findCodeOffer(): readonly Problem[] {
     const { getLayout, plannedCode } = this.#deps;
     const layout = getLayout();
@@ -232,7 +239,7 @@ export class ConfigurationCheck {
     const detail =
       `${this.#name} was started with --${wanted.name} ${wanted.value}, but the cluster uses ${current}. ` +
       `The setting applies only at bootstrap; remove it or use --${actual.name} ${actual.value}. ` +
-      `To change the cluster instead, run "dht topology ${command}".`;
+      `To change the cluster instead, run ${quoteDryRun(`dht topology ${command}`)}.`;
     return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
   }
 
@@ -242,7 +249,7 @@ export class ConfigurationCheck {
     if (weight === undefined || actual === undefined || weight === actual) return [];
     const detail =
       `${this.#name} was started with --weight ${weight}, but its weight is ${actual}. The setting applies only ` +
-      `when a node joins; update it, or run "dht topology weights ${this.#name}=${weight}".`;
+      `when a node joins; update it, or run ${quoteDryRun(`dht topology weights ${this.#name}=${weight}`)}.`;
     return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
   }
 }

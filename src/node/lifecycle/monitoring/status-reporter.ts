@@ -150,6 +150,7 @@ export class StatusReporter {
       fork: this.#components.member.membership.fork,
       overload: this.#components.member.driver.current()?.overload ?? NO_OVERLOAD,
       localWarnings: [...configuration.listWarnings(), ...this.platformWarnings],
+      plannedCode: this.#node.options.plannedCode,
       storageProblem: detail === 'ok' ? null : detail,
       moves: {
         ranges: catchUp?.rangesLeft ?? 0,

@@ -14,6 +14,7 @@ import type { MemberDrive } from '../../../common/domain/drives/member-drive.ts'
 import { SYSTEM_POSITION } from '../../../common/domain/registers/partition.ts';
 import { isAtLeast } from '../../../common/domain/drives/space-level.ts';
 import type { MemberReport } from '../../../rpc/protocol/message.ts';
+import { quoteConversion } from '../capacity/code-capacity.ts';
 import { adviseOnJoin, adviseOnReplacement, adviseOnStoppedDrives, formatSetting } from './advice.ts';
 import { describeConflict, type ClusterConflict } from './cluster-conflict.ts';
 import { checkDependencies } from './dependency-health.ts';
@@ -80,6 +81,7 @@ interface Cluster extends HealthInput {
 
 /** A rebalance is stuck if no member has received any data for this long. */
 export const REBALANCE_STUCK_MS = 120_000;
+const ADVISED_COPIES = 3;
 const STATUS_LABELS = { degraded: 'Degraded', unavailable: 'Unavailable' } as const;
 const HEALTHY_SUMMARIES = {
   copies: {
@@ -611,10 +613,8 @@ function checkReplicaCount(cluster: Cluster): HealthCause | null {
     (cluster.listedDrives ?? 0) >= layout.replicas
       ? 'Wait for the other drives in the arguments to join. If they do not, start their hosts and see the warnings.'
       : `Add ${missing} ${missing === 1 ? 'node' : 'nodes'}.`;
-  const withEnoughNodes =
-    replicas < layout.replicas
-      ? 'Wait for the rebalance.'
-      : 'Raise the replication factor with "dht topology replicas".';
+  const withEnoughNodes = (): string =>
+    replicas < layout.replicas ? 'Wait for the rebalance.' : adviseOnMoreCopies(cluster);
   return {
     code: 'too-few-replicas',
     health: 'degraded',
@@ -623,8 +623,14 @@ function checkReplicaCount(cluster: Cluster): HealthCause | null {
       replicas === 1
         ? 'Each object has only one replica. A single disk failure can lose data.'
         : `Each object has only ${replicas} of ${layout.replicas} replicas.`,
-    nextStep: missing === 0 ? withEnoughNodes : withTooFewNodes + alternative,
+    nextStep: missing === 0 ? withEnoughNodes() : withTooFewNodes + alternative,
   };
+}
+
+function adviseOnMoreCopies({ layout, reports }: Cluster): string {
+  const copies = Math.min(ADVISED_COPIES, layout.members.length);
+  const code = { dataShards: 1, parityShards: copies - 1 };
+  return `Raise the replication factor with ${quoteConversion(`dht topology replicas ${copies}`, layout, code, reports)}.`;
 }
 
 /** Returns a `degraded` cause if any member's report is affected. */

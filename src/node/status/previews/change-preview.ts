@@ -152,7 +152,10 @@ function validateRemove(leavingMember: LayoutMember, input: ChangePreviewInput):
   const others = layout.members.filter(({ nodeId }) => nodeId !== leavingMember.nodeId);
   if (layout.phase === 'moving') return 'A rebalance is in progress. Wait for it to finish.';
   if (others.length < layout.replicas && (layout.code?.dataShards ?? 1) > 1)
-    return `The code needs ${layout.replicas} nodes. Add a node first, or narrow the code with "dht topology code".`;
+    return (
+      `The code needs ${layout.replicas} nodes. Add a node first, or narrow the code with "dht topology code", ` +
+      'whose --dry-run compares the usable capacity.'
+    );
   if (others.length < layout.replicas)
     return (
       `Only ${others.length} ${others.length === 1 ? 'node' : 'nodes'} would remain, but the replication factor ` +

@@ -9,24 +9,25 @@ import {
   type ErasureCode,
 } from '../../../common/domain/bodies/erasure-code.ts';
 import type { Layout } from '../../../common/domain/cluster/layout.ts';
+import { quoteConversion, type Volumes } from '../capacity/code-capacity.ts';
 
 /**
  * Returns null until the cluster can be converted, and if that would gain little.
  *
  * @param planned - One data shard means full copies.
  */
-export function describeCodeOffer(layout: Layout, planned: ErasureCode): string | null {
+export function describeCodeOffer(layout: Layout, planned: ErasureCode, volumes?: Volumes): string | null {
   const current = getLayoutCode(layout);
   if (layout.phase !== 'stable' || layout.members.length < getCodeWidth(planned) || !isBetter(layout, planned))
     return null;
   const setting = current.dataShards === 1 ? `--replicas ${layout.replicas}` : `--code ${formatCode(current)}`;
   const driveCounts = countDrivesPerHost(layout);
   const losesTolerance = toleratesHostOutage(current, driveCounts) && !toleratesHostOutage(planned, driveCounts);
+  const command = quoteConversion(formatConversion(planned, current.parityShards), layout, planned, volumes);
   return (
     `The cluster uses ${describeCode(current)}, but a new one on these drives would use ${describeCode(planned)}. ` +
     (losesTolerance ? 'The outage of one host could then fail requests. ' : '') +
-    `To convert it while it serves, run "${formatConversion(planned, current.parityShards)}". To keep it as it is, ` +
-    `set ${setting} on all hosts.`
+    `To convert it while it serves, run ${command}. To keep it as it is, set ${setting} on all hosts.`
   );
 }
 

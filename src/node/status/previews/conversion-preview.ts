@@ -3,8 +3,7 @@
  * assume that keys are uniformly distributed, and count each hard link in full.
  * Source: docs/internals/erasure-coding.md#recoding.
  */
-import { computeInitialRangesInSteps } from '../../../cluster/layout/layout-ranges.ts';
-import { applyUpdateInSteps, EMPTY_UPDATE } from '../../../cluster/layout/layout-update.ts';
+import { projectLayout } from '../capacity/code-capacity.ts';
 import { listShardDomainWarnings } from '../health/domain-warnings.ts';
 import { sumShares } from '../../../cluster/ring/shares.ts';
 import type { ConversionJson } from '../../../common/domain/http/api-types.ts';
@@ -106,11 +105,9 @@ function getReplicaBytes({ copiedBytes, fileBodies }: Omit<Contents, 'layout'>):
  * therefore has the larger of its two shares of the ring, and each body the lower of its two values of k.
  */
 function* planStep(current: Contents, from: Contents, code: ErasureCode, reports: Reports): Steps<ConversionStep> {
-  const coded = (yield* applyUpdateInSteps(from.layout, { ...EMPTY_UPDATE, code })) ?? from.layout;
-  const narrowed = (yield* applyUpdateInSteps(coded, { ...EMPTY_UPDATE, replicas: getCodeWidth(code) })) ?? coded;
   const recode = (choose: (dataShards: number) => number): Contents['fileBodies'] =>
     from.fileBodies.map(({ dataShards, bytes }) => ({ dataShards: choose(dataShards), bytes }));
-  const layout = { ...narrowed, ranges: yield* computeInitialRangesInSteps(narrowed.members, narrowed) };
+  const layout = yield* projectLayout(from.layout, code);
   const after = { ...from, layout, fileBodies: recode(() => code.dataShards) };
   const largest = recode((dataShards) => Math.min(dataShards, code.dataShards));
   const peaks = [from, after].map((each) => projectVolumes(current, { ...each, fileBodies: largest }, reports));

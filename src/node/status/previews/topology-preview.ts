@@ -197,15 +197,20 @@ function describeReplicationFactor(before: number, after: number): readonly stri
   ];
 }
 
+/** Returns the usable capacity of a layout on the present volumes. */
+export function estimateCapacity(layout: Layout, { capacity }: ChangePreviewInput): TopologyPreview['usableCapacity'] {
+  const volumes = new Map([...capacity].map(([id, volume]) => [id, { ...volume, storedBytes: volume.bodyBytes }]));
+  return computeUsableCapacity(layout, volumes);
+}
+
 function describeResult(
   result: Layout,
-  { capacity }: ChangePreviewInput,
+  input: ChangePreviewInput,
 ): Pick<TopologyPreview, 'replicationFactor' | 'members' | 'usableCapacity'> {
   const shares = sumShares(result, 'new');
-  const volumes = new Map([...capacity].map(([id, volume]) => [id, { ...volume, storedBytes: volume.bodyBytes }]));
   return {
     replicationFactor: result.replicas,
     members: result.members.map(({ nodeId, name, weight }) => ({ name, weight, heldShare: shares.get(nodeId) ?? 0 })),
-    usableCapacity: computeUsableCapacity(result, volumes),
+    usableCapacity: estimateCapacity(result, input),
   };
 }

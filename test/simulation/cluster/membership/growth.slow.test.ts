@@ -1,6 +1,6 @@
 /** Nodes join in one rebalance, and only if the data fits on them. Source: protocol L16. */
 import { describe, expect, jest, test } from '@jest/globals';
-import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
 import type { NodeOptions } from '../../../../src/node/lifecycle/node-options.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { generateText } from '../../../support/coded-scenario.ts';
@@ -42,8 +42,8 @@ class Growth extends Scenario {
   readonly #listed: readonly string[];
   #writeCount = 0;
 
-  constructor(listed: readonly string[], joinChecksSpace = true) {
-    const rules = { ...ALL_RULES, joinChecksSpace };
+  constructor(listed: readonly string[], disabled: Partial<Rules> = {}) {
+    const rules = { ...ALL_RULES, ...disabled };
     super(rules, TUNING, { tokensPerNode: 8, candidatesPerToken: 4 });
     this.rules = rules;
     this.#listed = listed;
@@ -120,7 +120,7 @@ class Growth extends Scenario {
 
 describe('one drive grows to three hosts, none of whose drives can hold all data', () => {
   test.each([true, false])('in one rebalance, although the hosts start apart (rule: %s)', async (isEnabled) => {
-    const growth = new Growth(THREE_HOSTS, isEnabled);
+    const growth = new Growth(THREE_HOSTS, { joinChecksSpace: isEnabled });
     await growth.check(async () => {
       const second = await growth.add('a:2', 1);
       await growth.sleep(7_000);
@@ -136,7 +136,7 @@ describe('one drive grows to three hosts, none of whose drives can hold all data
   });
 
   test('after an upgrade, if the previous release has filled the first new drive', async () => {
-    const growth = new Growth(THREE_HOSTS, false);
+    const growth = new Growth(THREE_HOSTS, { joinChecksSpace: false });
     await growth.check(async () => {
       const full = await growth.add('a:2', 1);
       await growth.sleep(3_000);

@@ -2,10 +2,12 @@ import { describe, expect, test } from '@jest/globals';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { applyUpdate, EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
 import { planSizeWeights } from '../../../../src/cluster/layout/weights.ts';
-import { parseCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
+import { getLayoutCode, parseCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { getVolumeWeight } from '../../../../src/common/domain/cluster/topology.ts';
+import { runToEnd } from '../../../../src/common/domain/steps.ts';
+import { projectLayout } from '../../../../src/node/status/capacity/code-capacity.ts';
 import { describeCodeOffer } from '../../../../src/node/status/previews/code-offer.ts';
 
 const toId = (i: number): NodeId => String(i).padStart(32, '0') as NodeId;
@@ -17,7 +19,7 @@ function createLayout(hosts: string, codeText = '', weight = 1): Layout {
     return { nodeId: toId(i), name, advertise: name, zone: '', machine, weight };
   });
   const code = parseCode(codeText);
-  const ring = { keyBits: 48, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1, ...(code && { code }) };
+  const ring = { keyBits: 48, replicas: 3, tokensPerNode: 16, candidatesPerToken: 8, ...(code && { code }) };
   return createInitialLayout({ ...ring, clusterId: toId(0) as string as ClusterId, members });
 }
 
@@ -71,7 +73,7 @@ test.each([
   ['aabbcc', '3+3', 3, 3, undefined],
 ])('the drives %s with the code "%s" and a plan of %i+%i get the offer %s', (hosts, code, k, m, command) => {
   const offer = describeCodeOffer(createLayout(hosts, code), { dataShards: k, parityShards: m });
-  expect(offer?.split('"')[1]).toBe(command);
+  expect(offer?.split('"')[1]).toBe(command && `${command} --dry-run`);
 });
 
 test.each([
@@ -83,4 +85,21 @@ test.each([
 ])('the offer for the drives %s and %i+%i says that host outages are no longer tolerated: %s', (hosts, k, m, says) => {
   const offer = describeCodeOffer(createLayout(hosts), { dataShards: k, parityShards: m });
   expect(offer?.includes('outage of one host')).toBe(says);
+});
+
+test.each([
+  [[100, 100, 100, 100, 100, 100], /3\+3" \(this raises the usable capacity from 1\d\d\.\d GiB to 297\.0 GiB\)/],
+  [[190, 10, 100, 100, 100, 100], /3\+3" \(this lowers the usable capacity from 1\d\d\.\d GiB to 27\.0 GiB\)/],
+  [[100, 100, 100, 100, 100], /3\+3 --dry-run"/],
+])('the offer for drives of %j GiB gives the usable capacity before and after, if it is known', (sizes, expected) => {
+  const weights = sizes.map((weight, i) => ({ nodeId: toId(i), weight }));
+  const equal = createLayout('aabbcc', '', 100);
+  const layout = runToEnd(
+    projectLayout(applyUpdate(equal, { ...EMPTY_UPDATE, weights }) ?? equal, getLayoutCode(equal)),
+  );
+  const volumes = weights.map(({ nodeId, weight }) => {
+    const totalBytes = weight * 2 ** 30;
+    return [nodeId, { totalBytes, freeBytes: totalBytes, reserveBytes: 2 ** 30, storedBytes: 0 }] as const;
+  });
+  expect(describeCodeOffer(layout, { dataShards: 3, parityShards: 3 }, new Map(volumes))).toMatch(expected);
 });

@@ -74,6 +74,16 @@ const derive = (settings: NodeSettings, port: number, manifest = MANIFEST): Node
   deriveNodeSettings(settings, { directory: '/b', port, manifest, driveCount: 4, cacheMib: 256 });
 const blocked = (text: string): unknown => expect.stringContaining(text);
 
+test.each([
+  ['its own drives and the initial nodes', [7400, 7401], 2, ['localhost:7400', 'localhost:7401', 'localhost:7402']],
+  ['no seeds, unless they name it as an initial node', [7500, 7501], 2, ['localhost:7400', 'localhost:7402']],
+  ['no seeds beyond the initial nodes', [7400, 7401], 1, ['localhost:7400', 'localhost:7402']],
+])('a node lists %s', (_, ports, bootstrapExpect, expected) => {
+  const settings = { ...DEFAULT_SETTINGS, bootstrapExpect, join: ports.map((port) => ({ host: 'localhost', port })) };
+  const assignment = { directory: '/b', port: 7402, manifest: MANIFEST, driveCount: 2, cacheMib: 256 };
+  expect(deriveNodeSettings(settings, { ...assignment, runningPorts: [7400, 7402] }).listedNodes).toEqual(expected);
+});
+
 describe('planDrives', () => {
   const [b, c] = [used('/b', 7401), used('/c', 7402)];
 

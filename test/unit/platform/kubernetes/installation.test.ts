@@ -171,3 +171,9 @@ test('the best host tolerance of this cluster is expected until its entry is rem
     fixture.record = { ...fixture.record, hostTolerance: null };
     expect(await getExpectation()).toBe(0);
   }));
+
+test('lists the nodes of all pods, so that they join together', () =>
+  run(({ installation }) => {
+    expect(installation.listNodeNames(7400).join()).toBe('dht-0:7400,dht-1:7400,dht-2:7400,dht-3:7400,dht-4:7400');
+    return Promise.resolve();
+  }));

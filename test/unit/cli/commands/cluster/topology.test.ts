@@ -42,6 +42,14 @@ test('--auto applies to the members without an explicit weight', async () => {
   expect(String(adapters.requests[1]?.body)).toBe('{"weights":{"a:1":2.5,"b:1":"auto"},"dryRun":true}');
 });
 
+test('a dry run shows the usable capacity before and after', async () => {
+  const toCapacity = (totalBytes: number) => ({ totalBytes, freeBytes: 0, limitedBy: 'a:1' });
+  const capacities = { usableCapacity: toCapacity(1024), previousCapacity: toCapacity(4096) };
+  adapters.responses = [jsonResponse(200, { ...RESULT, ...capacities, outcome: 'previewed' })];
+  expect(await run('replicas', '5', '--dry-run')).toBe(EXIT.OK);
+  expect(adapters.stdout).toMatch(/Usable capacity: 1\.0 KiB.* Before the change: 4\.0 KiB/);
+});
+
 test.each([
   'replicas 0',
   'replicas 10',

@@ -351,7 +351,7 @@ test.each([
   ['6+2', 'aaabbbcc', 'dht topology code 4+2'],
   ['6+1', 'aaabbbc', 'dht topology code 3+2'],
   ['5+4', 'aaaaabbbb', 'dht topology code 4+4'],
-  ['4+4', 'aaaaaabb', 'dht topology code 2+2", which has less parity'],
+  ['4+4', 'aaaaaabb', 'which has less parity: run "dht topology code 2+2'],
   ['2+2', 'aaab', 'Add nodes elsewhere, or keep full copies'],
 ])('advises a cluster with %s on the machines %s: %s', (code, machines, advice) => {
   const { warnings } = getStatus(buildLayout(code, (index) => machines.charAt(index)));
