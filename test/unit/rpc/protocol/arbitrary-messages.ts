@@ -756,6 +756,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     samples: list(fc.record({ atMs: u64, usedBytes: u64, bodyBytes: u64 })),
     index: fc.record({ usedBytes: u64, budgetBytes: u64 }),
     reserveBytes: u64,
+    applicant: fc.record({ bootCount: u64, listed: list(address) }),
   }),
   report: fc.record({ kind: literal('report'), startsSync: fc.boolean() }),
   'report-reply': fc.record({ kind: literal('report-reply'), report }),
