@@ -37,22 +37,29 @@ export async function takeInventory(
   return inventory;
 }
 
-export function describeFiles(drive: SetDrive, path: string, meta: XlMeta, inventory: Inventory): KeyFiles {
-  const partFiles: string[] = [];
-  const dataDirectories: string[] = [];
-  let { allocatedBytes } = meta.status;
-  for (const [file, status] of inventory) {
-    (status.kind === 'file' ? partFiles : dataDirectories).push(fromByteString(file));
-    allocatedBytes += status.allocatedBytes;
+/** A scan needs only the size, so the digest is computed on demand. */
+export class DriveFiles implements KeyFiles {
+  readonly drive: string;
+  readonly partFiles: string[] = [];
+  readonly dataDirectories: string[] = [];
+  readonly metadataFile: string;
+  readonly allocatedBytes: number;
+  readonly #versions: XlMeta['versions'];
+
+  constructor(drive: SetDrive, path: string, meta: XlMeta, inventory: Inventory) {
+    this.drive = drive.root;
+    this.metadataFile = fromByteString(`${path}/${METADATA_FILE}`);
+    this.allocatedBytes = meta.status.allocatedBytes;
+    this.#versions = meta.versions;
+    for (const [file, { kind, allocatedBytes }] of inventory) {
+      (kind === 'file' ? this.partFiles : this.dataDirectories).push(fromByteString(file));
+      this.allocatedBytes += allocatedBytes;
+    }
   }
-  return {
-    drive: drive.root,
-    partFiles,
-    dataDirectories,
-    metadataFile: fromByteString(`${path}/${METADATA_FILE}`),
-    digest: computeJsonDigest([...meta.versions.values()].map(({ version }) => version.digest)),
-    allocatedBytes,
-  };
+
+  get digest(): string {
+    return computeJsonDigest([...this.#versions.values()].map(({ version }) => version.digest));
+  }
 }
 
 /**
@@ -87,7 +94,8 @@ export function locateShards(
     // Copying an object onto itself can lose the flag, and overwriting it can leave its former inline data behind.
     const range = copy.isInline || !hasDirectory ? findInlineShard(meta, copy, layout) : undefined;
     const [index, root] = [number - 1, drive.root];
-    if (range !== undefined) shards.push({ index, root, path: `${path}/${METADATA_FILE}`, inline: { ...range, meta } });
+    if (range !== undefined)
+      shards.push({ index, root, path: `${path}/${METADATA_FILE}`, inline: { offset: range.offset, meta } });
     else if (hasDirectory && (inventory === undefined || parts.every(hasPart)))
       shards.push({ index, root, path: directory, inline: null });
   }

@@ -7,7 +7,7 @@ import { catchDamage, createUnreadableKey, describeDamage, HEAL_ADVICE, IMPORT_A
 import { findListingError, isListed, listDirectory, METADATA_FILE, type Directory } from './directory-listing.ts';
 import { DIRECTORY_SUFFIX, findCandidates, hasMetadata, type KeyCandidate } from './directory-tree.ts';
 import type { MinioDeployment, SetDrive, ErasureSet } from './drive-formats.ts';
-import { describeFiles, locateShards, takeInventory, type Inventory } from './key-files.ts';
+import { DriveFiles, locateShards, takeInventory, type Inventory } from './key-files.ts';
 import {
   MinioDamageError,
   type KeyFiles,
@@ -110,7 +110,7 @@ async function loadKey(
     for (const [drive, meta] of copies) {
       const inventory = await takeInventory(deployment, drive, directory, meta);
       inventories?.set(drive, inventory);
-      files.push(describeFiles(drive, directory.path, meta, inventory));
+      files.push(new DriveFiles(drive, directory.path, meta, inventory));
     }
   const agreed = agreeOnVersions(sources);
   const versions = agreed.map((version) => presentVersion(deployment, version, directory, inventories));

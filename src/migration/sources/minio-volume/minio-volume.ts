@@ -35,7 +35,7 @@ export type MinioRemains = Pick<MinioVolume, 'drives' | 'walk' | 'readKey'>;
 export type MinioEnvironment = Readonly<Record<string, string | undefined>>;
 
 export interface WalkOptions {
-  /** Starts after this key. */
+  /** Starts after this key. The keys up to it are not read. */
   readonly after?: string;
   /** Skips the part files: `files` is empty, and missing data is noticed only by `read`. Digests are the same. */
   readonly isMetadataOnly?: boolean;
@@ -104,7 +104,7 @@ export interface MinioKey {
   readonly problem: VolumeProblem | null;
   /** Changes with any version or its metadata, tags or lock, but not with a restart, a scan or healed data. */
   readonly digest: string;
-  /** One entry for each drive whose xl.meta of this key has a valid checksum. */
+  /** One entry for each drive whose xl.meta of this key is valid. */
   readonly files: readonly KeyFiles[];
 }
 
@@ -134,7 +134,7 @@ export interface MinioVersion {
   readonly etag: string;
   /** In bytes. Of an encrypted or compressed version, the stored size. */
   readonly size: number;
-  /** Ascending, possibly with gaps. A single PUT has one part; only a multipart upload's ETag ends in "-COUNT". */
+  /** Ascending, possibly with gaps or repeats. A single PUT has one part; only a multipart ETag ends in "-COUNT". */
   readonly parts: readonly MinioPart[];
   /** User metadata and content headers, by lowercase name. Values are byte strings, as in an HTTP response. */
   readonly headers: Readonly<Record<string, string>>;

@@ -46,7 +46,13 @@ const HEADER_NAME =
   /^(?:x-amz-(?:meta|website)-[\w!#$%&'*+.^`|~-]*|content-(?:type|encoding|disposition|language)|cache-control)$/;
 const WITHHELD_HEADER = /^x-amz-meta-x-amz-unencrypted-content-(?:length|md5)$/;
 /** The flag and the size in bytes of each algorithm. */
-const CHECKSUMS = { sha256: [2, 32], sha1: [4, 20], crc32: [8, 4], crc32c: [16, 4], crc64nvme: [256, 8] } as const;
+const CHECKSUMS = Object.entries({
+  sha256: [2, 32],
+  sha1: [4, 20],
+  crc32: [8, 4],
+  crc32c: [16, 4],
+  crc64nvme: [256, 8],
+} as const);
 const [MULTIPART_FLAG, FULL_OBJECT_FLAG] = [64, 512];
 
 export const bytesSchema = z
@@ -116,20 +122,21 @@ function createAttributes(id: string, modifiedNs: bigint): VersionAttributes {
 function describeObject(id: string, object: VersionRecord): StoredVersion {
   const { MetaUsr: user, MetaSys: system, MTime: modifiedNs } = object;
   const parts = listParts(object);
-  const attributes = {
-    ...createAttributes(id, modifiedNs),
-    ...describeMetadata(user),
+  const attributes = Object.assign(createAttributes(id, modifiedNs), describeMetadata(user), {
     size: object.Size,
     parts,
     checksums: parseChecksums(system.get(`${INTERNAL}crc`) ?? ''),
     problem: findProblem(object),
-  };
+  });
   const { EcM: dataShards, EcBSize: blockBytes, EcDist: distribution, PartNums, PartSizes } = object;
   const dataDirectory = formatUuid(object.DDir);
   const geometry = `${dataDirectory} ${dataShards} ${blockBytes} ${distribution.join()}`;
   const signature = `${geometry} ${PartNums.join()} ${PartSizes.join()} ${modifiedNs} ${attributes.etag}`;
   const layout = { dataDirectory, dataShards, blockBytes, distribution, signature };
-  return createVersion(attributes, modifiedNs, isHidden(system), layout);
+  const version = createVersion(attributes, modifiedNs, isHidden(system), layout);
+  // MinIO lets a multipart upload name a part twice. Fingerprints of 0.5.0 take such a version for malformed.
+  const repeatsPart = PartNums.some((number, i) => number === PartNums[i - 1]);
+  return repeatsPart ? { ...version, digest: describeVersion(id, modifiedNs, null).digest } : version;
 }
 
 /** @throws MinioDamageError if the lock is malformed. */
@@ -153,7 +160,7 @@ function listParts({ PartNums: numbers, PartSizes: sizes, Size: total }: Version
   let offset = 0;
   const parts = numbers.map((number, i) => {
     const size = sizes[i] ?? -1;
-    if (number <= (numbers[i - 1] ?? 0) || number > MAX_PART_NUMBER || size < 0 || size > MAX_PART_BYTES)
+    if (number < (numbers[i - 1] ?? 1) || number > MAX_PART_NUMBER || size < 0 || size > MAX_PART_BYTES)
       throw createMalformedError();
     offset += size;
     return { number, offset: offset - size, size };
@@ -219,7 +226,7 @@ function parseChecksums(field: string): MinioVersion['checksums'] {
   if (field === '') return {};
   const bytes = Buffer.from(field, 'latin1');
   const [flags, start] = readVarint(bytes, 0);
-  const [name, [, size] = [0, 0]] = Object.entries(CHECKSUMS).find(([, [flag]]) => (flags & flag) !== 0) ?? [];
+  const [name, [, size] = [0, 0]] = CHECKSUMS.find(([, [flag]]) => (flags & flag) !== 0) ?? [];
   if (name === undefined || start + size > bytes.length) return {};
   const isComposite = (flags & (MULTIPART_FLAG | FULL_OBJECT_FLAG)) === MULTIPART_FLAG;
   const suffix = isComposite ? `-${readVarint(bytes, start + size)[0]}` : '';
@@ -228,6 +235,6 @@ function parseChecksums(field: string): MinioVersion['checksums'] {
 
 /** Neither flags nor a number of parts take more than two bytes. */
 function readVarint(bytes: Buffer, offset: number): readonly [value: number, end: number] {
-  const [low = 0, high = 0] = bytes.subarray(offset);
+  const [low = 0, high = 0] = [bytes[offset], bytes[offset + 1]];
   return low < 0x80 ? [low, offset + 1] : [(low & 0x7f) | (high << 7), offset + 2];
 }

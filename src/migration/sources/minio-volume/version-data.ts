@@ -13,8 +13,8 @@ export interface Shard {
   readonly root: string;
   /** The data directory, or the xl.meta. */
   readonly path: string;
-  /** The shard's range in the xl.meta, which is valid only while that is unchanged. */
-  readonly inline: (VersionRange & { readonly meta: Pick<XlMeta, 'status' | 'head'> }) | null;
+  /** The shard's offset in the xl.meta, which is valid only while that is unchanged. */
+  readonly inline: { readonly offset: number; readonly meta: Pick<XlMeta, 'status' | 'head'> } | null;
 }
 
 export interface VersionData {

@@ -26,11 +26,18 @@ export function lacksQuorum({ set, copies, absent }: SetCopies): boolean {
 
 /** Returns the versions, newest first. */
 export function agreeOnVersions(sources: readonly SetCopies[]): readonly AgreedVersion[] {
-  const agreed = sources.flatMap((source) => {
-    const ids = new Set(source.copies.values().flatMap(({ versions }) => versions.keys()));
-    return [...ids].flatMap((id) => agreeOnVersion(source, id) ?? []).map((version) => ({ version, source }));
-  });
-  const byId = Map.groupBy(agreed.sort(compareAge), ({ version }) => version.attributes.versionId);
+  const agreed: AgreedVersion[] = [];
+  for (const source of sources) {
+    const ids = new Set<string>();
+    for (const { versions } of source.copies.values()) for (const id of versions.keys()) ids.add(id);
+    for (const id of ids) {
+      const version = agreeOnVersion(source, id);
+      if (version !== null) agreed.push({ version, source });
+    }
+  }
+  agreed.sort(compareAge);
+  if (sources.length === 1) return agreed;
+  const byId = Map.groupBy(agreed, ({ version }) => version.attributes.versionId);
   return [...byId.values()].flatMap(([newest, ...others]) => (newest === undefined ? [] : mergeSets(newest, others)));
 }
 
@@ -43,14 +50,15 @@ function agreeOnVersion({ set, copies, absent }: SetCopies, id: string): StoredV
     if (version?.isHidden === false) votes.set(version, (votes.get(version) ?? 0) + 1);
     else if (version !== undefined || !drive.isHealing) denials++;
   }
-  const [candidate] = votes.keys();
+  const candidates = [...votes.keys()];
+  const [candidate] = candidates;
   // The remains of a failed write, or of a deletion that some drives missed.
   if (candidate === undefined || denials > size / 2) return null;
   const getQuorum = (version: StoredVersion): number => (set.size === 0 ? size / 2 : getReadQuorum(set, version));
-  const [winner, rival] = votes.keys().filter((version) => (votes.get(version) ?? 0) >= getQuorum(version));
+  const [winner, rival] = candidates.filter((version) => (votes.get(version) ?? 0) >= getQuorum(version));
   if (winner !== undefined && rival === undefined) return winner;
   // A problem that all copies have, such as an unknown format, says more than their disagreement.
-  const problem = votes.keys().every(({ layout }) => layout === null) ? candidate.attributes.problem : null;
+  const problem = candidates.every(({ layout }) => layout === null) ? candidate.attributes.problem : null;
   return markDamaged(candidate, problem ?? describeDamage('no quorum of its drives agrees about it'));
 }
 

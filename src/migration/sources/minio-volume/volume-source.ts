@@ -29,8 +29,7 @@ const OBJECT_LOCK = Buffer.from(
 const NO_ACLS = Buffer.from(
   '<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule></OwnershipControls>',
 );
-/** Source: [RFC 9110] "Field Names", "Field Values". */
-const FIELD_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
+/** Source: [RFC 9110] "Field Values". */
 const FIELD_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
 
 export interface ScannedBucket extends MinioBucket {
@@ -181,11 +180,9 @@ export class VolumeHistory implements source.KeyHistory {
       ...version.checksums,
       'x-amz-storage-class': version.storageClass,
     });
-    if (!headers.every(([name, value]) => FIELD_NAME.test(name) && FIELD_VALUE.test(value)))
-      throw new UnreadableVersionError('its metadata is not valid in HTTP headers');
     return {
       ...listed,
-      headers: new Map(headers),
+      headers: new Map(headers.map(([name, value]) => [name, toFieldValue(value)])),
       protection: { tags: tags.map(([name, value]) => [name, value]), retention, legalHold },
       countParts: () =>
         Promise.resolve(parts.length > 0 && parts.every(({ size }) => size <= MAX_PUT_BYTES) ? parts.length : null),
@@ -227,6 +224,11 @@ function checkHeaders(modifiedMs: number, object: source.SourceObject | null, cl
   } catch (error) {
     throw error instanceof S3Error || error instanceof ModelError ? new ImportError(error.message) : error;
   }
+}
+
+/** MinIO takes metadata from a query or a form too, with control characters. S3 returns those as in RFC 2047. */
+function toFieldValue(value: string): string {
+  return FIELD_VALUE.test(value) ? value : `=?UTF-8?B?${Buffer.from(value, 'latin1').toString('base64')}?=`;
 }
 
 function toRange({ size, parts }: MinioVersion, selector: source.DataSelector | undefined): VersionRange {

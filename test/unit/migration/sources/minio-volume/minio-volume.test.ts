@@ -17,6 +17,7 @@ import {
   type WalkOptions,
 } from '../../../../../src/migration/sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
+import { VolumeHistory } from '../../../../../src/migration/sources/minio-volume/volume-source.ts';
 import { NodeReadOnlyFiles } from '../../../../../src/platform/runtime/conversion/node-read-only-files.ts';
 import {
   encodeXlMeta,
@@ -360,6 +361,20 @@ describe('data', () => {
     builder.putObject('bkt', 'k', 'data', { isInline: false });
     for (const drive of FOUR.slice(1)) builder.files.entries.set(findPartFile(builder, drive), Buffer.alloc(33));
     expect((await readFirstVersion(builder)).problem?.reason).toContain('heal it in MinIO');
+  });
+
+  test('a part that an upload names twice is read twice', async () => {
+    const builder = createVolume();
+    const fields = { PartNums: [1, 1], PartSizes: [2, 2], Size: 4 };
+    builder.putObject('bkt', 'k', 'ab', { isInline: false, fields });
+    expect(await readBucket(builder)).toEqual({ k: ['abab'] });
+  });
+
+  test('metadata with a control character is imported as an encoded word', async () => {
+    const builder = createVolume();
+    builder.putObject('bkt', 'k', 'x', { metadata: { 'X-Amz-Meta-A': 'é\x01' } });
+    const [version] = new VolumeHistory('bkt', (await walk(builder))[0] as MinioKey, () => undefined).readOldestFirst();
+    expect((await version?.read())?.headers.get('x-amz-meta-a')).toBe('=?UTF-8?B?w6kB?=');
   });
 
   test('inline data that was replaced after the walk is not returned', async () => {
