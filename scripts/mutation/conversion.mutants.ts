@@ -14,7 +14,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['any digest accepts a list', 'digest === accepted', 'accepted !== null'],
     ['a partial scan vouches for all files', 'return contents.isPartial', 'return false'],
     ['the only copy is discarded', '!hasObjects(before) || hasObjects(after)', 'true'],
-    ['a deleted user stays in the copy', ' || state.fingerprint.identities !== fingerprint.identities', ''],
+    ['a deleted object stays in the copy', 'sums.get(name) === keys', 'true'],
   ]),
   ...createMutants(`${DIRECTORY}/run-evidence.ts`, CHANGES, [
     ['an accident on one drive is a run', 'traces.length > 1 ? 2 : 1', '1'],

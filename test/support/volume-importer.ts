@@ -1,15 +1,13 @@
 /** Runs the import of a conversion in this process, from a volume in memory to a gateway without identities. */
 import { Progress } from '../../src/migration/conversion/progress.ts';
 import type { UncarriedEntry } from '../../src/migration/conversion/uncarried-list.ts';
-import { importVolume, type VolumeImportOptions } from '../../src/migration/conversion/volume-import.ts';
+import { VolumeImport, type VolumeImportOptions } from '../../src/migration/conversion/volume-import.ts';
 import { scanVolume } from '../../src/migration/conversion/volume-scan.ts';
 import { Endpoint } from '../../src/migration/copy/endpoint.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/http/node-http-client.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import type { MinioVolumeBuilder } from './minio-volume-builder.ts';
 import { ROOT_KEY, type S3Gateway } from './s3-gateway.ts';
-
-const NO_IDENTITIES = { status: 200, headers: new Map(), body: Buffer.from('{"entries":[],"total":0,"offset":null}') };
 
 export async function importBuiltVolume(
   gateway: S3Gateway,
@@ -19,19 +17,18 @@ export async function importBuiltVolume(
   const clock = new NodeClock();
   const deps = { clock, http: new NodeHttpClient({ bytesMax: 2 ** 20 }) };
   const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], { bearer: `${ROOT_KEY.id}:${ROOT_KEY.secret}` });
-  const send = target.send.bind(target);
-  target.send = (method, message) =>
-    message.path.includes('iam') ? Promise.resolve(NO_IDENTITIES) : send(method, message);
   const volume = await builder.open();
   const scan = await scanVolume(volume, undefined, () => undefined, null);
   const result = { uncarried: [] as UncarriedEntry[], differences: [] as string[] };
-  await importVolume(
+  const volumeImport = new VolumeImport(
     {
-      ...{ clock, volume, target, progress: new Progress(clock), minioStoppedMs: 0 },
+      ...{ clock, volume, target, progress: new Progress(clock), minioStoppedMs: 0, isSingleNode: true },
       onDifference: (text) => void result.differences.push(text),
       onUncarried: (entry) => void result.uncarried.push(entry),
     },
     { scan, rootUser: '', deletesOthers: false, ...options },
   );
+  await volumeImport.importSettings();
+  await volumeImport.importObjects();
   return result;
 }

@@ -177,13 +177,14 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   copy: ['domain', 'operations', 'ports', 'access', 's3Client'],
   s3Source: ['domain', 'ports', 's3Client', 'copy'],
   minioFiles: ['domain', 'copy'],
-  iamImport: ['domain', 'operations', 'access', 'copy', 'identity', 'api', 'minio'],
+  iamImport: ['domain', 'operations', 'access', 'copy', 'documents', 'identity', 'api', 'minio'],
   volumeSource: ['domain', 'encoding', 'ports', 's3Client', 'copy', 'api', 'runtime', 'minio', 'iamImport'],
   conversion: [
     ...COMMON,
     's3Client',
     'storage',
     'copy',
+    'documents',
     'minioFiles',
     'lifecycle',
     'identity',
@@ -235,6 +236,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   'mime-types': ['commands', 'volumeSource'],
   'p-map': [
     'copy',
+    'iamImport',
     'volumeSource',
     'conversion',
     'bodies',

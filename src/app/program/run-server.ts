@@ -61,7 +61,7 @@ async function runPlan(plan: ServerPlan, createPlan: () => Promise<ServerPlan>, 
   await runPlan({ ...next, options: { ...next.options, isLiveAtOnce: true } }, createPlan, log);
 }
 
-/** Returns null after a wait for another server. */
+/** Returns null if the plan is stale. */
 async function prepareVolume(plan: ServerPlan, log: Log): Promise<ServerSetup | null> {
   const { serving, converting } = await prepareTakeover(plan, toSettings(plan), log);
   const setup = { ...plan, settings: serving };

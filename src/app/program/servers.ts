@@ -439,7 +439,7 @@ function createMinioAdminApi(context: AppContext, access: Authenticator, metrics
     },
   };
   return createLazyAdminApi({ clock, random, access, deriveArgon2Key, services }, metrics, async () =>
-    (await import('../../migration/iam/iam-import-route.ts')).implementIamImport(services),
+    (await import('../../migration/iam/iam-import-route.ts')).implementIamImport(services, context.options),
   );
 }
 

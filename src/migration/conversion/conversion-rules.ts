@@ -80,19 +80,14 @@ export function findClusterRefusal({ clusterId, phase, deletion }: ConversionSta
 }
 
 /**
- * Decides what to do with the copy that an earlier start has left. The import adds, replaces and deletes versions, but
- * never removes a bucket, setting or user, so only a change of objects can be applied to it.
+ * Decides what to do with the copy that an earlier start has left. Every start replaces its identities and settings,
+ * so only a change of objects makes a difference.
  */
-export function decideAttempt(
-  state: ConversionState | null,
-  fingerprint: Fingerprint,
-): 'start' | 'discard' | 'revise' | 'resume' {
-  if (state === null) return 'start';
+export function decideAttempt(state: ConversionState, fingerprint: Fingerprint): 'discard' | 'revise' | 'resume' {
   if (state.deletion !== null) return 'resume';
-  if (state.phase === 'discarding' || state.fingerprint.identities !== fingerprint.identities) return 'discard';
-  const changes = compareBuckets(state.fingerprint, fingerprint);
-  if (changes.some(({ kind }) => kind !== 'objects')) return 'discard';
-  return changes.length > 0 ? 'revise' : 'resume';
+  if (state.phase === 'discarding' || state.phase === 'checked' || !state.hasObjects) return 'discard';
+  const sums = new Map(fingerprint.buckets.map(({ name, keys }) => [name, keys]));
+  return state.fingerprint.buckets.every(({ name, keys }) => sums.get(name) === keys) ? 'resume' : 'revise';
 }
 
 /** Returns why a conversion that has deleted files must not continue, or null. It can never start again instead. */
@@ -108,7 +103,7 @@ export function findResumeRefusal(state: ConversionState, found: Fingerprint, ac
 }
 
 /** @param accepted - The value of DHT_MINIO_ACCEPT, which can stay set from an earlier list. */
-export function isListAccepted({ digest }: UncarriedSummary, accepted: string | null): boolean {
+export function isListAccepted({ digest }: Pick<UncarriedSummary, 'digest'>, accepted: string | null): boolean {
   return digest === accepted;
 }
 

@@ -39,7 +39,11 @@ const stateSchema = z.object({
   traces: z.array(z.string()).readonly(),
   /** Keeps the result of `getConvertedUntil` once `traces` no longer are those of the conversion. */
   convertedUntilMs: z.number().optional(),
-  /** Set if part of the copy was made from an earlier state of the volume. */
+  /** Unset until the copy of objects begins. Until then, each start may as well begin anew. */
+  hasObjects: z.boolean().default(true),
+  /** The digest that has let the copy begin. It still does after DHT_MINIO_ACCEPT has changed to a longer list. */
+  acceptedDigest: z.string().nullable().default(null),
+  /** Set if part of the copy was made from other objects than the volume has now. */
   isRevised: z.boolean(),
   /** Set if MinIO's files may hold data that is neither in dht nor in the list. */
   hasDiverged: z.boolean(),
@@ -95,6 +99,8 @@ export function createState(fields: Pick<ConversionState, 'phase'> & Partial<Con
     nodeIds: [],
     fingerprint: { identities: '', buckets: [] },
     traces: [],
+    hasObjects: true,
+    acceptedDigest: null,
     isRevised: false,
     hasDiverged: false,
     uncarried: null,

@@ -1,6 +1,6 @@
 /** Copies a MinIO volume into a new cluster on the same drives. Source: docs/internals/conversion.md. */
 import { posix } from 'node:path';
-import { assert } from '../../common/domain/errors/assert.ts';
+import { assert, assertDefined } from '../../common/domain/errors/assert.ts';
 import { formatBytes } from '../../common/domain/formatting/byte-text.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { DiskLock } from '../../common/ports/disk.ts';
@@ -11,9 +11,9 @@ import { isDirectoryLocked } from '../../platform/runtime/disk/directory-lock.ts
 import { listNodeDirectories } from '../../platform/runtime/disk/drive-files.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
 import { ImportAbortedError, isReportable } from '../copy/run.ts';
-import type { MinioVolume } from '../sources/minio-volume/minio-volume.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { findVersionProblem } from '../sources/minio-volume/volume-source.ts';
+import { OutdatedCopyError } from './bucket-reset.ts';
 import {
   decideAttempt,
   findEmptiedRefusal,
@@ -29,54 +29,48 @@ import { markSystemRemoval } from './deletion/system-removal.ts';
 import { computeHexDigest, isSameFingerprint } from './fingerprint.ts';
 import type { MinioHost } from './minio-host.ts';
 import { listNodes, prepareBinding, requireOwnNodes } from './own-cluster.ts';
-import { Demand } from './preflight/capacity-check.ts';
 import {
   checkDrives,
   checkSingleHost,
   checkSpace,
   checkSpacePlan,
   checkWholeVolume,
-  getInitialCode,
   measureDrives,
 } from './preflight/preflight.ts';
-import { SpacePlan } from './preflight/space-plan.ts';
+import { surveyVolume, type Survey as VolumeSurvey } from './preflight/survey.ts';
 import { withPrivateCluster } from './private-cluster.ts';
-import { DELETE_COMMAND } from './state-files.ts';
 import * as list from './uncarried-list.ts';
-import { importVolume, type VolumeImportOptions } from './volume-import.ts';
-import type { VolumeScan } from './volume-scan.ts';
+import { VolumeImport, type VolumeImportDeps } from './volume-import.ts';
 
 const MAX_LOGGED_ENTRIES = 100;
 const MAX_LOGGED_DIFFERENCES = 1_000;
 
-/** What is known before anything is written. */
-interface Survey extends VolumeScan {
-  readonly volume: MinioVolume;
+interface Survey extends VolumeSurvey {
   /** From before the scan. */
   readonly traces: readonly string[];
-  readonly demand: Demand;
-  /** Set if MinIO's files are to be deleted as they are converted. */
-  readonly plan: SpacePlan | null;
-  readonly total: { readonly versions: number; readonly bytes: number };
-  /** What cannot be carried, apart from objects and what the import finds. */
-  readonly findings: readonly list.UncarriedEntry[];
-  /** The volume does not name it, and its service accounts are carried only if this is right. */
-  readonly rootUser: string;
+  /** Whether an earlier start may have deleted any of MinIO's files. */
+  readonly hasDeleted: boolean;
 }
 
 /**
  * Resolves once the phase `converted` is durable on every drive.
  *
  * @param previous - The state that an earlier start has left.
+ * @param traces - Those of the stopped MinIO.
  * @throws DhtError DHT_ERR_MINIO_VOLUME, which says how to continue.
  */
-export async function convertVolume(host: MinioHost, previous: ConversionState | null): Promise<void> {
+export async function convertVolume(
+  host: MinioHost,
+  previous: ConversionState | null,
+  traces: readonly string[],
+): Promise<void> {
   const { setup, log } = host;
   const volume = await host.openVolume();
   checkSingleHost(setup);
   if (previous === null) checkWholeVolume(volume, setup.options.volumes.length);
   await checkDrives(setup, previous === null);
-  const survey = await surveyVolume(host, volume, previous);
+  const hasDeleted = previous !== null && previous.deletion !== null;
+  const survey = { ...(await surveyVolume(host, volume, previous)), traces, hasDeleted };
   if (previous === null) await requireSpace(host, survey);
   const lock = await lockDrives(host, previous);
   // If the lock's handle were garbage collected, an internal error would take the place of a refusal.
@@ -88,15 +82,13 @@ export async function convertVolume(host: MinioHost, previous: ConversionState |
 async function convertLocked(host: MinioHost, survey: Survey, previous: ConversionState | null): Promise<void> {
   let state = await prepareState(host, survey, previous);
   if (state.phase === 'copying') state = await copy(host, survey, state);
-  // The import cannot insert a healed version below a newer one, or delete a locked one. A new copy has neither.
-  if (state.isRevised && state.uncarried?.counts.rejected !== undefined)
-    state = await copy(host, survey, await discard(host, survey, state));
-  await requireAcceptance(host, state);
+  await requireAcceptance(host, state, state.uncarried);
   if (survey.plan !== null && state.deletion === null) {
     const deletion = { journal: [], isRemovingSystem: false };
-    state = await copy(host, survey, { ...state, phase: 'copying', isRevised: false, deletion });
-    await requireAcceptance(host, state);
+    state = await copy(host, survey, { ...state, phase: 'copying', hasObjects: true, isRevised: false, deletion });
+    await requireAcceptance(host, state, state.uncarried);
   }
+  if (await host.hasMinioRun(survey.traces)) rejectConversion('MinIO is using this volume. Stop it, and start again');
   await host.files.write({
     ...(survey.plan === null ? state : await decideSystemRemoval(host, state)),
     phase: 'converted',
@@ -118,47 +110,6 @@ async function decideSystemRemoval(host: MinioHost, state: ConversionState): Pro
     kept: formatBytes(state.minioBytes),
   });
   return markKept(state);
-}
-
-async function surveyVolume(host: MinioHost, volume: MinioVolume, previous: ConversionState | null): Promise<Survey> {
-  const { setup, progress, log } = host;
-  const traces = await host.readTraces();
-  const deletes = setup.settings.minioFiles === 'delete' && volume.format !== 'fs';
-  if (!deletes && setup.settings.minioFiles === 'delete')
-    log.warn("DHT_MINIO_FILES has no effect on MinIO's file system mode", {
-      advice: `run "${DELETE_COMMAND}" after the conversion`,
-    });
-  const plan = deletes ? new SpacePlan(getInitialCode(setup), await measureDrives(setup)) : null;
-  const demand = new Demand(getInitialCode(setup));
-  const total = { versions: 0, bytes: 0 };
-  for (const detail of volume.warnings) log.warn("MinIO's volume is incomplete", { detail });
-  progress.begin('scanning');
-  const scan = await host.scan(volume, previous, (entry) => {
-    const { versions } = entry;
-    plan?.addKey(entry);
-    const readable = versions.filter(({ problem }) => problem === null);
-    demand.addKey(readable.map(({ parts }) => parts.map(({ size }) => size)));
-    total.versions += versions.length;
-    for (const { size } of readable) total.bytes += size;
-    progress.add(versions.length, 0);
-  });
-  const { settings, problem } = await volume.readConfiguration(setup.environment, host.kmsKey);
-  const findings: list.UncarriedEntry[] = [
-    ...[...volume.problems, ...scan.identities.problems].map(({ name, ...rest }) => ({ ...rest, setting: name })),
-    ...scan.buckets.flatMap(({ name, problem }) => (problem ? { ...problem, bucket: name, setting: 'settings' } : [])),
-    ...(problem === null ? [] : [{ ...problem, setting: 'mc admin config' }]),
-  ];
-  for (const { name, restrictsAccess } of settings) {
-    const setting = `mc admin config ${name}`;
-    if (restrictsAccess)
-      findings.push({ kind: 'setting', setting, reason: 'it restricts access, and has no effect in dht' });
-    else log.warn('Differs from MinIO', { detail: `${setting}: stored settings have no effect in dht` });
-  }
-  const uploads = await volume.countIncompleteUploads();
-  if (uploads > 0)
-    log.warn('Differs from MinIO', { detail: `incomplete multipart uploads are not converted (${uploads})` });
-  const rootUser = (await host.deps.readRootUser()) ?? '';
-  return { ...scan, volume, traces, demand, plan, total, findings, rootUser };
 }
 
 /** Keeps a second server from converting, or discarding, at the same time. */
@@ -191,21 +142,22 @@ async function prepareState(
   survey: Survey,
   previous: ConversionState | null,
 ): Promise<ConversionState> {
-  const attempt = decideAttempt(previous, survey.fingerprint);
-  if (previous === null) return await beginCopy(host, survey);
+  const { fingerprint, plan } = survey;
+  if (previous === null) return await beginCopy(host, survey, { hasObjects: false });
   if (previous.deletion !== null) return await resumeDeletion(host, survey, previous);
-  const { clusterId, nodeIds } = previous;
-  const emptied = attempt === 'resume' ? null : findEmptiedRefusal(previous.fingerprint, survey.fingerprint);
+  const emptied = previous.hasObjects ? findEmptiedRefusal(previous.fingerprint, fingerprint) : null;
   if (emptied !== null) rejectConversion(emptied);
-  const hasList = previous.phase === 'blocked' || (previous.phase === 'checked' && survey.plan !== null);
-  const verdict = attempt === 'resume' && hasList ? await recheckList(host, survey, previous.uncarried) : 'unknown';
+  const hasList = previous.phase === 'blocked' || (previous.phase === 'checked' && plan !== null);
+  const mayHold = hasList && isSameFingerprint(previous.fingerprint, fingerprint);
+  const verdict = mayHold ? await recheckList(host, survey, previous.uncarried) : 'unknown';
   if (verdict === 'unchanged') return previous;
+  const attempt = decideAttempt(previous, fingerprint);
   // An unfinished copy may fill the drives, and could hide from the check what a new one cannot carry.
-  if (attempt === 'discard' || survey.plan !== null || previous.phase === 'checked')
-    return await discard(host, survey, previous);
-  if (attempt === 'revise') return await beginCopy(host, survey, { clusterId, nodeIds, isRevised: true });
+  if (attempt === 'discard' || plan !== null) return await discard(host, survey, previous);
   host.log.info('Resuming the conversion');
-  return await beginCopy(host, survey, { clusterId, nodeIds, isRevised: previous.isRevised || verdict === 'healed' });
+  const { clusterId, nodeIds, acceptedDigest } = previous;
+  const isRevised = previous.isRevised || attempt === 'revise' || verdict === 'healed';
+  return await beginCopy(host, survey, { clusterId, nodeIds, acceptedDigest, isRevised });
 }
 
 async function resumeDeletion(host: MinioHost, survey: Survey, previous: ConversionState): Promise<ConversionState> {
@@ -222,13 +174,18 @@ async function resumeDeletion(host: MinioHost, survey: Survey, previous: Convers
 function beginCopy(
   { files }: MinioHost,
   { fingerprint }: Survey,
-  earlier?: Pick<ConversionState, 'clusterId' | 'nodeIds' | 'isRevised'>,
+  fields: Partial<ConversionState>,
 ): Promise<ConversionState> {
-  return files.write(createState({ phase: 'copying', fingerprint, ...earlier }));
+  return files.write(createState({ phase: 'copying', fingerprint, ...fields }));
 }
 
 /** Deletes a copy that no client has used. MinIO's files must still hold everything that it has. */
-async function discard(host: MinioHost, survey: Survey, previous: ConversionState): Promise<ConversionState> {
+async function discard(
+  host: MinioHost,
+  survey: Survey,
+  previous: ConversionState,
+  reason = 'the earlier copy does not apply',
+): Promise<ConversionState> {
   const { files, log } = host;
   assert(previous.deletion === null, "a copy is never discarded once MinIO's files are deleted");
   let state = previous;
@@ -237,12 +194,12 @@ async function discard(host: MinioHost, survey: Survey, previous: ConversionStat
     await withPrivateCluster(host.setup, host, { prepare: async (...args) => void (state = await bind(...args)) });
   }
   await requireOwnNodes(files, state);
-  log.warn('Converting from the start', { detail: 'the earlier copy does not apply, and dht has not served yet' });
+  if (state.hasObjects) log.warn('Converting from the start', { detail: `${reason}, and dht has not served yet` });
   await files.write({ ...state, phase: 'discarding' });
   for (const directory of files.dataDirectories) await clearDirectory(directory, CONVERSION_FILE);
   survey.plan?.update(await measureDrives(host.setup));
   await requireSpace(host, survey);
-  return await beginCopy(host, survey);
+  return await beginCopy(host, survey, { hasObjects: false, acceptedDigest: state.acceptedDigest });
 }
 
 /** Reads only the damaged versions, because a heal of data does not change the fingerprint. */
@@ -270,56 +227,135 @@ function digestFindings({ findings, rootUser }: Pick<Survey, 'findings' | 'rootU
   return computeHexDigest([rootUser, findings.map(({ kind, bucket, setting }) => [kind, bucket, setting])]);
 }
 
-/** Returns the durable `checked` or `blocked` state, whose list may be empty. */
+/** Returns the durable `checked` or `blocked` state, whose list may be empty. Starts over if the copy is outdated. */
 async function copy(host: MinioHost, survey: Survey, initial: ConversionState): Promise<ConversionState> {
-  const { files, progress, log } = host;
-  const { plan } = survey;
-  const checksOnly = plan !== null && initial.deletion === null;
-  const writer = await list.UncarriedWriter.open(files.dataDirectories);
-  for (const entry of survey.findings) writer.add(entry);
-  progress.begin(checksOnly ? 'verifying' : 'copying', survey.total);
-  let bound = initial;
-  let deletion = null as KeyDeletion | null;
-  const bind = await prepareBinding(files, initial);
-  const prepare = async (clusterId: string, target: Endpoint): Promise<void> => {
-    bound = await bind(clusterId, target);
-    if (bound.deletion !== null) deletion = await openDeletion(host, survey, bound);
-  };
-  const write = (target: Endpoint): Promise<void> => {
-    const reclaim = deletion && { deletion, measure: plan && plan.measure.bind(plan) };
-    const options = { deletesOthers: initial.isRevised, checksOnly, ...(reclaim && { reclaim }) };
-    return runImport({ host, target, writer }, survey, options);
-  };
-  await withPrivateCluster(host.setup, host, { prepare, write }).catch(async (error: unknown) => {
-    // If a drive is full, the next start needs this space.
-    await deletion?.finish().catch(() => undefined);
-    if (!(error instanceof ImportAbortedError || isReportable(error))) throw error;
-    rejectConversion(`the copy failed, and the next start resumes it: ${error.message}`);
-  });
-  const state = (await deletion?.finish()) ?? bound;
-  if (deletion !== null)
-    log.info("Deleted MinIO's files", {
-      keys: deletion.freed.keys,
-      size: formatBytes(deletion.freed.bytes),
-      failure: deletion.failure,
-    });
-  progress.begin('checking');
-  const traces = await host.readTraces();
-  const after = await host.scan(await host.openVolume(), state, ({ versions }) => progress.add(versions.length, 0));
-  const refusal = deletion && findResumeRefusal(state, after.fingerprint, null);
-  if (refusal !== null) rejectConversion(refusal);
-  if (!isSameFingerprint(state.fingerprint, after.fingerprint)) {
-    await files.write({ ...state, isRevised: true });
-    rejectConversion(
-      `MinIO's data changed during the conversion (${listChanges(state.fingerprint, after.fingerprint)}). dht has ` +
-        'not served. To continue, stop MinIO and start dht again, which converts the changes. To stay with MinIO, ' +
-        'delete .dht on every drive',
-    );
+  const attempt = new CopyAttempt(host, survey, initial);
+  try {
+    return await attempt.run();
+  } catch (error) {
+    if (!(error instanceof OutdatedCopyError)) throw error;
+    return await copy(host, survey, await discard(host, survey, attempt.state, error.message));
   }
-  const summary = await writer.finish();
-  const uncarried = summary && { ...summary, findings: digestFindings(survey) };
-  const phase = checksOnly ? 'checked' : 'blocked';
-  return await files.write({ ...state, phase, traces, uncarried, minioBytes: after.minioBytes });
+}
+
+/** One run of the private cluster. */
+class CopyAttempt {
+  state: ConversionState;
+  readonly #host: MinioHost;
+  readonly #survey: Survey;
+  readonly #checksOnly: boolean;
+  /** The entries of the list that precede the objects. */
+  readonly #entries: list.UncarriedEntry[];
+  /** Null until the objects are imported. */
+  #writer: list.UncarriedWriter | null = null;
+  #deletion: KeyDeletion | null = null;
+  #expectedRejections = 0;
+  #differenceCount = 0;
+
+  constructor(host: MinioHost, survey: Survey, state: ConversionState) {
+    this.state = state;
+    this.#host = host;
+    this.#survey = survey;
+    this.#checksOnly = survey.plan !== null && state.deletion === null;
+    this.#entries = [...survey.findings];
+  }
+
+  /** @throws OutdatedCopyError */
+  async run(): Promise<ConversionState> {
+    const host = this.#host;
+    const { setup, files, progress, log } = host;
+    progress.begin('settings');
+    for (const detail of this.#survey.differences) this.#logDifference(detail);
+    const bind = await prepareBinding(files, this.state);
+    const prepare = async (clusterId: string, target: Endpoint): Promise<void> => {
+      this.state = await bind(clusterId, target);
+      if (this.state.deletion !== null) this.#deletion = await openDeletion(host, this.#survey, this.state);
+    };
+    // After a deletion, MinIO's files may lack what dht has.
+    const options = { ...setup.options, replacesIdentities: !this.#survey.hasDeleted };
+    const work = { prepare, write: (target: Endpoint) => this.#import(target) };
+    await withPrivateCluster({ ...setup, options }, host, work).catch(async (error: unknown) => {
+      // If a drive is full, the next start needs this space.
+      await this.#deletion?.finish().catch(() => undefined);
+      if (!(error instanceof ImportAbortedError || isReportable(error))) throw error;
+      rejectConversion(`the copy failed, and the next start resumes it: ${error.message}`);
+    });
+    const deletion = this.#deletion;
+    if (deletion !== null) {
+      this.state = await deletion.finish();
+      const { freed, failure } = deletion;
+      log.info("Deleted MinIO's files", { keys: freed.keys, size: formatBytes(freed.bytes), failure });
+    }
+    return await this.#finish();
+  }
+
+  async #import(target: Endpoint): Promise<void> {
+    const { setup, clock, files, progress } = this.#host;
+    const survey = this.#survey;
+    const { volume, plan, rootUser } = survey;
+    const deps: VolumeImportDeps = {
+      ...{ clock, target, progress, volume, isSingleNode: setup.options.volumes.length === 1 },
+      minioStoppedMs: await readLastActivity(volume.drives),
+      onDifference: (detail) => this.#logDifference(detail),
+      onUncarried: (entry) => (this.#writer === null ? this.#entries.push(entry) : this.#writer.add(entry)),
+    };
+    const reclaim = this.#deletion && { deletion: this.#deletion, measure: plan && plan.measure.bind(plan) };
+    const options = { deletesOthers: this.state.isRevised, checksOnly: this.#checksOnly, ...(reclaim && { reclaim }) };
+    const volumeImport = new VolumeImport(deps, { scan: survey, rootUser, ...options });
+    await volumeImport.importIdentities();
+    if (reclaim === null) await volumeImport.resetBuckets();
+    await volumeImport.importSettings();
+    // A deletion begins only after the operator has accepted a complete list.
+    if (reclaim === null) await this.#admit(survey.listFailedVersions(volumeImport.bucketNames));
+    this.#writer = await list.UncarriedWriter.open(files.dataDirectories, this.#entries);
+    progress.begin(this.#checksOnly ? 'verifying' : 'copying', survey.total);
+    await volumeImport.importObjects();
+  }
+
+  /** @throws DhtError unless the operator has accepted all that is known to be missing before any data is read. */
+  async #admit(failedVersions: AsyncIterable<list.UncarriedEntry>): Promise<void> {
+    const { files } = this.#host;
+    const writer = await list.UncarriedWriter.open(files.dataDirectories, this.#entries);
+    for await (const entry of failedVersions) writer.add(entry);
+    const summary = await writer.finish();
+    if (summary?.digest !== this.state.acceptedDigest) await requireAcceptance(this.#host, this.state, summary);
+    this.#expectedRejections = summary?.counts.rejected ?? 0;
+    const acceptedDigest = summary?.digest ?? null;
+    this.state = await files.write({ ...this.state, hasObjects: !this.#checksOnly, acceptedDigest });
+  }
+
+  /** Makes sure that the volume still has what was copied, and records the list. */
+  async #finish(): Promise<ConversionState> {
+    const { state } = this;
+    const host = this.#host;
+    const { files, progress } = host;
+    progress.begin('checking');
+    const traces = await host.readTraces();
+    const after = await host.scan(await host.openVolume(), state, ({ versions }) => progress.add(versions.length, 0));
+    const refusal = state.deletion && findResumeRefusal(state, after.fingerprint, null);
+    if (refusal !== null) rejectConversion(refusal);
+    if (!isSameFingerprint(state.fingerprint, after.fingerprint)) {
+      await files.write({ ...state, isRevised: true });
+      rejectConversion(
+        `MinIO's data changed during the conversion (${listChanges(state.fingerprint, after.fingerprint)}). dht has ` +
+          'not served. To continue, stop MinIO and start dht again, which converts the changes. To stay with MinIO, ' +
+          'delete .dht on every drive',
+      );
+    }
+    const summary = await assertDefined(this.#writer, 'the list of an import').finish();
+    // The import cannot insert a healed version below a newer one, or delete a locked one. A new copy has neither.
+    if (state.isRevised && (summary?.counts.rejected ?? 0) > this.#expectedRejections)
+      throw new OutdatedCopyError("MinIO's changes cannot be applied to the earlier copy");
+    const uncarried = summary && { ...summary, findings: digestFindings(this.#survey) };
+    const phase = this.#checksOnly ? 'checked' : 'blocked';
+    return await files.write({ ...state, phase, traces, uncarried, minioBytes: after.minioBytes });
+  }
+
+  #logDifference(detail: string): void {
+    const { log } = this.#host;
+    if (this.#differenceCount < MAX_LOGGED_DIFFERENCES) log.warn('Differs from MinIO', { detail });
+    if (this.#differenceCount++ === MAX_LOGGED_DIFFERENCES) log.warn('Further differences from MinIO are not logged');
+  }
 }
 
 async function openDeletion(
@@ -333,36 +369,17 @@ async function openDeletion(
   return await KeyDeletion.open(deps, await host.files.write(state), plan?.getBudgetBytes());
 }
 
-async function runImport(
-  {
-    host,
-    target,
-    writer,
-  }: { readonly host: MinioHost; readonly target: Endpoint; readonly writer: list.UncarriedWriter },
-  survey: Survey,
-  options: Omit<VolumeImportOptions, 'scan' | 'rootUser'>,
+async function requireAcceptance(
+  { setup, files, log }: MinioHost,
+  state: ConversionState,
+  summary: list.ListSummary | null,
 ): Promise<void> {
-  const { clock, progress, log } = host;
-  let differences = 0;
-  const onDifference = (detail: string): void => {
-    if (differences++ < MAX_LOGGED_DIFFERENCES) log.warn('Differs from MinIO', { detail });
-  };
-  const { volume } = survey;
-  const minioStoppedMs = await readLastActivity(volume.drives);
-  await importVolume(
-    { clock, target, progress, volume, minioStoppedMs, onDifference, onUncarried: (entry) => writer.add(entry) },
-    { scan: survey, rootUser: survey.rootUser, ...options },
-  );
-  if (differences > MAX_LOGGED_DIFFERENCES)
-    log.warn('Further differences from MinIO are not logged', { count: differences - MAX_LOGGED_DIFFERENCES });
-}
-
-async function requireAcceptance({ setup, files, log }: MinioHost, state: ConversionState): Promise<void> {
-  const summary = state.uncarried;
   if (summary === null) return;
   const file = posix.join(files.dataDirectories[0] ?? '', list.UNCARRIED_FILE);
   const intact = (await list.findUncarriedFile(files.dataDirectories, summary.digest)) ?? file;
   const isAccepted = isListAccepted(summary, setup.settings.minioAccept);
+  // The entries are logged once the list is complete.
+  if (isAccepted && state.phase === 'copying') return;
   let count = 0;
   for await (const entry of list.readUncarried(intact)) {
     if (count++ === MAX_LOGGED_ENTRIES) break;

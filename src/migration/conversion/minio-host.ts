@@ -84,13 +84,13 @@ export class MinioDrives {
 
 export class MinioHost extends MinioDrives {
   readonly setup: ServerSetup;
-  readonly deps: ConversionDeps;
+  readonly deps: Omit<ConversionDeps, 'showProgress' | 'stopServing'>;
   readonly log: Log;
   readonly progress = new Progress(this.clock);
   /** MinIO encrypts its users and settings with it. */
   readonly kmsKey: Buffer | undefined;
 
-  constructor(setup: ServerSetup, deps: ConversionDeps) {
+  constructor(setup: ServerSetup, deps: MinioHost['deps']) {
     const { log } = deps;
     const { volumes, kmsKey } = setup.options;
     super(volumes, () => log.warn('Drive I/O is stalled; waiting', { drives: volumes.join(', ') }));
@@ -115,7 +115,7 @@ export class MinioHost extends MinioDrives {
   scan(
     volume: MinioVolume,
     state: ConversionState | null,
-    visit: (key: MinioKey) => Promise<void> | void,
+    visit: (key: MinioKey, bucket: string) => Promise<void> | void,
   ): Promise<VolumeScan> {
     return scanVolume(volume, this.kmsKey, visit, state);
   }

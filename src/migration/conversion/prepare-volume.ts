@@ -12,6 +12,7 @@ import { selectState, type ConversionState } from './conversion-state.ts';
 import { convertVolume } from './conversion.ts';
 import { isRemovingSystem, removeSystemFiles } from './deletion/system-removal.ts';
 import { MinioHost, type ConversionDeps } from './minio-host.ts';
+import { waitForStoppedMinio, watchMinio } from './minio-wait.ts';
 import type { ServerSetup } from './private-cluster.ts';
 import { DELETE_COMMAND } from './state-files.ts';
 
@@ -22,18 +23,22 @@ const LOCK_POLL_MS = 2_000;
 /**
  * Converts the volume, or checks that MinIO has not changed it since. Afterward, calls `stopServing` if MinIO does.
  *
- * @returns The options to serve with, or null after a wait for another server, which makes the setup stale.
+ * @returns The options to serve with, or null if MinIO or another server has made the setup stale.
  * @throws DhtError DHT_ERR_MINIO_VOLUME, which says how to continue.
  */
 export function prepareMinioVolume(setup: ServerSetup, deps: ConversionDeps): Promise<ServerOptions | null> {
   const host = new MinioHost(setup, deps);
-  return prepare(host, new TaskScope(host.clock, deps.log)).catch((error: unknown) => rethrowWithAdvice(host, error));
+  return prepare(host, deps, new TaskScope(host.clock, deps.log)).catch((error: unknown) =>
+    rethrowWithAdvice(host, error),
+  );
 }
 
-async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions | null> {
-  const { setup, deps, files, progress, log } = host;
+async function prepare(host: MinioHost, deps: ConversionDeps, scope: TaskScope): Promise<ServerOptions | null> {
+  const { setup, files, progress, log } = host;
   const liveOptions = { ...setup.options, isLiveAtOnce: true };
+  let hasBeenLive = false as boolean;
   const withPorts = async <T>(work: () => Promise<T>): Promise<T> => {
+    hasBeenLive = true;
     const close = await deps.showProgress(liveOptions, progress, scope);
     const result = await work();
     await close();
@@ -53,8 +58,10 @@ async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions
     rejectConversion(decision.kind === 'refuse' ? decision.message : 'the record of the conversion has disappeared');
   const check = new ChangeCheck(host, scope, decision.state);
   await check.seal(drives);
-  const scanning = (await check.needsScan()) ? check.run() : null;
-  const isSlow = scanning !== null && (await scope.withTimeout(scanning, isConverting ? 0 : QUICK_SCAN_MS)) === null;
+  const needsScan = await check.needsScan();
+  if (needsScan) await waitForStoppedMinio(watchMinio(host), withPorts);
+  const scanning = needsScan ? check.run() : null;
+  const isSlow = scanning !== null && (await scope.withTimeout(scanning, hasBeenLive ? 0 : QUICK_SCAN_MS)) === null;
   if (isSlow) await withPorts(() => scanning);
   if (isRemovingSystem(check.state)) await finishSystemRemoval(host, drives, check.state);
   void check.watch().catch(deps.stopServing);
@@ -65,20 +72,26 @@ async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions
     clusterId: check.state.clusterId,
     directories: files.directories.map((it) => resolve(it)),
   };
-  return { ...(isConverting || isSlow ? liveOptions : setup.options), minioDrives };
+  return { ...(hasBeenLive ? liveOptions : setup.options), minioDrives };
 }
 
-/** Returns the converted drives. If another server is converting them, waits until it stops, and returns null. */
+/** Returns the converted drives, or null if MinIO or another server has interfered, so that the start is repeated. */
 async function convertOrWait(
   host: MinioHost,
   scope: TaskScope,
   state: ConversionState | null,
 ): Promise<readonly DriveFinding[] | null> {
   const { files, log } = host;
+  const traces = await waitForStoppedMinio(watchMinio(host));
   try {
-    await convertVolume(host, state);
+    await convertVolume(host, state, traces);
     return await files.inspect();
   } catch (error) {
+    // What is read beside a running MinIO can look damaged, so no refusal holds.
+    if (error instanceof VolumeRefusalError && (await host.hasMinioRun(traces))) {
+      log.warn('MinIO has used this volume during the conversion, which resumes once it has stopped');
+      return null;
+    }
     if (!isInUseError(error)) throw error;
   }
   log.warn('Another server is converting the volume', { detail: LOCK_WAIT_REASON });

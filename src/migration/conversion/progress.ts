@@ -4,7 +4,10 @@ import { formatDuration } from '../../common/domain/formatting/duration-text.ts'
 import type { Clock } from '../../common/ports/clock.ts';
 
 const TITLES = {
+  waiting: 'Waiting for MinIO to stop',
   scanning: "Scanning MinIO's volume",
+  settings: 'Checking the users and settings',
+  sampling: 'Timing the copy of a sample',
   verifying: "Reading all of MinIO's data before deleting any",
   copying: "Converting MinIO's volume",
   checking: "Checking whether MinIO's data has changed",
@@ -89,6 +92,7 @@ export class Progress {
   /** For example "40%, 4 of 10 versions, 2.0 GiB of 5.0 GiB, 1 versions/s, 80.0 MiB/s, about 38 s left". */
   describe(): string {
     const { versions, bytes, totalVersions, totalBytes, percent, ...rates } = this.toJson();
+    if (this.#step === 'waiting') return 'a Kubernetes Deployment needs the strategy Recreate';
     if (totalBytes === null) return `${versions} versions so far`;
     return [
       `${percent ?? 0}%, ${versions} of ${totalVersions ?? 0} versions`,

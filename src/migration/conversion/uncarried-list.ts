@@ -40,6 +40,8 @@ const REMEDIES: Readonly<Record<UncarriedKind, string>> = {
   setting: 'correct or reset it in MinIO, or replace it in dht afterward',
 };
 
+export type ListSummary = Omit<UncarriedSummary, 'findings'>;
+
 class Summary {
   readonly #counts: Partial<Record<UncarriedKind, number>> = {};
   #sum = EMPTY_SUM;
@@ -50,7 +52,7 @@ class Summary {
     this.#sum = addToSum(this.#sum, [kind, bucket, key, versionId, setting, hidesOlderVersion ?? revealsOlderVersion]);
   }
 
-  get(): Omit<UncarriedSummary, 'findings'> | null {
+  get(): ListSummary | null {
     return this.#sum === EMPTY_SUM ? null : { digest: computeShortDigest(['list', this.#sum]), counts: this.#counts };
   }
 }
@@ -65,9 +67,13 @@ export class UncarriedWriter {
     this.#draft = posix.join(dataDirectories[0] ?? '', DRAFT_FILE);
   }
 
-  static async open(dataDirectories: readonly string[]): Promise<UncarriedWriter> {
+  static async open(
+    dataDirectories: readonly string[],
+    entries: readonly UncarriedEntry[] = [],
+  ): Promise<UncarriedWriter> {
     const writer = new UncarriedWriter(dataDirectories);
     await removeFile(writer.#draft);
+    for (const entry of entries) writer.add(entry);
     return writer;
   }
 
@@ -77,7 +83,7 @@ export class UncarriedWriter {
   }
 
   /** Durably replaces the list on every drive. Returns null if it is empty. */
-  async finish(): Promise<ReturnType<Summary['get']>> {
+  async finish(): Promise<ListSummary | null> {
     const summary = this.#summary.get();
     for (const file of this.#dataDirectories.map((directory) => posix.join(directory, UNCARRIED_FILE)))
       await (summary === null ? removeFile(file) : replaceFile(file, readLines(this.#draft)));
@@ -121,8 +127,14 @@ export function describeEntry(entry: UncarriedEntry): string {
   return `${formatSubject(entry)}${scope}: ${entry.reason}${note}`;
 }
 
-export function describeRefusal({ counts, digest }: UncarriedSummary, file: string, state: ConversionState): string {
-  const kinds = UNCARRIED_KINDS.flatMap((kind) => (counts[kind] ? `${counts[kind]} ${kind} (${REMEDIES[kind]})` : []));
+/** Returns the count and the remedy of each kind. */
+export function describeKinds({ counts }: ListSummary): readonly string[] {
+  return UNCARRIED_KINDS.flatMap((kind) => (counts[kind] ? `${counts[kind]} ${kind} (${REMEDIES[kind]})` : []));
+}
+
+export function describeRefusal(summary: ListSummary, file: string, state: ConversionState): string {
+  const { digest } = summary;
+  const kinds = describeKinds(summary);
   if (state.deletion !== null)
     return (
       `everything was converted except: ${kinds.join('; ')}. ${file} lists them all, and their files are kept. MinIO ` +
@@ -130,7 +142,7 @@ export function describeRefusal({ counts, digest }: UncarriedSummary, file: stri
       `Or, to serve without them and never convert them, set DHT_MINIO_ACCEPT=${digest}`
     );
   return (
-    `everything ${state.phase === 'checked' ? 'can be' : 'was'} converted except: ${kinds.join('; ')}. ` +
+    `everything ${state.phase === 'blocked' ? 'was' : 'can be'} converted except: ${kinds.join('; ')}. ` +
     `${file} lists them all. MinIO's files are unchanged, so ` +
     'you can start MinIO, resolve these, and start dht again. Or, to serve without them, set ' +
     `DHT_MINIO_ACCEPT=${digest}`

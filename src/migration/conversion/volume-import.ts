@@ -1,12 +1,13 @@
 /** Runs the import from a MinIO volume, and sorts its problems into those that block and those that are logged. */
 import type { Clock } from '../../common/ports/clock.ts';
 import { listRemoteUploads } from '../../common/s3-client/listing.ts';
-import { ignoreStatus, isResponse } from '../../common/s3-client/s3-error.ts';
+import { isResponse } from '../../common/s3-client/s3-error.ts';
 import { finishBuckets, forEach, importAllObjects, prepareBuckets } from '../copy/bucket-import.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
-import { createIamSender, importIam, reportBucketDenials } from '../copy/iam-upload.ts';
+import { createIamSender, importIam, reportBucketDenials, type IamUpload } from '../copy/iam-upload.ts';
 import { formatSubject, ImportReport, type ImportProblem, type ProblemKind } from '../copy/report.ts';
 import { attemptStep, createRun, isTransient, retry, type ImportRun, type KeyResult } from '../copy/run.ts';
+import type { SourceBucket } from '../copy/source.ts';
 import { abortUpload } from '../copy/transfer.ts';
 import type { MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
@@ -16,7 +17,9 @@ import {
   type ScannedBucket,
   type VolumeHistory,
 } from '../sources/minio-volume/volume-source.ts';
+import { removeLateSettings, resetBuckets, type ResetScope } from './bucket-reset.ts';
 import type { KeyDeletion } from './deletion/key-deletion.ts';
+import { listFailures, type VersionFailure } from './preflight/key-check.ts';
 import type { Progress } from './progress.ts';
 import { carryRules, isRuleSetting } from './rules/bucket-rules.ts';
 import type { UncarriedEntry } from './uncarried-list.ts';
@@ -42,7 +45,8 @@ export interface VolumeImportDeps {
   readonly clock: Clock;
   readonly volume: MinioVolume;
   readonly target: Endpoint;
-  readonly progress: Progress;
+  readonly isSingleNode: boolean;
+  readonly progress: Pick<Progress, 'add'>;
   /** When MinIO last wrote to the volume, in Unix milliseconds. */
   readonly minioStoppedMs: number;
   readonly onUncarried: (entry: UncarriedEntry) => void;
@@ -51,7 +55,7 @@ export interface VolumeImportDeps {
 }
 
 export interface VolumeImportOptions {
-  readonly scan: VolumeScan;
+  readonly scan: Pick<VolumeScan, 'buckets' | 'identities'>;
   readonly rootUser: string;
   /** Whether to delete the versions that dht has and the volume lacks. */
   readonly deletesOthers: boolean;
@@ -66,17 +70,89 @@ export interface VolumeImportOptions {
 }
 
 /**
- * Can be repeated, and then copies only what is missing.
- *
- * @throws DhtError if the cluster is full or unavailable, which says nothing about what can be carried.
+ * Call the methods in their order. A later import repeats them, and then copies only what is missing. Each throws
+ * DhtError if the cluster is full or unavailable, which says nothing about what can be carried.
  */
-export async function importVolume(deps: VolumeImportDeps, options: VolumeImportOptions): Promise<void> {
+export class VolumeImport {
+  readonly #options: VolumeImportOptions;
+  readonly #sorter: ProblemSorter;
+  readonly #run: ImportRun;
+  readonly #settingsRun: ResetScope;
+  /** Null unless the identities are imported. */
+  #iam: IamUpload | null = null;
+  #buckets: readonly SourceBucket[] = [];
+
+  constructor(deps: VolumeImportDeps, options: VolumeImportOptions) {
+    this.#options = options;
+    this.#sorter = new ProblemSorter(deps);
+    const run = (this.#run = createVolumeRun(deps, options, this.#sorter));
+    const { isSingleNode } = deps;
+    this.#settingsRun = { ...run, options: { ...run.options, concurrency: SETTINGS_CONCURRENCY }, isSingleNode };
+  }
+
+  /** The buckets that dht has accepted. */
+  get bucketNames(): ReadonlySet<string> {
+    return new Set(this.#buckets.map(({ name }) => name));
+  }
+
+  /** Precedes the settings, because bucket policies can name users. */
+  async importIdentities(): Promise<void> {
+    const run = this.#run;
+    const { scan, rootUser: sourceRootUser } = this.#options;
+    const iam = { zip: scan.identities.zip, send: createIamSender(run) };
+    const hasUsers = await attemptStep(run, { setting: 'all users, keys and policies' }, () =>
+      importIam(iam, { dryRun: false, sourceRootUser }, run.report),
+    );
+    if (hasUsers) this.#iam = iam;
+  }
+
+  /** Removes the settings that an earlier import has left. @throws OutdatedCopyError */
+  resetBuckets(): Promise<void> {
+    return resetBuckets(this.#settingsRun);
+  }
+
+  /** Creates the buckets with all their settings, and so finds every problem that does not concern an object. */
+  async importSettings(): Promise<void> {
+    this.#sorter.settingKind = 'setting';
+    this.#buckets = await prepareBuckets(this.#settingsRun);
+    // Such an import is not preceded by `resetBuckets`.
+    if (this.#options.reclaim) await removeLateSettings(this.#settingsRun, this.#listAccepted());
+    await this.#finishSettings();
+  }
+
+  async importObjects(): Promise<void> {
+    const run = this.#run;
+    const { checksOnly = false, reclaim } = this.#options;
+    if (!checksOnly) await removeLateSettings(this.#settingsRun, this.#listAccepted());
+    const existing = this.#buckets.filter(({ name }) => !run.newBuckets.has(name));
+    if (reclaim) await forEach(this.#settingsRun, existing.values(), ({ name }) => abortLeftoverUploads(run, name));
+    await importAllObjects({ ...run, options: { ...run.options, dryRun: checksOnly } }, this.#buckets);
+    this.#sorter.finishDeletions();
+    if (!checksOnly) await this.#finishSettings();
+  }
+
+  #listAccepted(): readonly ScannedBucket[] {
+    const names = this.bucketNames;
+    return this.#options.scan.buckets.filter(({ name }) => names.has(name));
+  }
+
+  async #finishSettings(): Promise<void> {
+    const { report, denials } = this.#run;
+    const { rootUser: sourceRootUser } = this.#options;
+    // No client sees the cluster before the operator has accepted its gaps, so no setting needs to wait for them.
+    await carryRules(this.#settingsRun, this.#listAccepted());
+    await finishBuckets(this.#settingsRun, this.#buckets, this.bucketNames);
+    if (this.#iam !== null) await reportBucketDenials(this.#iam, { sourceRootUser, policies: denials }, report);
+    this.#sorter.finishSettings(report.warnings.splice(0));
+  }
+}
+
+function createVolumeRun(deps: VolumeImportDeps, options: VolumeImportOptions, sorter: ProblemSorter): ImportRun {
   const { clock, volume, target, progress } = deps;
-  const { scan, rootUser: sourceRootUser, deletesOthers, checksOnly = false, reclaim } = options;
+  const { scan, deletesOthers, checksOnly = false, reclaim } = options;
   const verified = new WeakSet<KeyResult['history']>();
-  const sorter = new ProblemSorter(deps);
   const report = new ImportReport({ onProblem: (...args) => sorter.add(...args) });
-  const run = createRun({
+  return createRun({
     ...{ clock, target, report },
     source: createVolumeSource(
       hideJournal(volume, reclaim),
@@ -104,28 +180,6 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
       if ((await sorter.finishKey(result)) && result.isComplete) verified.add(result.history);
     },
   });
-  // Users come first, because bucket policies can name them.
-  const iam = { zip: scan.identities.zip, send: createIamSender(run) };
-  const hasUsers = await attemptStep(run, { setting: 'all users, keys and policies' }, () =>
-    importIam(iam, { dryRun: false, sourceRootUser }, report),
-  );
-  sorter.settingKind = 'setting';
-  const settingsRun = { ...run, options: { ...run.options, concurrency: SETTINGS_CONCURRENCY } };
-  const buckets = await prepareBuckets(settingsRun);
-  const names = new Set(buckets.map(({ name }) => name));
-  const existing = scan.buckets.filter(({ name }) => names.has(name) && !run.newBuckets.has(name));
-  await forEach(settingsRun, existing.values(), (bucket) => removeLateSettings(run, bucket));
-  if (reclaim) await forEach(settingsRun, existing.values(), ({ name }) => abortLeftoverUploads(run, name));
-  await importAllObjects({ ...run, options: { ...run.options, dryRun: checksOnly } }, buckets);
-  sorter.finishDeletions();
-  // No client sees the cluster before the operator has accepted its gaps, so no setting needs to wait for them.
-  await carryRules(
-    settingsRun,
-    scan.buckets.filter(({ name }) => names.has(name)),
-  );
-  await finishBuckets(settingsRun, buckets, names);
-  if (hasUsers) await reportBucketDenials(iam, { sourceRootUser, policies: run.denials }, report);
-  for (const warning of report.warnings) deps.onDifference(warning);
 }
 
 /** Their parts take space that the plan does not have. All data is compared anyway, so they need not mark any. */
@@ -146,34 +200,15 @@ function hideJournal(volume: MinioVolume, reclaim: VolumeImportOptions['reclaim'
   };
 }
 
-/** An earlier run may have applied them, and they would reject, expire or encrypt what this one has yet to copy. */
-async function removeLateSettings(run: ImportRun, { name, settings }: ScannedBucket): Promise<void> {
-  const messages = [
-    settings.policy && { path: name, query: { policy: '' } },
-    settings.encryption && { path: name, query: { encryption: '' } },
-    settings.lifecycle && { path: name, query: { lifecycle: '' } },
-    settings.replication && { path: name, query: { replication: '' } },
-    settings.quota && { path: `v1/buckets/${name}/quota` },
-  ];
-  for (const message of messages)
-    if (message !== undefined) await retry(run, () => run.target.send('DELETE', message)).catch(ignoreStatus(404));
-  const noRules = { path: name, query: { notification: '' }, body: Buffer.from('<NotificationConfiguration/>') };
-  if (settings.notification) await retry(run, () => run.target.send('PUT', noRules));
-}
-
-/** dht rejects such a version, and the operator should not accept its loss if only the clock is wrong. */
-function describeFutureTime(modifiedMs: number, clock: Clock): string {
-  if (modifiedMs <= clock.wallNow()) return '';
-  const time = new Date(modifiedMs).toISOString();
-  return ` (its time, ${time}, is ahead of this host's clock; correct the clock or wait, and start again)`;
-}
-
 class ProblemSorter {
   /** The kind of a problem that names no bucket or object. */
   settingKind: 'identity' | 'setting' = 'identity';
   readonly #deps: VolumeImportDeps;
   /** The problems of the keys in flight, by bucket and key. */
   readonly #pending = new Map<string, ImportProblem[]>();
+  /** The problems that concern no object, and the warnings. The settings are applied twice, but reported once. */
+  readonly #reported = new Set<string>();
+  #isRepeating = false;
 
   constructor(deps: VolumeImportDeps) {
     this.#deps = deps;
@@ -186,6 +221,7 @@ class ProblemSorter {
       rejectConversion(
         `${reason} (at ${formatSubject(problem)}). Resolve that, and start again to resume the conversion`,
       );
+    if (key === undefined && this.#isRepeated(JSON.stringify(problem))) return;
     // Only this host's clock says that such a key has expired. As `rejected`, it is tried again at the next start.
     if (Date.parse(EXPIRY.exec(reason)?.[1] ?? '') > this.#deps.minioStoppedMs)
       return this.#deps.onUncarried({ kind: 'rejected', ...problem, reason: `${reason} ${CLOCK_ADVICE}` });
@@ -205,25 +241,28 @@ class ProblemSorter {
    * Returns whether the key has no problem.
    */
   async finishKey({ bucket, history }: KeyResult): Promise<boolean> {
-    const { key, versions, problem: keyProblem } = (history as VolumeHistory).entry;
-    const problems = this.#pending.get(`${bucket}/${key}`);
+    const { entry } = history as VolumeHistory;
+    const problems = this.#pending.get(`${bucket}/${entry.key}`);
     if (problems === undefined) return true;
-    this.#pending.delete(`${bucket}/${key}`);
-    const byId = new Map(versions.map((version) => [version.versionId, version]));
-    const failedIds = new Set(problems.map(({ versionId }) => versionId));
-    const replacement = versions.find(({ versionId }) => !failedIds.has(versionId));
-    for (const problem of problems) {
-      const version = byId.get(problem.versionId ?? '');
-      const cause = version === undefined ? keyProblem : await findVersionProblem(version);
-      const isReplaced = version !== undefined && version === versions[0] && replacement !== undefined;
-      this.#deps.onUncarried({
-        kind: 'rejected',
-        ...problem,
-        reason: problem.reason + describeFutureTime(version?.modifiedMs ?? 0, this.#deps.clock),
-        ...cause,
-        ...(isReplaced && { hidesOlderVersion: true }),
-      });
+    this.#pending.delete(`${bucket}/${entry.key}`);
+    const byId = new Map(entry.versions.map((version) => [version.versionId, version]));
+    const failures: VersionFailure[] = [];
+    for (const { versionId, reason } of problems) {
+      const version = byId.get(versionId ?? '');
+      failures.push({ versionId, reason, cause: version ? await findVersionProblem(version) : entry.problem });
     }
+    for (const failure of listFailures(bucket, entry, failures, this.#deps.clock)) this.#deps.onUncarried(failure);
+    return false;
+  }
+
+  finishSettings(warnings: readonly string[]): void {
+    for (const warning of warnings) if (!this.#isRepeated(warning)) this.#deps.onDifference(warning);
+    this.#isRepeating = true;
+  }
+
+  #isRepeated(text: string): boolean {
+    if (this.#isRepeating) return this.#reported.has(text);
+    this.#reported.add(text);
     return false;
   }
 

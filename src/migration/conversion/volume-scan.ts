@@ -20,7 +20,7 @@ export interface VolumeScan {
 export async function scanVolume(
   volume: MinioVolume,
   kmsKey: Buffer | undefined,
-  visit: (key: MinioKey) => Promise<void> | void,
+  visit: (key: MinioKey, bucket: string) => Promise<void> | void,
   state: ConversionState | null = null,
 ): Promise<VolumeScan> {
   const isJournaled = createJournalFilter(state);
@@ -36,7 +36,7 @@ export async function scanVolume(
       hasVersionIds ||= entry.versions.some(({ versionId }) => versionId !== 'null');
       hasLocks ||= entry.versions.some(({ retention, legalHold }) => retention !== null || legalHold === 'ON');
       for (const { allocatedBytes } of entry.files) minioBytes += allocatedBytes;
-      await visit(entry);
+      await visit(entry, bucket.name);
     }
     buckets.push({ ...bucket, hasVersionIds, hasLocks, remoteTargets: decodeRemoteTargets(bucket, kmsKey) });
     summaries.push({ name: bucket.name, settings: digestSettings(bucket), keys });

@@ -31,8 +31,18 @@ export function findMetadataDifferences(
   const [expected, actual] = [pickMetadata(source), pickMetadata(copy)];
   const added = Object.keys(actual).filter((name) => !(name in expected) && (isStrict || name.startsWith('x-amz-')));
   return [...Object.keys(expected), ...added].filter(
-    (name) => normalizeHeaderValue(expected[name]) !== normalizeHeaderValue(actual[name]),
+    (name) => normalize(name, expected[name]) !== normalize(name, actual[name]),
   );
+}
+
+/** Some stores keep "aws-chunked", which describes only the upload's request. dht drops it, as AWS does. */
+function normalize(name: string, value: string | undefined): string {
+  const text = normalizeHeaderValue(value);
+  if (name !== 'content-encoding') return text;
+  return text
+    .split(',')
+    .filter((coding) => !/^(?:aws-chunked)?$/i.test(coding))
+    .join();
 }
 
 /** Returns the request headers that set the tags and lock. Equal protections have equal headers. */

@@ -114,7 +114,7 @@ test(
 );
 
 test(
-  'what cannot be carried blocks until it is healed or accepted',
+  'what metadata reveals blocks before the copy, and damaged data after it, until it is healed or accepted',
   async () => {
     createVolume(1, LATE_SETTINGS);
     put('intact', LARGE);
@@ -126,7 +126,11 @@ test(
     builder.files.corrupt(findPartFile('damaged'), -1);
     builder.files.writeToDisk();
 
-    const first = start();
+    const checked = start();
+    expect(await checked.program.exit).toBe(1);
+    expect([checked.listUncarried().length, listBodies()]).toEqual([2, []]);
+
+    const first = start({ DHT_MINIO_ACCEPT: checked.getDigest() });
     expect(await first.program.exit).toBe(1);
     expect(first.listUncarried()).toEqual([
       expect.stringMatching(/^compressed photos\/compressed .* The key reads as deleted/),
@@ -140,19 +144,77 @@ test(
     expect([second.getDigest(), second.program.stderr.includes('Resuming')]).toEqual([first.getDigest(), false]);
 
     fs.writeFileSync(findPartFile('damaged'), intactPart);
-    const healed = start({ DHT_MINIO_ACCEPT: first.getDigest() });
-    expect(await healed.program.exit).toBe(1);
-    expect(healed.listUncarried()).toHaveLength(2);
-    expect(listBodies()).toEqual(expect.arrayContaining(bodies));
-
-    const server = start({ DHT_MINIO_ACCEPT: healed.getDigest() });
+    const server = start({ DHT_MINIO_ACCEPT: checked.getDigest() });
     await server.waitUntilReady();
+    expect(server.listUncarried()).toHaveLength(2);
+    expect(listBodies()).toEqual(expect.arrayContaining(bodies));
     const response = await fetch(`http://127.0.0.1:${port}/photos/damaged`);
     expect(response.headers.get('x-amz-server-side-encryption')).toBeNull();
     expect(LARGE.equals(Buffer.from(await response.arrayBuffer()))).toBe(true);
   },
   TIMEOUT_MS,
 );
+
+test.each(IS_LONG_RUN ? [1, 4] : [1])(
+  'corrected users and settings replace the earlier ones, and keep the objects on %i drives',
+  async (driveCount) => {
+    createVolume(driveCount, { ...LATE_SETTINGS, TaggingConfigXML: formatTags('old') });
+    builder.putBucket('locked', { ...VERSIONED, ObjectLockConfigXML: formatLock(1) });
+    builder.putBucket('suspended', VERSIONED);
+    builder.putPolicy('own', [{ Effect: 'Allow', Action: 's3:*', Resource: 'arn:aws:s3:::*' }]);
+    for (const name of ['ben', 'carl']) builder.putUser(name, `${name}-secret`, ['own']);
+    put('intact', LARGE);
+    put('damaged', LARGE);
+    builder.files.corrupt(findPartFile('damaged'), -1);
+    builder.files.writeToDisk();
+    const blocked = start();
+    expect(await blocked.program.exit).toBe(1);
+    const bodies = listBodies();
+    expect(bodies).not.toEqual([]);
+
+    for (const drive of builder.drives)
+      for (const name of ['users/ben', 'policydb/users/ben.json']) {
+        builder.files.remove(`${drive}/.minio.sys/config/iam/${name}`);
+        fs.rmSync(`${drive}/.minio.sys/config/iam/${name}`, { recursive: true });
+      }
+    builder.putUser('carl', 'other-secret', ['own']);
+    builder.putPolicy('own', [{ Effect: 'Allow', Action: 's3:ListBucket', Resource: 'arn:aws:s3:::*' }]);
+    builder.putBucket('photos', { ...VERSIONED, TaggingConfigXML: formatTags('new') });
+    builder.putBucket('locked', { ...VERSIONED, ObjectLockConfigXML: formatLock(2) });
+    builder.putBucket('suspended', {
+      VersioningConfigXML: VERSIONED.VersioningConfigXML.replace('Enabled', 'Suspended'),
+    });
+    builder.files.writeToDisk();
+    const server = start({ DHT_MINIO_ACCEPT: blocked.getDigest() });
+    await server.waitUntilReady();
+    expect(listBodies()).toEqual(expect.arrayContaining(bodies));
+    const carl = { id: 'carl', secret: 'other-secret' };
+    const responses = await Promise.all([
+      server.send('GET /photos', { id: 'ben', secret: 'ben-secret' }),
+      server.send('GET /photos', { ...carl, secret: 'carl-secret' }),
+      server.send('GET /photos', carl),
+      server.send('HEAD /photos/intact', carl),
+      server.send('HEAD /photos/intact', USER),
+      server.send('GET /photos?policy'),
+      server.send('GET /photos?encryption'),
+      server.send('PUT /photos/beyond-the-quota'),
+    ]);
+    expect(responses.map(({ status }) => status)).toEqual([403, 403, 200, 403, 200, 404, 404, 200]);
+    expect(await server.read('/photos?tagging')).toContain('<Value>new<');
+    expect(await server.read('/locked?object-lock')).toContain('<Days>2<');
+    expect(await server.read('/suspended?versioning')).toContain('Suspended');
+  },
+  TIMEOUT_MS,
+);
+
+function formatTags(value: string): string {
+  return `<Tagging><TagSet><Tag><Key>k</Key><Value>${value}</Value></Tag></TagSet></Tagging>`;
+}
+
+function formatLock(days: number): string {
+  const rule = `<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>${days}</Days></DefaultRetention></Rule>`;
+  return `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>${rule}</ObjectLockConfiguration>`;
+}
 
 test.each(['.dht', '.dht/cluster-secret'])(
   'nothing is written through a symbolic link at %s',
@@ -193,6 +255,39 @@ function declareSize(size: number): Record<string, unknown> {
 }
 
 if (IS_LONG_RUN) {
+  test(
+    'four drives take the objects of a bucket whose settings would reject or encrypt them',
+    async () => {
+      createVolume(4, LATE_SETTINGS);
+      for (let i = 0; i < 50; i++) put(String(i), 'xx');
+      builder.files.writeToDisk();
+      const server = start();
+      await server.waitUntilReady();
+      for (let i = 0; i < 50; i++)
+        expect((await server.send(`HEAD /photos/${i}`)).headers.has('x-amz-server-side-encryption')).toBe(false);
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    'the copy of a bucket that MinIO has deleted is discarded',
+    async () => {
+      createVolume(1);
+      builder.putBucket('gone');
+      put('damaged', LARGE);
+      builder.files.corrupt(findPartFile('damaged'), -1);
+      builder.files.writeToDisk();
+      const blocked = start();
+      expect(await blocked.program.exit).toBe(1);
+      for (const name of ['gone', '.minio.sys/buckets/gone'])
+        fs.rmSync(path.join(directory, 'd0', name), { recursive: true });
+      const server = start({ DHT_MINIO_ACCEPT: blocked.getDigest() });
+      await server.waitUntilReady();
+      expect((await server.send('HEAD /gone')).status).toBe(404);
+    },
+    TIMEOUT_MS,
+  );
+
   test(
     "root's service account is converted once the root user is MinIO's",
     async () => {
@@ -243,7 +338,6 @@ if (IS_LONG_RUN) {
     'a change before the server has served is converted',
     async () => {
       createVolume(1);
-      put('compressed', 'x', COMPRESSED);
       put('deleted', 'x');
       const older = put('history', LARGE);
       put('history', 'newer');
@@ -258,7 +352,6 @@ if (IS_LONG_RUN) {
       expect(revised.program.stderr).not.toContain('Converting from the start');
 
       fs.writeFileSync(findPartFile('history'), intactPart);
-      fs.rmSync(path.join(directory, 'd0/photos/compressed'), { recursive: true });
       const server = start();
       await server.waitUntilReady();
       expect((await server.send(`HEAD /photos/history?versionId=${older}`)).status).toBe(200);
@@ -268,7 +361,7 @@ if (IS_LONG_RUN) {
   );
 
   test(
-    'a change during the conversion is refused, and files that are deleted afterward are not missed',
+    'a change during the conversion is converted, and files that are deleted afterward are not missed',
     async () => {
       createVolume(1);
       for (let i = 0; i < 100; i++) put(String(i), 'x');
@@ -278,8 +371,8 @@ if (IS_LONG_RUN) {
       builder.putUser('ben', 'ben-secret', ['readwrite']);
       runMinio();
       disturbed.program.process.kill('SIGCONT');
-      expect(await disturbed.program.exit).toBe(1);
-      expect(disturbed.program.stderr).toContain('changed during the conversion (users, keys or policies)');
+      await disturbed.waitUntilReady();
+      await disturbed.stop('SIGTERM');
 
       for (const name of ['', 'photos', '.minio.sys']) {
         if (name !== '') fs.rmSync(path.join(directory, 'd0', name), { recursive: true });

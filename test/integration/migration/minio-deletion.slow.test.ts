@@ -150,8 +150,7 @@ test(
     const blocked = start();
     expect(await blocked.program.exit).toBe(1);
     const restoreCluster = await replaceCluster();
-    builder.putBucket('later');
-    builder.files.writeToDisk();
+    editState({ phase: 'discarding' });
     const listNodeFiles = (): string[] =>
       snapshotMinioFiles(builder.drives, 'inside').filter((line) => /_\d+\//.test(line));
     const before = listNodeFiles();

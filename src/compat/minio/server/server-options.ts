@@ -55,6 +55,8 @@ export interface ServerOptions {
    * rules, and makes no buckets of directories.
    */
   readonly conversionKey?: Credential;
+  /** Set for such a cluster if each import of MinIO's identities first erases those of the previous one. */
+  readonly replacesIdentities?: boolean;
   /** Tells `dht minio-files` where to look. The paths are absolute. */
   readonly minioDrives?: {
     readonly id: string;

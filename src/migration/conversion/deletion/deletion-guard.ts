@@ -7,7 +7,7 @@ import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import type { MinioDrives } from '../minio-host.ts';
 
 /** Even an idle MinIO leaves a trace every minute. */
-const QUIET_MS = 70_000;
+export const QUIET_MS = 70_000;
 const POLL_MS = 1_000;
 
 /**

@@ -208,7 +208,7 @@ function rethrowDamage(error: unknown): never {
 }
 
 /** @param object - Null for a delete marker. @throws ImportError if dht would reject the version. */
-function checkHeaders(modifiedMs: number, object: source.SourceObject | null, clock: Clock): void {
+export function checkHeaders(modifiedMs: number, object: source.SourceObject | null, clock: Clock): void {
   const headers = {
     'x-amz-dht-last-modified': new Date(modifiedMs).toISOString(),
     ...(object && {

@@ -40,6 +40,12 @@ export async function* readLines(file: string): AsyncGenerator<string> {
   }
 }
 
+/** Whether the file's permissions forbid the access. A missing file or a read-only mount does not count. */
+export async function isAccessDenied(file: string, access: 'read' | 'write'): Promise<boolean> {
+  const mode = access === 'read' ? fs.constants.R_OK : fs.constants.W_OK;
+  return (await fs.access(file, mode).catch(getErrnoCode)) === 'EACCES';
+}
+
 /** Returns the directory or one of its entries if that is a symbolic link, and otherwise null. */
 export async function findLink(directory: string): Promise<string | null> {
   try {

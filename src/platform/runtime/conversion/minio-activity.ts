@@ -8,7 +8,9 @@ import { detectProcessManager } from '../process/process-manager.ts';
 /** The processes of other containers are not visible, and only Linux has /proc. */
 export function canSeeAllProcesses(): boolean {
   const kind = detectProcessManager()?.kind;
-  return process.platform === 'linux' && kind !== 'container' && kind !== 'kubernetes';
+  // Not every container runtime leaves a mark, but this process is the first only in a PID namespace of its own.
+  const isIsolated = kind === 'container' || kind === 'kubernetes' || process.pid === 1;
+  return process.platform === 'linux' && !isIsolated;
 }
 
 /** Returns the ID of a visible `minio server` or `minio gateway nas` process whose arguments name one of the directories, or null. */

@@ -109,13 +109,15 @@ describe('a start', () => {
   });
 });
 
-test.each<[string, ConversionState | null, Fingerprint, string]>([
-  ['no state', null, ORIGINAL, 'start'],
+test.each<[string, ConversionState, Fingerprint, string]>([
+  ['a refusal before the first object', { ...inPhase('copying'), hasObjects: false }, ORIGINAL, 'discard'],
   ['no change', inPhase('copying'), ORIGINAL, 'resume'],
   ['a new object', inPhase('blocked'), NEW_OBJECT, 'revise'],
-  ['a new setting', inPhase('copying'), NEW_SETTING, 'discard'],
-  ['a deleted bucket', inPhase('copying'), withBuckets(), 'discard'],
-  ['a new user', inPhase('copying'), NEW_USER, 'discard'],
+  ['a new setting', inPhase('copying'), NEW_SETTING, 'resume'],
+  ['a new setting and object', inPhase('copying'), withBuckets({ ...PHOTOS, settings: 't', keys: 'b2' }), 'revise'],
+  ['a new bucket', inPhase('copying'), NEW_BUCKET, 'resume'],
+  ['a deleted bucket', inPhase('copying'), withBuckets(), 'revise'],
+  ['a new user', inPhase('copying'), NEW_USER, 'resume'],
   ['an interrupted discard', inPhase('discarding'), ORIGINAL, 'discard'],
 ])('an attempt after %s', (_name, state, fingerprint, attempt) => {
   expect(decideAttempt(state, fingerprint)).toBe(attempt);

@@ -29,7 +29,7 @@ import {
   readRecordedList,
   type UncarriedEntry,
 } from '../../../../../src/migration/conversion/uncarried-list.ts';
-import { importVolume } from '../../../../../src/migration/conversion/volume-import.ts';
+import { VolumeImport } from '../../../../../src/migration/conversion/volume-import.ts';
 import { scanVolume } from '../../../../../src/migration/conversion/volume-scan.ts';
 import { Endpoint } from '../../../../../src/migration/copy/endpoint.ts';
 import type { RingJson } from '../../../../../src/common/domain/http/api-types.ts';
@@ -372,7 +372,7 @@ describe('once files are deleted', () => {
   test('the copy is never discarded', () => expect(decideAttempt(state, changed)).toBe('resume'));
 
   test('objects that a lost drive has damaged can still be healed', () =>
-    expect(describeRefusal({ digest: 'd', counts: { damaged: 9 }, findings: '' }, 'list', state)).toMatch(
+    expect(describeRefusal({ digest: 'd', counts: { damaged: 9 } }, 'list', state)).toMatch(
       /heal it in MinIO.*start dht again/,
     ));
 
@@ -483,9 +483,9 @@ describe('with the import', () => {
     const entries: string[] = [];
     const deletion = await KeyDeletion.open(deps, drives.state);
     const onUncarried = (entry: UncarriedEntry): void => void entries.push(format(entry));
-    await importVolume(
+    const volumeImport = new VolumeImport(
       {
-        ...{ clock: fastClock, volume, target, progress: new Progress(clock), minioStoppedMs: 0 },
+        ...{ clock: fastClock, volume, target, progress: new Progress(clock), minioStoppedMs: 0, isSingleNode: true },
         ...{ onDifference: () => undefined, onUncarried },
       },
       {
@@ -496,6 +496,9 @@ describe('with the import', () => {
         ...(mode === 'delete' && { reclaim: { deletion, measure: () => 1 } }),
       },
     );
+    await volumeImport.importIdentities();
+    await volumeImport.importSettings();
+    await volumeImport.importObjects();
     await deletion.finish();
     return entries.sort();
   };

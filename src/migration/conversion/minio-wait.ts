@@ -1,0 +1,88 @@
+/** Keeps dht from serving beside a running MinIO, whose later writes it would lack. */
+import { sleep, type Clock } from '../../common/ports/clock.ts';
+import { MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
+import { canSeeAllProcesses, findMinioProcess } from '../../platform/runtime/conversion/minio-activity.ts';
+import { NodeReadOnlyFiles } from '../../platform/runtime/conversion/node-read-only-files.ts';
+import { QUIET_MS, readLastActivity } from './deletion/deletion-guard.ts';
+import type { MinioHost } from './minio-host.ts';
+
+const POLL_MS = 1_000;
+/** Recent releases save their queue of heals there as the first step of a shutdown, and then cancel all requests. */
+const SHUTDOWN_FILE = `${MINIO_DIRECTORY}/buckets/.heal/mrf/list.bin`;
+const SHUTDOWN_MS = 5_000;
+const ADVICE =
+  'Stop MinIO; dht then continues by itself. In Kubernetes, give the Deployment the strategy "Recreate", because a ' +
+  'rolling update keeps the old pod until the new one is ready';
+
+export interface MinioWatch extends Pick<MinioHost, 'log' | 'progress' | 'readTraces'> {
+  readonly clock: Clock;
+  /** Returns the ID of a MinIO process on the drives, or null if none is visible. */
+  readonly findProcess: () => number | null;
+  /** Returns when MinIO last wrote data, and when it last began a shutdown. In Unix milliseconds, or 0 if never. */
+  readonly readTimes: () => Promise<{ readonly activeMs: number; readonly shutdownMs: number }>;
+  readonly seesAllProcesses: boolean;
+}
+
+export function watchMinio(host: MinioHost): MinioWatch {
+  const { clock, log, progress, files } = host;
+  const listDrives = (): readonly string[] => files.directories.filter((directory) => !files.isStalled(directory));
+  return {
+    ...{ clock, log, progress, seesAllProcesses: canSeeAllProcesses() },
+    readTraces: () => host.readTraces(),
+    findProcess: () => findMinioProcess(listDrives()),
+    readTimes: async () => ({
+      activeMs: await readLastActivity(listDrives()),
+      shutdownMs: await readLastShutdown(listDrives()),
+    }),
+  };
+}
+
+async function readLastShutdown(directories: readonly string[]): Promise<number> {
+  const files = new NodeReadOnlyFiles();
+  const statuses = await Promise.all(directories.map((it) => files.stat(it, SHUTDOWN_FILE).catch(() => null)));
+  return Math.max(0, ...statuses.map((status) => status?.modifiedMs ?? 0));
+}
+
+/**
+ * Resolves once no MinIO process is visible and, if one could be hidden, it has shut down or left the drives alone for
+ * longer than an idle one does.
+ *
+ * @param around - Runs the wait, if there is any.
+ * @returns The traces of the stopped MinIO.
+ */
+export async function waitForStoppedMinio(
+  watch: MinioWatch,
+  around = (wait: () => Promise<void>): Promise<void> => wait(),
+): Promise<readonly string[]> {
+  const { clock, log, progress } = watch;
+  let traces = await watch.readTraces();
+  let last = await readLastSign(watch);
+  let seenAtMs = clock.monotonicNow() - Math.max(0, clock.wallNow() - last.timeMs);
+  const mayBeRunning = (): boolean =>
+    watch.findProcess() !== null || (!watch.seesAllProcesses && clock.monotonicNow() < seenAtMs + last.quietMs);
+  if (!mayBeRunning()) return traces;
+  progress.begin('waiting');
+  const detail =
+    watch.findProcess() === null
+      ? `MinIO has just used this volume, and counts as stopped after ${last.quietMs / 1000} s without a trace`
+      : 'MinIO is running on this volume';
+  log.warn(progress.title, { detail, advice: ADVICE });
+  await around(async () => {
+    do {
+      await sleep(clock, POLL_MS);
+      const previous = { traces, ...last };
+      traces = await watch.readTraces();
+      last = await readLastSign(watch);
+      // The drive's clock may be wrong, so a change that is seen counts from now.
+      if (last.timeMs !== previous.timeMs || traces.some((trace) => !previous.traces.includes(trace)))
+        seenAtMs = clock.monotonicNow();
+    } while (mayBeRunning());
+  });
+  return await watch.readTraces();
+}
+
+/** Returns the time of MinIO's last sign of life, and how long a running one could go without another. */
+async function readLastSign(watch: MinioWatch): Promise<{ readonly timeMs: number; readonly quietMs: number }> {
+  const { activeMs, shutdownMs } = await watch.readTimes();
+  return { timeMs: Math.max(activeMs, shutdownMs), quietMs: shutdownMs > activeMs ? SHUTDOWN_MS : QUIET_MS };
+}

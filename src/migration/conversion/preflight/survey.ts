@@ -1,0 +1,102 @@
+/** Reads all that MinIO's metadata says about a conversion. Writes nothing. */
+import type { MinioKey, MinioVolume } from '../../sources/minio-volume/minio-volume.ts';
+import type { ConversionState } from '../conversion-state.ts';
+import type { MinioHost } from '../minio-host.ts';
+import { DELETE_COMMAND } from '../state-files.ts';
+import type { UncarriedEntry } from '../uncarried-list.ts';
+import type { VolumeScan } from '../volume-scan.ts';
+import { Demand } from './capacity-check.ts';
+import { checkKey } from './key-check.ts';
+import { getInitialCode, measureDrives } from './preflight.ts';
+import { SpacePlan } from './space-plan.ts';
+
+/** With more, the volume is read again for them. */
+const MAX_KEPT_ENTRIES = 20_000;
+
+export interface Survey extends VolumeScan {
+  readonly volume: MinioVolume;
+  readonly demand: Demand;
+  /** Set if MinIO's files are to be deleted as they are converted. */
+  readonly plan: SpacePlan | null;
+  readonly total: { readonly versions: number; readonly bytes: number };
+  /** What cannot be carried, apart from objects and what the import finds. */
+  readonly findings: readonly UncarriedEntry[];
+  /** What differs in dht without blocking, apart from what the import finds. */
+  readonly differences: readonly string[];
+  /** The volume does not name it, and its service accounts are carried only if this is right. */
+  readonly rootUser: string;
+  /** Yields the versions of these buckets that `checkKey` has found fault with. */
+  readonly listFailedVersions: (buckets: ReadonlySet<string>) => AsyncIterable<UncarriedEntry>;
+}
+
+/** @param onKey - Receives each key with the result of `checkKey`. */
+export async function surveyVolume(
+  host: MinioHost,
+  volume: MinioVolume,
+  previous: ConversionState | null,
+  onKey?: (key: MinioKey, failures: readonly UncarriedEntry[]) => void,
+): Promise<Survey> {
+  const { setup, progress, clock, log } = host;
+  const deletes = setup.settings.minioFiles === 'delete' && volume.format !== 'fs';
+  if (!deletes && setup.settings.minioFiles === 'delete')
+    log.warn("DHT_MINIO_FILES has no effect on MinIO's file system mode", {
+      advice: `run "${DELETE_COMMAND}" after the conversion`,
+    });
+  const plan = deletes ? new SpacePlan(getInitialCode(setup), await measureDrives(setup)) : null;
+  const demand = new Demand(getInitialCode(setup));
+  const total = { versions: 0, bytes: 0 };
+  const kept: UncarriedEntry[] = [];
+  for (const detail of volume.warnings) log.warn("MinIO's volume is incomplete", { detail });
+  progress.begin('scanning');
+  const scan = await host.scan(volume, previous, async (entry, bucket) => {
+    const { versions } = entry;
+    plan?.addKey(entry);
+    const readable = versions.filter(({ problem }) => problem === null);
+    demand.addKey(readable.map(({ parts }) => parts.map(({ size }) => size)));
+    total.versions += versions.length;
+    for (const { size } of readable) total.bytes += size;
+    const failures = await checkKey(bucket, entry, clock);
+    for (const failure of failures) if (kept.length < MAX_KEPT_ENTRIES) kept.push(failure);
+    onKey?.(entry, failures);
+    progress.add(versions.length, 0);
+  });
+  async function* listFailedVersions(buckets: ReadonlySet<string>): AsyncGenerator<UncarriedEntry> {
+    if (kept.length < MAX_KEPT_ENTRIES) return yield* kept.filter(({ bucket = '' }) => buckets.has(bucket));
+    for (const bucket of buckets)
+      for await (const key of volume.walk(bucket)) yield* await checkKey(bucket, key, clock);
+  }
+  const rootUser = (await host.deps.readRootUser()) ?? '';
+  return {
+    ...scan,
+    ...(await readFindings(host, volume, scan)),
+    volume,
+    demand,
+    plan,
+    total,
+    rootUser,
+    listFailedVersions,
+  };
+}
+
+async function readFindings(
+  { setup, kmsKey }: MinioHost,
+  volume: MinioVolume,
+  scan: VolumeScan,
+): Promise<Pick<Survey, 'findings' | 'differences'>> {
+  const { settings, problem } = await volume.readConfiguration(setup.environment, kmsKey);
+  const findings: UncarriedEntry[] = [
+    ...[...volume.problems, ...scan.identities.problems].map(({ name, ...rest }) => ({ ...rest, setting: name })),
+    ...scan.buckets.flatMap(({ name, problem }) => (problem ? { ...problem, bucket: name, setting: 'settings' } : [])),
+    ...(problem === null ? [] : [{ ...problem, setting: 'mc admin config' }]),
+  ];
+  const differences: string[] = [];
+  for (const { name, restrictsAccess } of settings) {
+    const setting = `mc admin config ${name}`;
+    if (restrictsAccess)
+      findings.push({ kind: 'setting', setting, reason: 'it restricts access, and has no effect in dht' });
+    else differences.push(`${setting}: stored settings have no effect in dht`);
+  }
+  const uploads = await volume.countIncompleteUploads();
+  if (uploads > 0) differences.push(`incomplete multipart uploads are not converted (${uploads})`);
+  return { findings, differences };
+}
