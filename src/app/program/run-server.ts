@@ -35,6 +35,8 @@ export async function runServer(args: readonly string[]): Promise<void> {
     const createPlan = (): Promise<ServerPlan> => planWhenResponsive(parsed);
     const plan = await createPlan();
     const settings = toSettings(plan);
+    if (parsed.flags.get('dry-run') === 'true')
+      return await (await import('./run-conversion.ts')).previewConversion({ ...plan, settings }, plan.warnings);
     const run = async (log: Log): Promise<void> => {
       warnIfRuntimeUnpatched(log);
       for (const detail of plan.warnings) log.warn('MinIO compatibility', { detail });

@@ -33,9 +33,9 @@ import {
   checkDrives,
   checkSingleHost,
   checkSpace,
-  checkSpacePlan,
   checkWholeVolume,
   measureDrives,
+  requireSpace,
 } from './preflight/preflight.ts';
 import { surveyVolume, type Survey as VolumeSurvey } from './preflight/survey.ts';
 import { withPrivateCluster } from './private-cluster.ts';
@@ -71,7 +71,7 @@ export async function convertVolume(
   await checkDrives(setup, previous === null);
   const hasDeleted = previous !== null && previous.deletion !== null;
   const survey = { ...(await surveyVolume(host, volume, previous)), traces, hasDeleted };
-  if (previous === null) await requireSpace(host, survey);
+  if (previous === null) await requireSpace(setup, survey);
   const lock = await lockDrives(host, previous);
   // If the lock's handle were garbage collected, an internal error would take the place of a refusal.
   await convertLocked(host, survey, previous).finally(() => lock.release());
@@ -93,11 +93,6 @@ async function convertLocked(host: MinioHost, survey: Survey, previous: Conversi
     ...(survey.plan === null ? state : await decideSystemRemoval(host, state)),
     phase: 'converted',
   });
-}
-
-async function requireSpace({ setup }: MinioHost, { plan, demand, volume }: Survey): Promise<void> {
-  if (plan === null) await checkSpace(setup, demand, volume.format);
-  else checkSpacePlan(plan);
 }
 
 /** The removal itself follows the phase `converted`, because an unfinished conversion needs .minio.sys. */
@@ -198,7 +193,7 @@ async function discard(
   await files.write({ ...state, phase: 'discarding' });
   for (const directory of files.dataDirectories) await clearDirectory(directory, CONVERSION_FILE);
   survey.plan?.update(await measureDrives(host.setup));
-  await requireSpace(host, survey);
+  await requireSpace(host.setup, survey);
   return await beginCopy(host, survey, { hasObjects: false, acceptedDigest: state.acceptedDigest });
 }
 

@@ -105,6 +105,7 @@ export class Progress {
   }
 }
 
-function getWork({ versions, bytes }: Amount): number {
+/** Returns a measure that is roughly proportional to the time of a copy. */
+export function getWork({ versions, bytes }: Amount): number {
   return versions * VERSION_COST_BYTES + bytes;
 }

@@ -42,7 +42,7 @@ const REMEDIES: Readonly<Record<UncarriedKind, string>> = {
 
 export type ListSummary = Omit<UncarriedSummary, 'findings'>;
 
-class Summary {
+export class Summary {
   readonly #counts: Partial<Record<UncarriedKind, number>> = {};
   #sum = EMPTY_SUM;
 

@@ -114,7 +114,7 @@ test(
 );
 
 test(
-  'what metadata reveals blocks before the copy, and damaged data after it, until it is healed or accepted',
+  'what metadata reveals blocks in a dry run and before the copy, and damaged data after it',
   async () => {
     createVolume(1, LATE_SETTINGS);
     put('intact', LARGE);
@@ -126,8 +126,17 @@ test(
     builder.files.corrupt(findPartFile('damaged'), -1);
     builder.files.writeToDisk();
 
+    const scratch = fs.mkdtempSync(path.join(directory, 'scratch'));
+    const before = snapshotMinioFiles(builder.drives);
+    const { program: dryRun } = new ConvertingServer(port, ['--dry-run', ...builder.drives], { TMPDIR: scratch });
+    expect(await dryRun.exit).toBe(3);
+    expect(dryRun.stdout).toMatch(/compressed: photos\/compressed[^]*needed beside[^]*=delete[^]*outage: about \d+/);
+    expect([snapshotMinioFiles(builder.drives), snapshotMinioFiles(builder.drives, 'inside')]).toEqual([before, []]);
+    expect(fs.readdirSync(scratch)).toEqual([]);
+
     const checked = start();
     expect(await checked.program.exit).toBe(1);
+    expect(dryRun.stdout).toContain(`DHT_MINIO_ACCEPT=${checked.getDigest()}`);
     expect([checked.listUncarried().length, listBodies()]).toEqual([2, []]);
 
     const first = start({ DHT_MINIO_ACCEPT: checked.getDigest() });
@@ -195,14 +204,14 @@ test.each(IS_LONG_RUN ? [1, 4] : [1])(
       server.send('GET /photos', carl),
       server.send('HEAD /photos/intact', carl),
       server.send('HEAD /photos/intact', USER),
-      server.send('GET /photos?policy'),
-      server.send('GET /photos?encryption'),
+      server.send('GET /photos?policy='),
+      server.send('GET /photos?encryption='),
       server.send('PUT /photos/beyond-the-quota'),
     ]);
     expect(responses.map(({ status }) => status)).toEqual([403, 403, 200, 403, 200, 404, 404, 200]);
-    expect(await server.read('/photos?tagging')).toContain('<Value>new<');
-    expect(await server.read('/locked?object-lock')).toContain('<Days>2<');
-    expect(await server.read('/suspended?versioning')).toContain('Suspended');
+    expect(await server.read('/photos?tagging=')).toContain('<Value>new<');
+    expect(await server.read('/locked?object-lock=')).toContain('<Days>2<');
+    expect(await server.read('/suspended?versioning=')).toContain('Suspended');
   },
   TIMEOUT_MS,
 );

@@ -17,6 +17,7 @@ Options:
   --address [HOST]:PORT          S3 endpoint (env: MINIO_ADDRESS, default: :9000)
   --console-address [HOST]:PORT  web console (env: MINIO_CONSOLE_ADDRESS, default: :9001)
   -S, --certs-dir DIRECTORY      enables HTTPS if it has public.crt and private.key (default: ~/.minio/certs)
+  --dry-run                      report what converting MinIO's drives needs, and exit; MinIO may keep running
   --quiet                        log only warnings and errors
   --json                         log JSON lines, even on a terminal
 
@@ -29,7 +30,7 @@ override the two addresses above. Drive URLs determine --host, --port, --adverti
 `;
 
 const VALUE_FLAGS = ['address', 'console-address', 'certs-dir', 'config-dir'];
-const SWITCHES = ['quiet', 'json'];
+const SWITCHES = ['quiet', 'json', 'dry-run'];
 const SHORT_FLAGS: Readonly<Record<string, string>> = { 'certs-dir': 'S', 'config-dir': 'C' };
 /** Flags that only tune MinIO. Each takes a value. */
 const TUNING_FLAGS = [

@@ -2,7 +2,7 @@
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/bodies/erasure-code.ts';
 import { IMPORT_COMMAND } from '../../../compat/minio/server/server-error.ts';
 import { listFirstStartProblems } from '../../../host/drives/drive-plan.ts';
-import { findLink } from '../../../platform/runtime/conversion/conversion-files.ts';
+import { findLink, isAccessDenied } from '../../../platform/runtime/conversion/conversion-files.ts';
 import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/disk/drive-files.ts';
 import { NodeDisk } from '../../../platform/runtime/disk/node-disk.ts';
 import { IMPORT_INSTEAD } from '../../sources/minio-volume/drive-formats.ts';
@@ -14,6 +14,13 @@ import { findSpaceShortages, type Demand, type DriveSpace } from './capacity-che
 import type { SpacePlan } from './space-plan.ts';
 
 const UNCHANGED = "MinIO's files are unchanged";
+
+export interface SpaceNeeds {
+  readonly volume: MinioVolume;
+  readonly demand: Demand;
+  /** Set if MinIO's files are to be deleted as they are converted. */
+  readonly plan: SpacePlan | null;
+}
 
 type InspectedDrive = DriveContents & { kind: 'readable'; directory: string; path: string };
 
@@ -58,8 +65,15 @@ export function getInitialCode({ settings, options }: ServerSetup): ErasureCode 
   return { dataShards: 1, parityShards: Math.min(replicas, driveCount) - 1 };
 }
 
-/** @throws DhtError if a drive is read-only, has a link for its data or, for a new cluster, looks unmounted. */
-export async function checkDrives({ settings, options, drives }: ServerSetup, isNew: boolean): Promise<void> {
+/**
+ * @param allowsReadOnlyMount - If set, only permissions can make a drive read-only.
+ * @throws DhtError if a drive is read-only, has a link for its data or, for a new cluster, looks unmounted.
+ */
+export async function checkDrives(
+  { settings, options, drives }: ServerSetup,
+  isNew: boolean,
+  allowsReadOnlyMount = false,
+): Promise<void> {
   for (const volume of options.volumes) {
     // It could lead to MinIO's files or to those of others, and a conversion that starts over empties the directory.
     const link = await findLink(getDataDirectory(volume));
@@ -71,6 +85,8 @@ export async function checkDrives({ settings, options, drives }: ServerSetup, is
       );
   }
   const inspections = await inspectDrives(options.volumes);
+  for (const [i, drive] of allowsReadOnlyMount ? inspections.entries() : [])
+    inspections[i] = { ...drive, isWritable: !(await isAccessDenied(drive.volume?.existing ?? drive.path, 'write')) };
   const readOnly = inspections.filter(({ isWritable }) => !isWritable).map(({ path }) => path);
   if (readOnly.length > 0)
     rejectConversion(
@@ -92,6 +108,12 @@ export async function measureDrives({ settings, options }: ServerSetup): Promise
   return await Promise.all(drives);
 }
 
+/** @throws DhtError with the numbers, if a conversion from the start would not fit. */
+export async function requireSpace(setup: ServerSetup, { plan, demand, volume }: SpaceNeeds): Promise<void> {
+  if (plan === null) await checkSpace(setup, demand, volume.format);
+  else checkSpacePlan(plan);
+}
+
 /** @throws DhtError with the numbers, if the copy would not fit. */
 export async function checkSpace(setup: ServerSetup, demand: Demand, format: MinioVolume['format']): Promise<void> {
   const shortages = findSpaceShortages(demand, await measureDrives(setup));
@@ -106,7 +128,7 @@ export async function checkSpace(setup: ServerSetup, demand: Demand, format: Min
 }
 
 /** @throws DhtError with the numbers, if the conversion would not fit although it deletes MinIO's files. */
-export function checkSpacePlan(plan: SpacePlan): void {
+function checkSpacePlan(plan: SpacePlan): void {
   const shortages = plan.findShortages();
   if (shortages.length > 0)
     rejectConversion(

@@ -76,6 +76,14 @@ export class SpacePlan {
     });
   }
 
+  /** Returns the free space that each file system needs for `findShortages` to pass. */
+  listNeededBytes(): readonly number[] {
+    return this.#accounts.map(
+      ({ growthBytes, peak, reserveBytes, lendableBytes }) =>
+        reserveBytes + Math.max(peak.growthBytes + peak.keyBytes - lendableBytes, growthBytes),
+    );
+  }
+
   /** Returns how much, as `measure` counts it, may be in both stores at once. */
   getBudgetBytes(): number {
     const budgets = this.#accounts.map(

@@ -7,17 +7,13 @@ import type { UncarriedEntry } from '../uncarried-list.ts';
 import type { VolumeScan } from '../volume-scan.ts';
 import { Demand } from './capacity-check.ts';
 import { checkKey } from './key-check.ts';
-import { getInitialCode, measureDrives } from './preflight.ts';
+import { getInitialCode, measureDrives, type SpaceNeeds } from './preflight.ts';
 import { SpacePlan } from './space-plan.ts';
 
 /** With more, the volume is read again for them. */
 const MAX_KEPT_ENTRIES = 20_000;
 
-export interface Survey extends VolumeScan {
-  readonly volume: MinioVolume;
-  readonly demand: Demand;
-  /** Set if MinIO's files are to be deleted as they are converted. */
-  readonly plan: SpacePlan | null;
+export interface Survey extends VolumeScan, SpaceNeeds {
   readonly total: { readonly versions: number; readonly bytes: number };
   /** What cannot be carried, apart from objects and what the import finds. */
   readonly findings: readonly UncarriedEntry[];
@@ -29,12 +25,11 @@ export interface Survey extends VolumeScan {
   readonly listFailedVersions: (buckets: ReadonlySet<string>) => AsyncIterable<UncarriedEntry>;
 }
 
-/** @param onKey - Receives each key with the result of `checkKey`. */
 export async function surveyVolume(
   host: MinioHost,
   volume: MinioVolume,
   previous: ConversionState | null,
-  onKey?: (key: MinioKey, failures: readonly UncarriedEntry[]) => void,
+  onKey?: (key: MinioKey, bucket: string) => void,
 ): Promise<Survey> {
   const { setup, progress, clock, log } = host;
   const deletes = setup.settings.minioFiles === 'delete' && volume.format !== 'fs';
@@ -57,7 +52,7 @@ export async function surveyVolume(
     for (const { size } of readable) total.bytes += size;
     const failures = await checkKey(bucket, entry, clock);
     for (const failure of failures) if (kept.length < MAX_KEPT_ENTRIES) kept.push(failure);
-    onKey?.(entry, failures);
+    onKey?.(entry, bucket);
     progress.add(versions.length, 0);
   });
   async function* listFailedVersions(buckets: ReadonlySet<string>): AsyncGenerator<UncarriedEntry> {
