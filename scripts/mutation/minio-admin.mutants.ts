@@ -3,8 +3,8 @@ import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/compat/minio/admin/bucket-resources.ts',
-    ['test/unit/compat/minio/admin/bucket-resources.test.ts'],
+    'src/iam/access/minio/resources.ts',
+    ['test/unit/iam/access/minio/translation.test.ts'],
     [
       ['an Allow of objects changes the bucket', 'implied.length === actions.length', 'true'],
       ['an exception for objects changes the bucket', ', ...add(stillDenied, resources)', ''],
@@ -37,12 +37,8 @@ export const MUTANTS: readonly Mutant[] = [
     'src/compat/minio/admin/service-account-calls.ts',
     ['test/unit/compat/minio/admin/admin-api.test.ts'],
     [
-      [
-        'a service account loses its inline policy',
-        '{ policy, name, description, expiresMs,',
-        '{ name, description, expiresMs,',
-      ],
-      ['an edit removes the inline policy', 'policy: fields.newPolicy', 'policy: fields.newPolicy ?? null'],
+      ['a service account loses its inline policy', '...translateInlinePolicy(policy, null),', ''],
+      ['an edit removes the inline policy', '(fields.newPolicy,', '(fields.newPolicy ?? null,'],
       ['any key is a service account', 'key === null || !isServiceAccount(key)', 'key === null'],
     ],
   ),
@@ -62,14 +58,18 @@ export const MUTANTS: readonly Mutant[] = [
       ['a dry run imports', 'if (!this.#options.dryRun) await result.create?.();', 'await result.create?.();'],
       ["an OpenID token escapes a skipped policy's Deny", 'needsPlaceholder = hasDeny', 'needsPlaceholder = false'],
       ["an import replaces an administrator's policy", 'isPlaceholderPolicy(existing) && ', ''],
-      ["a built-in policy replaces another's placeholder", '(existing) && builtIn === undefined', '(existing)'],
+      [
+        "a built-in policy replaces another's placeholder",
+        ' && existing.replacesBuiltIn === identity.replacesBuiltIn',
+        '',
+      ],
       ["a user escapes a policy's Deny", 'policies.isDenyLost || groups.isDenyLost', 'groups.isDenyLost'],
       ["a user escapes a group's Deny", 'policies.isDenyLost || groups.isDenyLost', 'policies.isDenyLost'],
       ['a member of a disabled group is enabled', '!isEnabled || disabledGroup !== undefined', '!isEnabled'],
       ['a group is imported without its Deny', 'if (isDenyLost) return', 'if (false) return'],
       [
         'a different policy of the same name is attached',
-        'canonicalizePolicy(existing.document) === canonicalizePolicy(document)',
+        'canonicalizePolicy(existing.document) === canonicalizePolicy(stored.document)',
         'true',
       ],
       ['a user with other permissions gets the key', '!isDeepStrictEqual(fields, imported)', 'false'],
@@ -81,20 +81,26 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/compat/minio/admin/policy-exclusions.ts',
-    ['test/unit/compat/minio/admin/admin-api.test.ts'],
-    [['an Allow of DeleteObject covers versions', "[...names, 's3:GetObjectVersion']", "[...names, 's3:*Version']"]],
-  ),
-  ...createMutants(
-    'src/compat/minio/admin/policy-translation.ts',
-    ['test/unit/migration/iam/iam-import.slow.test.ts'],
+    'src/iam/access/minio/translation.ts',
+    ['test/unit/iam/access/minio/translation.test.ts'],
     [
       [
         'an unsupported Deny is dropped',
-        '(isAllow(statement) ? reduceAllow(statement) : keep(statement))',
-        'reduceAllow(statement)',
+        'if (isDeny(statement)) this.error ??= reason;',
+        'if (false) this.error = null;',
       ],
+      [
+        'a running server widens an Allow',
+        '{ widensAllows: false, reduces: false }',
+        '{ widensAllows: true, reduces: false }',
+      ],
+      ['a bucket policy allows users more than is public', 'reduces && testsCaller(', 'false && testsCaller('],
     ],
+  ),
+  ...createMutants(
+    'src/iam/access/minio/stored-policy.ts',
+    ['test/unit/compat/minio/admin/admin-api.test.ts'],
+    [['a replaced policy reads back as its predecessor', 'written.digest ===', 'written.digest !==']],
   ),
   ...createMutants(
     'src/migration/iam/iam-export.ts',

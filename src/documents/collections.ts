@@ -7,6 +7,7 @@ import { RECORD_NAME, RECORD_NAME_RULE } from '../common/domain/identity/identit
 import { TARGET_FIELDS, TARGET_NAME } from '../common/domain/targets/replication-target.ts';
 import { WEBHOOK_NAME, webhookDefinitionSchema } from '../common/domain/targets/webhook.ts';
 import { isPlaceholderPolicy } from '../common/domain/identity/placeholder-policy.ts';
+import { writtenPolicySchema } from '../common/domain/identity/written-policy.ts';
 import {
   Collection,
   type CollectionDefinition,
@@ -38,8 +39,15 @@ export const COLLECTIONS = {
   policies: defineCollection({
     kind: 'policy',
     names: RECORD_NAMES,
-    // `document` is the JSON text, as it was submitted.
-    schema: z.strictObject({ name: recordName, document: z.string(), managedBy }),
+    schema: z.strictObject({
+      name: recordName,
+      /** The JSON text that is enforced. */
+      document: z.string(),
+      written: writtenPolicySchema.exactOptional(),
+      /** Set if MinIO had this policy under the name of a built-in one; see `toImportedName`. */
+      replacesBuiltIn: z.literal(true).exactOptional(),
+      managedBy,
+    }),
     maxCount: 5000,
     isPlaceholder: (policy) => isPlaceholderPolicy(policy),
     // Deleting an attached policy would lift its Deny statements.

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { brotliDecompressSync } from 'node:zlib';
-import { canonicalizePolicy } from '../../src/migration/copy/canonical-policy.ts';
+import { canonicalizePolicy } from '../../src/iam/access/canonical-policy.ts';
 import { formatXml, parseXmlResponse } from '../../src/common/s3-client/xml-response.ts';
 import { readIamExport } from '../../src/migration/iam/iam-export.ts';
 import type { MinioVersion, MinioVolume } from '../../src/migration/sources/minio-volume/minio-volume.ts';

@@ -205,6 +205,7 @@ export class S3Gateway {
       getDisplayName,
       findAccessKey: key,
       sendsUtf8Overrides: isMinioServer,
+      translatesPolicies: isMinioServer,
       sessions,
     };
     const providers = createOidcProviders({ clock, log, meter: new RecordingMeter() });

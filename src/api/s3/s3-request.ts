@@ -63,6 +63,8 @@ export interface S3Service {
   readonly rejectsExistingBucket?: boolean;
   /** Sends the values of response-* parameters as UTF-8, as MinIO does. AWS allows only Latin-1. */
   readonly sendsUtf8Overrides?: boolean;
+  /** Reads a new bucket policy as one that was written for MinIO. */
+  readonly translatesPolicies?: boolean;
 }
 
 /** Early headers cannot carry a new version's ID, so they wait for as long as a 30-second client timeout allows. */

@@ -1,9 +1,10 @@
 /** The parsed STS request that actions receive, and the parameters and result elements that they share. */
 import { ACCOUNT_ID } from '../../iam/access/account.ts';
+import { ON_SERVER, translatePolicy } from '../../iam/access/minio/translation.ts';
 import type { User } from '../../iam/access/principal.ts';
 import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 import type { Federation } from '../../iam/oidc/federation.ts';
-import type { ResolvedSession, SessionRequest, Sessions } from '../../iam/sts/sessions.ts';
+import { SessionError, type ResolvedSession, type SessionRequest, type Sessions } from '../../iam/sts/sessions.ts';
 import type { SessionParent } from '../../iam/sts/session-token.ts';
 import { describeSession } from '../http/auth/credentials.ts';
 import type { RequestContext } from '../http/request/request-context.ts';
@@ -13,8 +14,8 @@ import { StsError } from './sts-error.ts';
 export interface StsService {
   readonly sessions: Sessions;
   readonly federation: Federation;
-  /** Rewrites a session policy that is in another server's dialect. It must return an invalid policy unchanged. */
-  readonly translateSessionPolicy?: (json: string) => string;
+  /** Reads a session policy as one that was written for MinIO. */
+  readonly translatesPolicies?: boolean;
 }
 
 export interface Caller {
@@ -80,6 +81,13 @@ function parsePolicyArn(arn: string): string {
   return name;
 }
 
+function translateSessionPolicy(text: string | null): string | null {
+  if (text === null) return null;
+  const { document, error } = translatePolicy(text, ON_SERVER);
+  if (document === null) throw new SessionError('MalformedPolicyDocument', error ?? 'The policy is malformed.');
+  return document;
+}
+
 /**
  * Issues a session, records it in the audit entry, and returns the Credentials and AssumedRoleUser elements.
  *
@@ -91,7 +99,7 @@ export async function issueSession(
   parent: SessionParent,
   options: SessionOptions,
 ): Promise<readonly XmlNode[]> {
-  const policy = options.policy && (service.translateSessionPolicy?.(options.policy) ?? options.policy);
+  const policy = service.translatesPolicies === true ? translateSessionPolicy(options.policy) : options.policy;
   const session = await service.sessions.issue({ ...options, policy, parent });
   const { id, secret, token, user, claims } = session;
   const expiration = new Date(claims.expiresMs).toISOString().replace('.000', '');

@@ -34,7 +34,6 @@ import { MemoryBudget } from '../../api/http/admission/memory-budget.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { AdminServices } from '../../compat/minio/admin/admin-call.ts';
 import { createLazyAdminApi } from '../../compat/minio/admin/lazy-admin-api.ts';
-import { extendExclusions } from '../../compat/minio/admin/policy-exclusions.ts';
 import { deriveArgon2Key } from '../../platform/runtime/secrets/node-argon2.ts';
 import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
@@ -357,7 +356,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
     rejectsExistingBucket: options.rejectsExistingBucket,
     sendsUtf8Overrides: options.sendsUtf8Overrides,
     ...(options.defaultCors && { defaultCors: options.defaultCors }),
-    ...(options.extendsSessionExclusions && { translateSessionPolicy: extendExclusions }),
+    translatesPolicies: options.translatesPolicies,
   };
   return createGatewayApp(
     {

@@ -4,6 +4,7 @@
  */
 import pMap from 'p-map';
 import { FEDERATED_USER_ID } from '../../common/domain/identity/identity-names.ts';
+import type { WrittenPolicy } from '../../common/domain/identity/written-policy.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../../documents/document-cache.ts';
@@ -24,6 +25,7 @@ import { storeAuthRequirement } from './auth-record.ts';
 export interface KeyAttributes {
   /** An identity policy as JSON text. The key may do only what both this policy and its user's permissions allow. */
   readonly policy?: string;
+  readonly writtenPolicy?: WrittenPolicy;
   readonly isDisabled?: boolean;
   readonly name?: string;
   readonly description?: string;

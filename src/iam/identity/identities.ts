@@ -53,7 +53,7 @@ import { AccessKeyStore, type KeyAttributes, type KeyDeletionReason, type Stored
 import { changePolicies, Groups } from './groups.ts';
 import { pickAttributes, validateAttributes, type KeyAttributeChange } from './key-attributes.ts';
 import type { Keyring, StoredSecret } from './keyring.ts';
-import { mergePermissions, Policies, type Permissions } from './policies.ts';
+import { mergePermissions, Policies, type Permissions, type PoliciesDeps } from './policies.ts';
 import {
   changeGroups,
   changeTrust,
@@ -130,7 +130,7 @@ export interface FederatedOwners {
   revokeAll(owner: WebIdentity): Promise<void>;
 }
 
-export interface IdentitiesDeps {
+export interface IdentitiesDeps extends Pick<PoliciesDeps, 'enablePolicyOrigins'> {
   /** If absent, federated users have no keys. */
   readonly federatedOwners?: () => FederatedOwners;
   readonly documents: Documents;
@@ -602,7 +602,14 @@ export class Identities {
     const apply = (key: StoredKey): StoredKey => {
       checkOwner(key, owner);
       if (key.user === ROOT) throw invalidRequestError('The root key cannot be changed.');
-      const { policy: _policy, isDisabled: _isDisabled, name: _name, description: _description, ...rest } = key;
+      const {
+        policy: _policy,
+        writtenPolicy: _written,
+        isDisabled: _off,
+        name: _name,
+        description: _text,
+        ...rest
+      } = key;
       const { expiresMs = key.expiresMs } = change;
       if (key.federated && (expiresMs ?? Infinity) > (key.expiresMs ?? 0))
         throw invalidRequestError('The expiry of a single sign-on key cannot be extended.');

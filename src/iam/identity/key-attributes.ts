@@ -19,8 +19,10 @@ export function validateAttributes({ policy, name, description }: KeyAttributeCh
 /** Returns only the attributes of `key`, with the change applied. */
 export function pickAttributes(key: KeyAttributes, change: KeyAttributeChange = {}): KeyAttributes {
   const { policy = key.policy, isDisabled = key.isDisabled, name = key.name, description = key.description } = change;
+  const { writtenPolicy } = change.policy === undefined ? key : change;
   return {
     ...(policy !== undefined && policy !== null && { policy }),
+    ...(writtenPolicy && { writtenPolicy }),
     ...(isDisabled === true && { isDisabled }),
     ...(name && { name }),
     ...(description && { description }),

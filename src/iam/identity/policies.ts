@@ -1,7 +1,9 @@
 /** Named identity policies, which are attached to users and groups. */
 import { hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { RECORD_NAME } from '../../common/domain/identity/identity-names.ts';
 import { describeEditableClaims } from '../../common/domain/identity/jwt-claims.ts';
+import { PLACEHOLDER_POLICIES } from '../../common/domain/identity/placeholder-policy.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { DENY_EVERYTHING, parseIdentityPolicy, parseStoredIdentityPolicy } from '../access/identity-policy.ts';
 import type { Policy } from '../access/policy-parser.ts';
@@ -10,6 +12,7 @@ import { Collection, type CollectionDeps, type DeleteOptions, type SaveMode } fr
 import { COLLECTIONS, type RecordOf } from '../../documents/collections.ts';
 
 export type PolicyRecord = RecordOf<'policies'>;
+type PolicyOrigin = Pick<PolicyRecord, 'written' | 'replacesBuiltIn'>;
 
 /** What policies or groups confer. */
 export interface Permissions {
@@ -37,18 +40,35 @@ export function isBuiltInPolicy(name: string): boolean {
   return BUILT_INS.has(name);
 }
 
+/** Returns the name under which an import stores one of MinIO's policies. It differs if dht reserves or rejects it. */
+export function toImportedName(name: string): string {
+  if (isBuiltInPolicy(name)) return `minio-${name}`;
+  return RECORD_NAME.test(name)
+    ? name
+    : `${name.replace(/\W/g, '_').slice(0, 100)}-${hash('sha256', name).slice(0, 8)}`;
+}
+
 export function getPolicyVersion({ document }: PolicyRecord): string {
   return hash('sha256', document);
+}
+
+export interface PoliciesDeps extends CollectionDeps {
+  readonly log?: Log;
+  /** See `enableOrigins`. Defaults to true. */
+  readonly enablePolicyOrigins?: () => Promise<boolean>;
 }
 
 /** A change takes effect on every node within five seconds. Listings omit `BUILT_IN_POLICIES`. */
 export class Policies extends Collection<PolicyRecord> {
   readonly #permissions = new WeakMap<PolicyRecord, Permissions>();
   readonly #log: Log | undefined;
+  /** Whether `written` and `replacesBuiltIn` are stored. With them, release 0.5.0 cannot export the configuration. */
+  readonly enableOrigins: () => Promise<boolean>;
 
-  constructor(deps: CollectionDeps & { readonly log?: Log }) {
+  constructor(deps: PoliciesDeps) {
     super(COLLECTIONS.policies, deps);
     this.#log = deps.log;
+    this.enableOrigins = deps.enablePolicyOrigins ?? (() => Promise.resolve(true));
   }
 
   /** Returns a stored or built-in policy. */
@@ -57,16 +77,33 @@ export class Policies extends Collection<PolicyRecord> {
   }
 
   /**
+   * Returns the name of the policy that a client of MinIO means, which an import may have renamed.
+   *
+   * @param storedNames - Saves reading a policy that does not exist.
+   */
+  async resolveMinioName(name: string, storedNames?: ReadonlySet<string>): Promise<string> {
+    const imported = toImportedName(name);
+    const record = imported === name || storedNames?.has(imported) === false ? null : await this.read(imported);
+    if (record === null) return name;
+    // A lost record may have replaced the built-in policy.
+    const isReplacement = record.replacesBuiltIn === true || record.document === PLACEHOLDER_POLICIES.lost;
+    return isReplacement || !isBuiltInPolicy(name) ? imported : name;
+  }
+
+  /**
    * Creates a policy, or replaces its document unless `mode` is "create".
    *
    * @throws DhtError DHT_ERR_REQUEST_INVALID for an invalid name or document. DHT_ERR_CONFLICT if the name is taken, or
    *   if `managedBy` is given and the existing policy does not have it.
    */
-  async save({ name, document, managedBy }: PolicyRecord, mode: SaveMode = 'any'): Promise<PolicyRecord> {
+  async save({ name, document, managedBy, ...origin }: PolicyRecord, mode: SaveMode = 'any'): Promise<PolicyRecord> {
     rejectBuiltIn(name);
     requireValidPolicy(document);
     this.#warnOfClaims(name, document);
-    return await this.put({ document, name, ...(managedBy && { managedBy }) }, mode);
+    return await this.put(
+      { document, name, ...(await this.#pickOrigin(origin)), ...(managedBy && { managedBy }) },
+      mode,
+    );
   }
 
   /**
@@ -75,16 +112,22 @@ export class Policies extends Collection<PolicyRecord> {
    * @param version - From `getPolicyVersion`.
    * @throws DhtError DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the policy has another version.
    */
-  async saveIfUnchanged({ name, document }: PolicyRecord, version: string): Promise<PolicyRecord> {
+  async saveIfUnchanged({ name, document, ...rest }: PolicyRecord, version: string): Promise<PolicyRecord> {
     rejectBuiltIn(name);
     requireValidPolicy(document);
+    const origin = await this.#pickOrigin(rest);
     const replace = (existing: PolicyRecord): PolicyRecord => {
       if (getPolicyVersion(existing) !== version)
         throw new DhtError('DHT_ERR_CONFLICT', `Policy ${name} has changed since it was loaded. Reload it and retry.`);
-      return { ...existing, document };
+      return { ...existing, ...origin, document };
     };
     this.#warnOfClaims(name, document);
     return await this.modify(name, replace);
+  }
+
+  async #pickOrigin({ written, replacesBuiltIn }: PolicyOrigin): Promise<PolicyOrigin> {
+    if ((written ?? replacesBuiltIn) === undefined || !(await this.enableOrigins())) return {};
+    return { ...(written && { written }), ...(replacesBuiltIn && { replacesBuiltIn }) };
   }
 
   /** `mc` and imports have no way to show a warning. */

@@ -93,7 +93,9 @@ export class Federation implements WebIdentityTrust {
     const { name, policies: asserted = [] } = identity.readProfile();
     const store = this.#identities.policies;
     const stored = new Set(await store.listNames());
-    const resolved = new Set(asserted.map((policy) => resolveGroupPath(policy, stored)));
+    const resolve = (policy: string): Promise<string> =>
+      store.resolveMinioName(resolveGroupPath(policy, stored), stored);
+    const resolved = new Set(await Promise.all([...new Set(asserted)].map(resolve)));
     const { names = [], missing = [] } = Object.groupBy(resolved, (policy) =>
       stored.has(policy) || isBuiltInPolicy(policy) ? 'names' : 'missing',
     );

@@ -6,6 +6,7 @@ import { PERMISSIONS } from '../../iam/access/acl.ts';
 import { USER_PERMISSIONS } from '../../common/domain/identity/permissions.ts';
 import { isBucketName, OBJECT_OWNERSHIPS, type Bucket, type BucketSettings } from '../../model/buckets/bucket.ts';
 import { REDIRECT_PROTOCOLS } from '../../model/buckets/website.ts';
+import { writtenPolicySchema } from '../../common/domain/identity/written-policy.ts';
 import { COLLECTIONS, type CollectionName, type RecordOf } from '../../documents/collections.ts';
 import { RECORD_NAME } from '../../common/domain/identity/identity-names.ts';
 import {
@@ -128,6 +129,7 @@ const SETTINGS = {
   location: string.nullable(),
   versioning: z.enum(['off', 'enabled', 'suspended']),
   policy: string.nullable(),
+  writtenPolicy: writtenPolicySchema.nullable().exactOptional(),
   policyPrincipalIds: pairs.exactOptional(),
   leadingSlash: z.enum(['literal', 'dropped', 'retained']).exactOptional(),
   hasDroppedSlash: z.literal(true).exactOptional(),
@@ -197,6 +199,7 @@ export const exportedConfigSchema = z.strictObject({
       createdMs: number,
       expiresMs: number.nullable(),
       policy: string.exactOptional(),
+      writtenPolicy: writtenPolicySchema.exactOptional(),
       isDisabled: boolean.exactOptional(),
       name: string.exactOptional(),
       description: string.exactOptional(),

@@ -162,6 +162,7 @@ function createVolumeRun(deps: VolumeImportDeps, options: VolumeImportOptions, s
     ),
     options: {
       ...{ concurrency: CONCURRENCY, lifecycle: false, skipsFailedVersions: true, usesBatches: true },
+      keepsPolicyText: true,
       ...(deletesOthers && !reclaim ? { delete: true } : { ignoresDeletions: true }),
       ...(reclaim && { verifyData: true, keepsImported: true, waitsForSpace: true }),
     },

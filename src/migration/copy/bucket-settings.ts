@@ -1,6 +1,6 @@
 /** Copies the settings of a bucket. A setting that dht already has is never replaced. */
 import { z } from 'zod';
-import { canonicalizePolicy } from './canonical-policy.ts';
+import { IMPORTED_POLICY_HEADER } from '../../common/domain/identity/written-policy.ts';
 import { MAX_BUCKET_POLICY_BYTES } from '../../common/domain/limits.ts';
 import { ignoreStatus, isResponse } from '../../common/s3-client/s3-error.ts';
 import {
@@ -11,7 +11,9 @@ import {
   type ResponseElement,
 } from '../../common/s3-client/xml-response.ts';
 import { RESOURCE_ACTIONS, toVersionedAction } from '../../iam/access/actions.ts';
-import { addImpliedActions, createActionMatcher } from '../../iam/access/implied-actions.ts';
+import { canonicalizePolicy } from '../../iam/access/canonical-policy.ts';
+import { createActionMatcher } from '../../iam/access/minio/actions.ts';
+import { ON_IMPORT, testsCaller, translatePolicy } from '../../iam/access/minio/translation.ts';
 import type { Server } from './listing.ts';
 import { attemptStep, DifferenceError, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source.ts';
@@ -30,14 +32,7 @@ const RISKY_SETTINGS = ['policy', 'lifecycle'];
 const IGNORE_PUBLIC_ACLS = Buffer.from(
   '<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>',
 );
-const USER_CONDITION_KEY = /["{](?:aws:(?:username|userid|principaltype)|jwt:\w+|s3:(?:authtype|signature\w+))["}]/i;
-/** If a request lacks one of these, its value is "" in MinIO, but absent in dht. */
-const EMPTY_CONDITION_KEY =
-  /^(?:aws:(?:referer|useragent|username|userid)|s3:(?:versionid|authtype|signatureversion))$/i;
-/** These operators tell "" from an absent value. */
-const PRESENCE_OPERATOR = /^(?:Null|ForAllValues:|ForAnyValue:\w+Not)/;
 
-const conditionsSchema = z.record(z.string(), z.record(z.string(), z.unknown())).catch({});
 const policySchema = z.looseObject({
   Statement: z.preprocess((value) => [value].flat(), z.array(z.looseObject({ Effect: z.string() }))),
 });
@@ -85,7 +80,9 @@ export async function applySetting(run: ImportRun, bucket: string, name: string,
     throw new ImportError('dht has a different setting, which is kept');
   await change(run, bucket, name, async () => {
     const body = name === 'encryption' ? await translateKmsKey(run, document) : document;
-    await run.target.send('PUT', { path: bucket, query: { [name]: '' }, body }).catch((error: unknown) => {
+    const headers =
+      name === 'policy' && run.options.keepsPolicyText === true ? { [IMPORTED_POLICY_HEADER]: 'true' } : {};
+    await run.target.send('PUT', { path: bucket, query: { [name]: '' }, headers, body }).catch((error: unknown) => {
       const hasTransition = name === 'lifecycle' && /<(?:NoncurrentVersion)?Transition>/.test(body.toString());
       throw hasTransition && isResponse(error, 400, 501) ? new DifferenceError(error.message) : error;
     });
@@ -140,36 +137,26 @@ function translateMinioPolicy(
   { name: bucket, isVersioned }: SourceBucket,
   document: Buffer,
 ): Buffer | null {
-  const policy = parseJsonAs(policySchema, document);
-  if (policy === null) throw new ImportError('source: the policy is malformed');
-  const statements = policy.Statement.filter(
-    (statement) =>
-      statement.Effect === 'Deny' ||
-      (JSON.stringify(statement['Principal'] ?? null).includes('"*"') &&
-        !USER_CONDITION_KEY.test(JSON.stringify(statement))),
-  );
-  if (statements.length < policy.Statement.length)
-    run.report.addProblem(
-      { bucket, setting: 'policy' },
-      'its Allow statements for users are dropped, because MinIO applies a bucket policy only to anonymous clients',
-      'difference',
-    );
-  if (statements.length === 0) return null;
-  if (statements.some((statement) => testsEmptyValue(statement['Condition'])))
-    throw new ImportError('a condition tests for an empty or missing value, which dht evaluates differently');
-  const translated = Buffer.from(JSON.stringify({ ...policy, Statement: statements.map(addImpliedActions) }));
-  const denials = pickDenials(translated);
-  // A larger policy is rejected, and so denies nothing.
+  const { document: translated, error, problems } = translatePolicy(document.toString(), { ...ON_IMPORT, bucket });
+  if (error !== null) throw new ImportError(error);
+  if (problems.length > 0) run.report.addProblem({ bucket, setting: 'policy' }, problems.join(' '), 'difference');
+  if (translated === null) return run.options.keepsPolicyText === true ? document : null;
+  const statements = policySchema.parse(JSON.parse(translated)).Statement;
+  const appliesToUsers = !testsCaller(translated);
+  const denials = appliesToUsers ? pickDenials(Buffer.from(translated)) : null;
+  // The comparison with the users' policies takes no larger one.
   if (denials !== null && denials.length <= MAX_BUCKET_POLICY_BYTES && !run.denials.has(bucket)) {
     run.denials.set(bucket, denials.toString());
     run.report.warnings.push(`the Deny statements in the policy of ${bucket} also apply to users, unlike in MinIO`);
   }
+  if (appliesToUsers && statements.some(({ Effect }) => Effect === 'Allow'))
+    run.report.warnings.push(`what the policy of ${bucket} makes public is open to users too, unlike in MinIO`);
   const missing = new Set(isVersioned ? statements.flatMap(listMissingVersionActions) : []);
   if (missing.size > 0)
     run.report.warnings.push(
       `anonymous clients of ${bucket} lose requests for versions: its policy lacks ${[...missing].sort().join(', ')}`,
     );
-  return translated;
+  return run.options.keepsPolicyText === true ? document : Buffer.from(translated);
 }
 
 /** Returns the actions for versions that an Allow covers only in MinIO. */
@@ -178,16 +165,6 @@ function listMissingVersionActions({ Effect, Action = [] }: Readonly<Record<stri
   return RESOURCE_ACTIONS.filter(isAllowed)
     .map((action) => (action === 's3:ListBucket' ? 's3:ListBucketVersions' : toVersionedAction(action)))
     .filter((action) => !isAllowed(action));
-}
-
-function testsEmptyValue(conditions: unknown): boolean {
-  return Object.entries(conditionsSchema.parse(conditions)).some(([operator, tests]) =>
-    Object.entries(tests).some(
-      ([key, values]) =>
-        EMPTY_CONDITION_KEY.test(key) &&
-        (PRESENCE_OPERATOR.test(operator) || [values].flat().some((value) => /^\**$/.test(String(value)))),
-    ),
-  );
 }
 
 /** Returns whether dht's setting is only a step toward the source's, and may be replaced by it. */

@@ -25,8 +25,9 @@ export interface IamUpload {
 }
 
 /** Skipping these entries takes no access to data from a user or key that dht could have. */
-const HARMLESS_SKIP =
-  /^(?:Dropped the unsupported actions (?:(?:admin|kms):[\w*]+(?:, |\.$))+|LDAP, OpenID and STS |.* expired)/;
+const HARMLESS_SKIP = /^(?:LDAP, OpenID and STS |.* expired)/;
+const BUCKET_NAMES =
+  'users see the names of all buckets in which they may do anything, whereas MinIO requires a listing permission';
 const LOST_DENY = /, which has a Deny\.$/;
 
 /** Returns a `send` that uses the run's destination. It throws S3ClientError, ImportError or ImportAbortedError. */
@@ -43,11 +44,13 @@ export function createIamSender(run: Pick<ImportRun, 'clock' | 'target'>): IamUp
 export async function importIam(source: IamUpload, options: IamUploadOptions, report: ImportReport): Promise<void> {
   const totals = { created: 0, unchanged: 0 };
   report.iam = totals;
+  let hasUsers = false;
   for await (const entry of sendExport(source, options, report)) {
     const { kind, name, outcome, problems } = entry;
     const subject = { setting: `${kind} ${name}` };
     const isImported = outcome === 'created' || outcome === 'unchanged';
     if (isImported) totals[outcome]++;
+    hasUsers ||= isImported && (kind === 'user' || kind === 'service-account');
     if (outcome === 'created') report.preview('create', subject);
     if (problems.length > 0)
       report.addProblem(
@@ -56,9 +59,11 @@ export async function importIam(source: IamUpload, options: IamUploadOptions, re
         isDifference(entry) ? 'difference' : 'failure',
       );
   }
+  if (hasUsers) report.warnings.push(BUCKET_NAMES);
 }
 
-function isDifference({ outcome, problems }: Entry): boolean {
+function isDifference({ outcome, problems, hasGain }: Entry): boolean {
+  if (hasGain === true) return false;
   if (outcome === 'skipped') return problems.every((problem) => HARMLESS_SKIP.test(problem));
   return outcome !== 'conflict' && !problems.some((problem) => LOST_DENY.test(problem));
 }

@@ -19,6 +19,8 @@ export interface ImportOptions {
   readonly ignoresDeletions?: boolean;
   /** Puts a placeholder in the place of a version that has failed, and copies the newer versions of its key. */
   readonly skipsFailedVersions?: boolean;
+  /** Has the destination translate MinIO's bucket policies, so that they read back as written. 0.5.0 cannot. */
+  readonly keepsPolicyText?: boolean;
   /** Never replaces an imported null version, of which dht may have the only copy. */
   readonly keepsImported?: boolean;
   /** Repeats a write that dht has no space for, because it may be about to free some. */

@@ -6,7 +6,6 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { IamImportJson } from '../../common/domain/http/api-types.ts';
-import { canonicalizePolicy } from '../copy/canonical-policy.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { RECORD_NAME } from '../../common/domain/identity/identity-names.ts';
 import { isPlaceholderPolicy, PLACEHOLDER_POLICIES } from '../../common/domain/identity/placeholder-policy.ts';
@@ -18,14 +17,23 @@ import {
   ROOT_STAND_IN,
 } from '../../compat/minio/admin/accounts.ts';
 import type { AdminServices } from '../../compat/minio/admin/admin-call.ts';
-import { coversBuiltIn, matchesBuiltIn, translatePolicy } from '../../compat/minio/admin/policy-translation.ts';
+import { canonicalizePolicy } from '../../iam/access/canonical-policy.ts';
 import { deniesService, parseStoredIdentityPolicy } from '../../iam/access/identity-policy.ts';
+import { isTranslationOf, pairWithText } from '../../iam/access/minio/stored-policy.ts';
+import { ON_IMPORT, translatePolicy } from '../../iam/access/minio/translation.ts';
 import { parseStoredPolicy, type Policy } from '../../iam/access/policy-parser.ts';
 import { changePolicies } from '../../iam/identity/groups.ts';
 import { USER_NAME, validateCredential, type Credential } from '../../iam/identity/identities.ts';
 import { pickAttributes, validateAttributes } from '../../iam/identity/key-attributes.ts';
-import { BUILT_IN_POLICIES, getPolicyVersion } from '../../iam/identity/policies.ts';
+import {
+  BUILT_IN_POLICIES,
+  getPolicyVersion,
+  isBuiltInPolicy,
+  toImportedName,
+  type PolicyRecord,
+} from '../../iam/identity/policies.ts';
 import { changeGroups, encodeAccess, parseUserRecord, type UserDefinition } from '../../iam/identity/user-record.ts';
+import { matchesBuiltIn } from './built-in-policies.ts';
 import type { ExportedServiceAccount, IamExport } from './iam-export.ts';
 import { listBucketDenials, listLostBucketChanges, listLostRequests } from './lost-permissions.ts';
 
@@ -73,13 +81,16 @@ interface Access {
 }
 
 export const PAGE_SIZE = 100;
-/** Given to a built-in policy that MinIO defines differently. */
-const RENAMED_PREFIX = 'minio-';
 const REJECTIONS: readonly ErrorCode[] = ['DHT_ERR_REQUEST_INVALID', 'DHT_ERR_NOT_FOUND', 'DHT_ERR_CONFLICT'];
 const EXTERNAL_IDENTITY = 'LDAP, OpenID and STS identities are not imported.';
 const UNKNOWN_EXPIRY =
   'This MinIO release does not export expiry times, so the key never expires in dht. Check its expiry in MinIO.';
 const PLACEHOLDER_NOTE = 'A policy of this name denies everything to OpenID tokens that name it, until you replace it.';
+/** Stands for a policy that has no effect in dht, because a policy needs a statement. */
+const INERT_POLICY = JSON.stringify({
+  Version: '2012-10-17',
+  Statement: [{ Effect: 'Allow', Action: ['sts:AssumeRole'] }],
+});
 const ROOT_POLICY = parseStoredIdentityPolicy('{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}');
 
 export class IamImport {
@@ -107,9 +118,16 @@ export class IamImport {
     for (const [kind, name, plan] of steps.slice(offset, offset + PAGE_SIZE)) {
       const result = await this.#runStep(plan);
       const isImported = result.outcome === 'created' || result.outcome === 'unchanged';
-      const gains = kind === 'policy' ? listClaimGains(name, this.#source['policies.json'].get(name), result) : [];
+      const gains = kind === 'policy' ? await this.#listClaimGains(name, result) : [];
       const losses = isImported ? await this.#listLosses(kind, name) : [];
-      const entry = { kind, name, outcome: result.outcome, problems: [...result.problems, ...gains], losses };
+      const entry = {
+        kind,
+        name,
+        outcome: result.outcome,
+        problems: [...result.problems, ...gains],
+        losses,
+        hasGain: gains.length > 0,
+      };
       entries.push(entry);
       if (result.create === undefined || this.#options.dryRun) continue;
       if (kind === 'policy' || kind === 'group') this.#plans.clear();
@@ -166,41 +184,73 @@ export class IamImport {
         problems: [],
         policy: parseStoredIdentityPolicy(builtIn.document),
       };
-    const name = builtIn === undefined ? sourceName : RENAMED_PREFIX + sourceName;
+    const name = toImportedName(sourceName);
     // MinIO ignores the name of a deleted policy.
     if (original === undefined) return { name, hasDeny: false, ...skip('The export does not define it.') };
-    const { document, hasDeny, problems } = translatePolicy(original);
-    if (document === null) {
-      const needsPlaceholder = hasDeny && builtIn === undefined && RECORD_NAME.test(name);
+    const { stored, hasDeny, problems } = importPolicy(original);
+    const identity = { name, ...(builtIn && { replacesBuiltIn: true as const }) };
+    if (stored === null)
       return {
         name,
         hasDeny,
         outcome: 'skipped',
-        problems,
-        ...(needsPlaceholder && (await this.#planPlaceholder(name, problems))),
+        ...(await this.#planPlaceholder(identity, hasDeny, problems)),
       };
-    }
-    if (!RECORD_NAME.test(name)) return { name, hasDeny, ...skip('The name is not valid in dht.') };
+    const record = { ...identity, ...stored };
     const existing = await policies.read(name);
-    const create = (): Promise<unknown> => policies.save({ name, document }, 'create');
-    const base = { name, hasDeny, policy: parseStoredIdentityPolicy(document) };
-    if (existing === null) return { ...base, outcome: 'created', problems, create };
-    // A placeholder under the name of a renamed built-in policy stands for another policy.
-    if (isPlaceholderPolicy(existing) && builtIn === undefined) {
-      const replace = (): Promise<unknown> => policies.saveIfUnchanged({ name, document }, getPolicyVersion(existing));
-      return { ...base, outcome: 'created', problems, create: replace };
-    }
-    const isSame = canonicalizePolicy(existing.document) === canonicalizePolicy(document);
-    return { ...base, ...(isSame ? { outcome: 'unchanged', problems } : conflict('policy')) };
+    const renamed = name === sourceName || builtIn ? [] : [`Its name is not valid in dht, so it is named ${name}.`];
+    const base = {
+      name,
+      hasDeny,
+      policy: parseStoredIdentityPolicy(stored.document),
+      problems: [...problems, ...renamed],
+    };
+    if (existing === null) return { ...base, outcome: 'created', create: () => policies.save(record, 'create') };
+    // A placeholder under the name of a renamed built-in policy may stand for another policy.
+    if (isPlaceholderPolicy(existing) && existing.replacesBuiltIn === identity.replacesBuiltIn)
+      return {
+        ...base,
+        outcome: 'created',
+        create: () => policies.saveIfUnchanged(record, getPolicyVersion(existing)),
+      };
+    const isSame = canonicalizePolicy(existing.document) === canonicalizePolicy(stored.document);
+    if (isSame) return { ...base, outcome: 'unchanged' };
+    // An init script has created it.
+    if (!isTranslationOf(existing, JSON.stringify(original))) return { ...base, ...conflict('policy') };
+    return { ...base, outcome: 'unchanged', policy: parseStoredIdentityPolicy(existing.document) };
   }
 
-  async #planPlaceholder(name: string, reasons: readonly string[]): Promise<Omit<Plan, 'outcome'>> {
+  /** Without a placeholder, a token would escape the Deny, or get the built-in policy of that name. */
+  async #planPlaceholder(
+    identity: Pick<PolicyRecord, 'name' | 'replacesBuiltIn'>,
+    hasDeny: boolean,
+    reasons: readonly string[],
+  ): Promise<Omit<Plan, 'outcome'>> {
     const { policies } = this.#services.identities;
-    const existing = await policies.read(name);
-    if (existing !== null && !isPlaceholderPolicy(existing)) return { problems: reasons };
+    const existing = await policies.read(identity.name);
+    const needsPlaceholder = hasDeny || identity.replacesBuiltIn === true;
+    if (!needsPlaceholder || (existing !== null && !isPlaceholderPolicy(existing))) return { problems: reasons };
     const create = (): Promise<unknown> =>
-      policies.save({ name, document: PLACEHOLDER_POLICIES.notImported }, 'create');
+      policies.save({ ...identity, document: PLACEHOLDER_POLICIES.notImported }, 'create');
     return { problems: [...reasons, PLACEHOLDER_NOTE], hasPlaceholder: true, ...(existing === null && { create }) };
+  }
+
+  /** A token names policies in a claim, which the import cannot rewrite. Reports where the name means more in dht. */
+  async #listClaimGains(sourceName: string, { outcome, hasPlaceholder, create }: Plan): Promise<readonly string[]> {
+    const { policies } = this.#services.identities;
+    const { name, hasDeny } = await this.#findPlan('policy', sourceName);
+    const subject = 'OpenID tokens and roles that name it';
+    if (isBuiltInPolicy(sourceName) && name !== sourceName) {
+      const isShadowed = this.#source['policies.json'].has(name);
+      const isReplaced = create
+        ? this.#options.dryRun || (await policies.enableOrigins())
+        : (await policies.resolveMinioName(sourceName)) === name;
+      if (isShadowed || !isReplaced)
+        return [`${subject} may get dht's built-in policy, which may allow more than ${name}.`];
+    }
+    if (outcome === 'conflict') return [`${subject} get the existing policy, which may allow more.`];
+    const isDenyLost = hasDeny && outcome === 'skipped' && hasPlaceholder !== true;
+    return isDenyLost ? ['Its Deny does not bind OpenID tokens that name it.'] : [];
   }
 
   async #planGroup(name: string): Promise<AttachmentPlan> {
@@ -280,8 +330,8 @@ export class IamImport {
     const userName = account?.parent ?? name;
     const access = await this.#describeAccess(userName);
     if (access === null) return [];
-    const inline = account && translateInlinePolicy(account);
-    const limits = inline?.document === undefined ? [] : [parseStoredIdentityPolicy(inline.document)];
+    const inline = account && importInlinePolicy(account);
+    const limits = inline ? [parseStoredIdentityPolicy(inline.stored?.document)] : [];
     const policies = [...access.policies, ...limits];
     if (this.#bucketDenials !== undefined)
       return access.isAdmin
@@ -326,10 +376,11 @@ export class IamImport {
       return skip(`It expired at ${new Date(expiresMs).toISOString()}.`);
     const parent = await this.#findParent(account.parent);
     if (typeof parent !== 'string') return parent;
-    const { document: policy, problems: policyProblems } = translateInlinePolicy(account);
-    if (policy === null) return { outcome: 'skipped', problems: policyProblems };
+    const { stored, problems: policyProblems = [] } = importInlinePolicy(account) ?? {};
+    if (stored === null) return { outcome: 'skipped', problems: policyProblems };
     const problems = omitsExpiry(account) ? [...policyProblems, UNKNOWN_EXPIRY] : policyProblems;
-    const attributes = pickAttributes({}, { policy, name, description, isDisabled: isDisabledAccount(account) });
+    const inline = { policy: stored?.document, writtenPolicy: stored?.written };
+    const attributes = pickAttributes({}, { ...inline, name, description, isDisabled: isDisabledAccount(account) });
     validateCredential({ id, secret });
     validateAttributes(attributes);
     const obstacle = await this.#checkKey({ id, secret }, parent);
@@ -344,6 +395,7 @@ export class IamImport {
     if (obstacle.outcome !== 'unchanged' || existing === null) return obstacle;
     const normalize = (key: typeof attributes): object => ({
       ...pickAttributes(key),
+      writtenPolicy: undefined,
       policy: canonicalizePolicy(key.policy ?? 'null'),
     });
     const isSame = existing.expiresMs === expiresMs && isDeepStrictEqual(normalize(existing), normalize(attributes));
@@ -399,17 +451,17 @@ export class IamImport {
   }
 }
 
-/** A token names policies in a claim, which the import cannot rewrite. Reports where no placeholder can stand in. */
-function listClaimGains(name: string, original: unknown, { outcome, hasPlaceholder }: Plan): readonly string[] {
-  const builtIn = BUILT_IN_POLICIES.find((policy) => policy.name === name);
-  const subject = 'OpenID tokens and roles that name it';
-  if (builtIn !== undefined)
-    return coversBuiltIn(original, builtIn)
-      ? []
-      : [`${subject} get dht's built-in policy, which may allow more than ${RENAMED_PREFIX}${name}.`];
-  if (outcome === 'conflict') return [`${subject} get the existing policy, which may allow more.`];
-  const isDenyLost = outcome === 'skipped' && hasPlaceholder !== true && translatePolicy(original).hasDeny;
-  return isDenyLost ? ['Its Deny does not bind OpenID tokens that name it.'] : [];
+/** `stored` is null if dht cannot enforce the policy, or if all of it was dropped. */
+function importPolicy(original: unknown): {
+  readonly stored: ReturnType<typeof pairWithText> | null;
+  readonly hasDeny: boolean;
+  readonly problems: readonly string[];
+} {
+  const text = JSON.stringify(original ?? null);
+  const { document, error, hasDeny, problems } = translatePolicy(text, ON_IMPORT);
+  if (error !== null) return { stored: null, hasDeny, problems: [error] };
+  const isLost = document === null && problems.some((problem) => problem.startsWith('Dropped an Allow statement'));
+  return { stored: isLost ? null : pairWithText(document ?? INERT_POLICY, text), hasDeny, problems };
 }
 
 /** @param dropped - Describes the policies that the user has in MinIO only. */
@@ -433,13 +485,10 @@ function isDisabledAccount({ status }: ExportedServiceAccount): boolean {
   return status === 'off' || status === 'disabled';
 }
 
-/** The document is undefined if the key inherits its user's permissions, and null if the policy is unsupported. */
-function translateInlinePolicy({ sessionPolicy, claims }: ExportedServiceAccount): {
-  readonly document: string | null | undefined;
-  readonly problems: readonly string[];
-} {
+/** Returns null if the key inherits its user's permissions. */
+function importInlinePolicy({ sessionPolicy, claims }: ExportedServiceAccount): ReturnType<typeof importPolicy> | null {
   const isInherited = isEmptyPolicy(sessionPolicy ?? {}) && claims?.['sa-policy'] !== 'embedded-policy';
-  return isInherited ? { document: undefined, problems: [] } : translatePolicy(sessionPolicy);
+  return isInherited ? null : importPolicy(sessionPolicy);
 }
 
 /** Service accounts can expire since early 2023, when they also got a comment, but the export reveals it only later. */

@@ -5,9 +5,9 @@
  * Policies are compared on samples: one resource for each resource pattern, and one request for each statement's
  * conditions. Such a request is taken to meet those conditions and no others.
  */
-import { PROTECTED_ACTIONS } from '../../compat/minio/admin/bucket-resources.ts';
 import { getResourceType, RESOURCE_ACTIONS, type Action } from '../../iam/access/actions.ts';
 import { ADMIN_ACTIONS } from '../../iam/access/decision.ts';
+import { PROTECTED_ACTIONS } from '../../iam/access/minio/resources.ts';
 import type { Condition } from '../../iam/access/policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from '../../iam/access/policy-parser.ts';
 import { evaluatePolicy, matchesAction, type PolicyResult } from '../../iam/access/policy.ts';

@@ -1,5 +1,6 @@
 /** Bucket settings. Their property names are part of the stored format. */
 import { LRUCache } from 'lru-cache';
+import type { WrittenPolicy } from '../../common/domain/identity/written-policy.ts';
 import type { Acl } from '../../iam/access/acl.ts';
 import type { BucketAccess, PublicAccessBlock } from '../../iam/access/decision.ts';
 import { BUILT_IN_BUCKET_NAME } from '../../iam/access/grants.ts';
@@ -89,6 +90,8 @@ export interface BucketSettings {
   readonly location: string | null;
   readonly versioning: 'off' | 'enabled' | 'suspended';
   readonly policy: string | null;
+  /** Absent or null unless `policy` was translated from one for MinIO. */
+  readonly writtenPolicy?: WrittenPolicy | null;
   /** Lists only the principals whose ID differs from their name. */
   readonly policyPrincipalIds?: PrincipalIds;
   /** Absent if release 0.4.0 or earlier created the bucket. */

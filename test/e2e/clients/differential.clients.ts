@@ -4,24 +4,20 @@
  * Each seed determines one sequence. Set DIFFERENTIAL_SEEDS=FIRST-LAST to select the seeds.
  */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { listLostRequests } from '../../../src/migration/iam/lost-permissions.ts';
-import { extendExclusions } from '../../../src/compat/minio/admin/policy-exclusions.ts';
-import { parseStoredIdentityPolicy } from '../../../src/iam/access/identity-policy.ts';
 import { reservePorts } from '../../support/real-cluster.ts';
 import { startDhtServer, startServer, type DhtServer } from './background-server.ts';
 import { compare } from './differential/compare.ts';
 import { findUnexplainedFields, type Comparison } from './differential/differences.ts';
 import { LifecycleWorkload, PolicyWorkload, PresignedWorkload } from './differential/document-workloads.ts';
 import { Endpoint } from './differential/endpoint.ts';
+import { readSeeds } from './differential/seeded-workload.ts';
 import { Workload } from './differential/workload.ts';
 import { requireProgram } from './installed.ts';
 import { S3Cluster } from './s3-cluster.ts';
 
 const REQUESTS_PER_SEED = 150;
 const MINIO_KEY = { id: 'minio-root', secret: 'minio-root-secret' };
-const [, first, last = first] = /^(\d+)(?:-(\d+))?$/.exec(process.env['DIFFERENTIAL_SEEDS'] ?? '0') ?? [];
-if (first === undefined) throw new Error('DIFFERENTIAL_SEEDS must be a seed or a range such as 0-199.');
-const SEEDS = Array.from({ length: Number(last) - Number(first) + 1 }, (_, i) => Number(first) + i);
+const SEEDS = readSeeds();
 
 let runningCluster: S3Cluster | undefined;
 let server: DhtServer | undefined;
@@ -83,7 +79,6 @@ test.concurrent.each(SEEDS.flatMap((seed) => DOCUMENT_WORKLOADS.map((workload) =
     const endpoints = createEndpoints(bucket, 'server');
     const comparisons = await Array.fromAsync(compare(new DocumentWorkload(seed, bucket), stepCount, ...endpoints));
     expect(comparisons.flatMap(describeUnexplained)).toEqual([]);
-    expect(comparisons.filter(isUnreportedLoss)).toEqual([]);
     const governed = comparisons.filter(({ request }) => (request.policy ?? request.presigning) !== undefined);
     expect(governed.length).toBeGreaterThan(0);
   },
@@ -95,10 +90,4 @@ function describeUnexplained(comparison: Comparison): readonly object[] {
   const fields = findUnexplainedFields(comparison);
   const body = typeof request.body === 'string' ? request.body : request.body?.length;
   return fields.length === 0 ? [] : [{ fields, request: { ...request, body }, ours, minio }];
-}
-
-/** Whether only dht denies a request under an identity policy about which `dht import` would not warn. */
-function isUnreportedLoss({ request: { caller, policy = '' }, ours, minio }: Comparison): boolean {
-  if (caller !== 'session' || policy === '' || ours['status'] !== '403' || minio['status'] === '403') return false;
-  return listLostRequests('user', [parseStoredIdentityPolicy(extendExclusions(policy))]).length === 0;
 }

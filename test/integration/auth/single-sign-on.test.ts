@@ -332,6 +332,16 @@ describe('AssumeRoleWithWebIdentity', () => {
       expect((await assume(issuer.sign({ a: { b: 'readonly' } }), null)).get('Code')).toBe('AccessDenied');
     });
 
+    test("a claim gets MinIO's definition of a built-in policy, if an import has stored one", async () => {
+      const { policies } = first.identities;
+      const { document } = await policies.require('readonly');
+      await policies.save({ name: 'minio-readwrite', document, replacesBuiltIn: true });
+      clock.offsetMs += CACHE_MS;
+      const session = await assume(issuer.sign({ policy: 'readwrite' }), null);
+      const permissions = await probe(session).finally(() => policies.delete('minio-readwrite'));
+      expect(permissions).toEqual(READS);
+    });
+
     test("a role gives only its own policies, only to its client's tokens, and only if all exist", async () => {
       const token = issuer.sign({ aud: 'minio-client-app', policy: 'consoleAdmin' });
       expect(await probe(await assume(token, null, ROLE))).toEqual(['AccessDenied', 'ok']);

@@ -1139,23 +1139,25 @@ describe('dht import', () => {
       const credential = await target.addUser(name);
       await putPolicy(elements, { Resource: `arn:aws:s3:::${bucket}/open` });
       for (const key of ['open', 'secret']) await write(source, 'PUT', `/${key}`, 'data');
-      expect(await importSettings()).toMatchObject(failsWith('only to anonymous'));
+      expect(await importSettings()).toMatchObject(
+        'Principal' in elements ? failsWith('only to anonymous') : { exitCode: 0 },
+      );
       expect((await target.send('GET', `/${bucket}/secret`, { credential })).status).toBe(403);
       expect(await getAnonymously('/open')).toBe(200);
     });
 
     test.each([
-      [{ StringEquals: { 'aws:username': [''] } }, 1],
-      [{ StringLike: { 'aws:username': '*' } }, 1],
-      [{ Null: { 'aws:Referer': 'false' } }, 1],
-      [{ StringLike: { 's3:authType': '*' } }, 1],
-      [{ 'ForAnyValue:StringNotEquals': { 's3:authType': 'REST-HEADER' } }, 1],
-      [{ StringNotEquals: { 's3:authType': 'REST-HEADER' } }, 0],
-      [{ StringNotLike: { 'aws:Referer': 'https://example.com/*' } }, 0],
-    ])('a Deny with %j keeps objects private, as in MinIO', async (Condition, exitCode) => {
+      { StringEquals: { 'aws:username': [''] } },
+      { StringLike: { 'aws:username': '*' } },
+      { Null: { 'aws:Referer': 'false' } },
+      { StringLike: { 's3:authType': '*' } },
+      { 'ForAnyValue:StringNotEquals': { 's3:authType': 'REST-HEADER' } },
+      { StringNotEquals: { 's3:authType': 'REST-HEADER' } },
+      { StringNotLike: { 'aws:Referer': 'https://example.com/*' } },
+    ])('a Deny with %j keeps objects private, as in MinIO', async (Condition) => {
       await putPolicy({}, { Effect: 'Deny', Condition });
       await write(source, 'PUT', '/secret', 'data');
-      expect(await importSettings()).toMatchObject({ exitCode });
+      expect(await importSettings()).toMatchObject({ exitCode: 0 });
       expect(await getAnonymously('/secret')).toBe(403);
     });
 
@@ -1172,7 +1174,8 @@ describe('dht import', () => {
       await write(source, 'PUT', '?versioning', VERSIONING);
       await putPolicy({ Action, Resource: [`arn:aws:s3:::${bucket}`, `arn:aws:s3:::${bucket}/*`] });
       const id = await write(source, 'PUT', '/a', 'data');
-      const warnings = missing === null ? [] : [expect.stringContaining(`lacks ${missing}`)];
+      const texts = ['open to users too', ...(missing === null ? [] : [`lacks ${missing}`])];
+      const warnings = texts.map((text) => expect.stringContaining(text));
       expect(await importSettings()).toMatchObject({ exitCode: 0, warnings });
       expect(await getAnonymously(`/a?versionId=${id}`)).toBe(Action === 's3:GetObject' ? 403 : 200);
     });

@@ -173,6 +173,7 @@ describe('configuration export and import', () => {
       versioning: 'enabled',
       policy:
         '{"Statement":[{"Effect":"Allow","Principal":{"AWS":"anna"},"Action":"s3:*","Resource":"arn:aws:s3:::full"}]}',
+      writtenPolicy: { text: '{}', digest: 'digest' },
       policyPrincipalIds: [['anna', owner]],
       leadingSlash: 'dropped',
       hasDroppedSlash: true,

@@ -530,3 +530,44 @@ describe('a leading slash', () => {
     expect(await getStatus('PUT', `${bucket}/b`, { 'x-amz-copy-source': `${bucket}//a` })).toBe(403);
   });
 });
+
+describe('a bucket policy that is written for MinIO', () => {
+  const createPolicy = (bucket: string, ...statements: readonly object[]): string => {
+    const base = { Effect: 'Allow', Principal: '*', Resource: `arn:aws:s3:::${bucket.slice(1)}/*` };
+    return JSON.stringify({ Statement: statements.map((elements) => ({ ...base, ...elements })) }, null, 2);
+  };
+  const tryAsAnna = async (path: string, server = gateway, credential = anna): Promise<number> =>
+    (await server.send('GET', path, { credential })).status;
+  const DENIAL = [{ Action: 's3:*' }, { Effect: 'Deny', Action: 's3:GetObject' }];
+
+  test('denies requests with a version ID too, and reads back as written', async () => {
+    const bucket = await createBucket();
+    const policy = createPolicy(bucket, ...DENIAL);
+    await expectOk('PUT', `${bucket}?policy`, policy);
+    expect(await tryAsAnna(`${bucket}/a?versionId=null`)).toBe(403);
+    expect((await expectOk('GET', `${bucket}?policy`)).text).toBe(policy);
+  });
+
+  test('keeps the translation of a conversion until it changes', async () => {
+    const bucket = await createBucket();
+    const forAnna = { Principal: { AWS: 'arn:aws:iam:::user/anna' }, Action: 's3:GetObject' };
+    const policy = createPolicy(bucket, forAnna, { Action: 's3:PutObject' });
+    await expectOk('PUT', `${bucket}?policy`, policy, { 'x-amz-dht-minio-policy': 'true' });
+    expect((await expectOk('GET', `${bucket}?policy`)).text).toBe(policy);
+    await expectOk('PUT', `${bucket}?policy`, JSON.stringify(JSON.parse(policy)));
+    expect(await tryAsAnna(`${bucket}/a`)).toBe(403);
+    await expectOk('PUT', `${bucket}?policy`, createPolicy(bucket, forAnna));
+    expect([await tryAsAnna(`${bucket}/a`), await tryAsAnna(`${bucket}/a?versionId=null`)]).toEqual([200, 403]);
+  });
+
+  test("has AWS's semantics under `dht node`", async () => {
+    const node = await S3Gateway.start();
+    try {
+      for (const path of ['/files', '/files/a']) await node.send('PUT', path);
+      await node.send('PUT', '/files?policy', { body: createPolicy('/files', ...DENIAL) });
+      expect(await tryAsAnna('/files/a?versionId=null', node, await node.addUser('anna'))).toBe(200);
+    } finally {
+      await node.stop();
+    }
+  });
+});

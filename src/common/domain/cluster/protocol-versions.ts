@@ -34,6 +34,9 @@ export const INDEX_TABLES_VERSION = 12;
 /** The first version whose nodes can read the body of a current version from its row. */
 export const BODY_IN_ROW_VERSION = 12;
 
+/** The first version whose nodes can export a named policy that records what it was translated from. */
+export const POLICY_ORIGIN_VERSION = 12;
+
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
 export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {
   return source?.minVersion ?? UNGATED_VERSION;

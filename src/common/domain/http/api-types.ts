@@ -354,6 +354,8 @@ export const iamImportSchema = z.object({
       problems: strings,
       /** What an imported user or service account could do in MinIO, but cannot in dht. */
       losses: strings,
+      /** Whether one of the problems may give a caller more access than in MinIO. */
+      hasGain: z.boolean().optional(),
     }),
   ),
   total: int,

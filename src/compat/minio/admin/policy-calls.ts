@@ -2,7 +2,8 @@
 import { z } from 'zod';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { PLACEHOLDER_POLICIES } from '../../../common/domain/identity/placeholder-policy.ts';
-import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
+import { ignoreLost } from '../../../common/domain/registers/lost-record.ts';
+import { getWrittenText, translateWrite } from '../../../iam/access/minio/stored-policy.ts';
 import type { GroupChange, GroupRecord } from '../../../iam/identity/groups.ts';
 import type { Identities } from '../../../iam/identity/identities.ts';
 import { BUILT_IN_POLICIES, type PolicyRecord } from '../../../iam/identity/policies.ts';
@@ -18,7 +19,6 @@ import {
   type CallRequest,
 } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
-import { extendExclusions } from './policy-exclusions.ts';
 
 const nameQuery = z.strictObject({ name: z.string() });
 const associationBody = z
@@ -44,12 +44,15 @@ export const POLICY_CALLS = {
     operation: 'PutPolicy',
     access: IDENTITY_ACCESS,
     query: nameQuery,
-    run: async ({ services, query: { name }, body, audit }) => {
+    run: async ({ services, query, body, audit }) => {
+      const { policies } = services.identities;
+      const name = await policies.resolveMinioName(query.name);
       audit({ targetPolicy: name });
-      const document = extendExclusions(body.toString('utf8'));
-      const policy = parseIdentityPolicy(document);
+      // Writing a lost record restores it.
+      const existing = await policies.read(name).catch(ignoreLost);
+      const policy = translateWrite(body.toString('utf8'), existing);
       if (typeof policy === 'string') throw new AdminError('XMinioMalformedIAMPolicy', policy);
-      await services.identities.policies.save({ name, document });
+      await policies.save({ name, ...policy });
     },
   }),
   'GET info-canned-policy': defineCall({
@@ -57,7 +60,8 @@ export const POLICY_CALLS = {
     access: IDENTITY_ACCESS,
     query: nameQuery.extend({ v: z.literal('2').optional() }),
     run: async ({ services, query: { name, v } }) => {
-      const Policy = parseDocument(await requirePolicy(services.identities, name));
+      const { identities } = services;
+      const Policy = parseDocument(await requirePolicy(identities, await identities.policies.resolveMinioName(name)));
       return v === undefined ? Policy : { PolicyName: name, Policy };
     },
   }),
@@ -113,7 +117,10 @@ function defineAssociation(kind: 'attach' | 'detach'): AdminCall {
       const { policies, user, group } = parseBody(associationBody, request.body);
       const names = splitNames(policies.join(','));
       const holder = await findHolder(request, user || group, user === '');
-      const changed = names.filter((name) => holder.policies.includes(name) === (kind === 'detach'));
+      const resolved = await resolveNames(request, names);
+      // A built-in policy can also have been attached through another API.
+      const candidates = kind === 'detach' ? [...new Set([...names, ...resolved])] : resolved;
+      const changed = candidates.filter((name) => holder.policies.includes(name) === (kind === 'detach'));
       if (changed.length === 0)
         throw new AdminError(
           'XMinioAdminPolicyChangeAlreadyApplied',
@@ -130,7 +137,7 @@ function defineAssociation(kind: 'attach' | 'detach'): AdminCall {
 async function setPolicies(request: CallRequest<z.infer<typeof setPolicyQuery>>): Promise<void> {
   const { policyName, userOrGroup, isGroup } = request.query;
   const holder = await findHolder(request, userOrGroup, isGroup === 'true');
-  const attach = splitNames(policyName);
+  const attach = await resolveNames(request, splitNames(policyName));
   // `detach` is for the audit log. It may already be outdated.
   const detach = holder.policies.filter((name) => !attach.includes(name));
   await holder.update({ attach, detach, detachOthers: true });
@@ -204,6 +211,10 @@ async function requirePolicy(identities: Identities, name: string): Promise<Poli
   return policy;
 }
 
+async function resolveNames({ services }: CallRequest, names: readonly string[]): Promise<string[]> {
+  return [...new Set(await Promise.all(names.map((name) => services.identities.policies.resolveMinioName(name))))];
+}
+
 function splitNames(list: string): string[] {
   const names = list.split(',');
   if (names.length > MAX_NAMES)
@@ -211,6 +222,6 @@ function splitNames(list: string): string[] {
   return [...new Set(names.map((name) => name.trim()))].filter((name) => name !== '');
 }
 
-function parseDocument({ document }: PolicyRecord): unknown {
-  return JSON.parse(document);
+function parseDocument(policy: PolicyRecord): unknown {
+  return JSON.parse(getWrittenText(policy));
 }

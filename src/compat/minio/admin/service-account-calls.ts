@@ -1,13 +1,15 @@
 /** `mc admin user svcacct` and `mc admin accesskey`. */
 import { z } from 'zod';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import {
   ALL_FEDERATED_USERS,
   FEDERATED_USER_ID,
   isFederatedName,
 } from '../../../common/domain/identity/identity-names.ts';
+import { getWrittenText, translateWrite, type StoredPolicy } from '../../../iam/access/minio/stored-policy.ts';
 import { ROOT_USER } from '../../../iam/access/principal.ts';
 import { getUserId, validateCredential, type AccessKeyChange, type KeyView } from '../../../iam/identity/identities.ts';
-import { validateAttributes } from '../../../iam/identity/key-attributes.ts';
+import { validateAttributes, type KeyAttributeChange } from '../../../iam/identity/key-attributes.ts';
 import {
   createRootStandIn,
   isEmptyPolicy,
@@ -26,7 +28,6 @@ import {
   type CallRequest,
 } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
-import { extendExclusions } from './policy-exclusions.ts';
 import { throwIfDisconnected } from '../../../common/domain/registers/object-operation.ts';
 
 const KEY_ACCESS = { ...IDENTITY_ACCESS, isSelfService: true, acceptsFederated: true } as const;
@@ -36,7 +37,7 @@ const timestamp = z.iso.datetime({ offset: true }).nullish();
 /** The policy as JSON text. Null means that the key has all the permissions of its user. */
 const inlinePolicy = z
   .looseObject({})
-  .transform((policy) => (isEmptyPolicy(policy) ? null : extendExclusions(JSON.stringify(policy))))
+  .transform((policy) => (isEmptyPolicy(policy) ? null : JSON.stringify(policy)))
   .optional();
 
 /** MinIO's Python SDK sends null to request generated credentials. */
@@ -80,7 +81,8 @@ const describeCall = defineCall({
   run: async (request) => {
     const key = await requireServiceAccount(request);
     const userProvider = isFederatedName(key.user) ? 'openid' : 'builtin';
-    const details = { policy: key.policy ?? '{}', userType: 'Service Account', userProvider };
+    const policy = findPolicy(key);
+    const details = { policy: policy ? getWrittenText(policy) : '{}', userType: 'Service Account', userProvider };
     return {
       ...(await describeAccount(request, key)),
       ...details,
@@ -142,7 +144,13 @@ async function addServiceAccount(request: CallRequest): Promise<object> {
   const { accessKey, secretKey, policy, name, description = body.comment } = body;
   const credential = accessKey === '' && secretKey === '' ? null : { id: accessKey, secret: secretKey };
   const expiresMs = parseFutureExpiration(request, body.expiration);
-  const attributes = { policy, name, description, expiresMs, isDisabled: isOff(body.status) };
+  const attributes = {
+    ...translateInlinePolicy(policy, null),
+    name,
+    description,
+    expiresMs,
+    isDisabled: isOff(body.status),
+  };
   if (credential !== null) validateCredential(credential);
   validateAttributes(attributes);
   const parent = await findParent(request, body.targetUser);
@@ -164,6 +172,17 @@ async function addServiceAccount(request: CallRequest): Promise<object> {
   return { credentials: { accessKey: id, secretKey: secret, expiration } };
 }
 
+function translateInlinePolicy(text: string | null | undefined, existing: StoredPolicy | null): KeyAttributeChange {
+  if (typeof text !== 'string') return { policy: text };
+  const stored = translateWrite(text, existing);
+  if (typeof stored === 'string') throw new DhtError('DHT_ERR_REQUEST_INVALID', `Invalid policy: ${stored}`);
+  return { policy: stored.document, writtenPolicy: stored.written };
+}
+
+function findPolicy({ policy, writtenPolicy }: KeyView): StoredPolicy | null {
+  return policy === undefined ? null : { document: policy, written: writtenPolicy };
+}
+
 function isOff(status: z.infer<typeof keyStatus>): boolean | undefined {
   return status && ['off', 'disabled'].includes(status);
 }
@@ -172,16 +191,17 @@ function isOff(status: z.infer<typeof keyStatus>): boolean | undefined {
 async function updateServiceAccount(request: KeyRequest): Promise<void> {
   const { identities } = request.services;
   const { newSecretKey: secret = '', newStatus, newExpiration, ...fields } = parseBody(updateBody, request.body);
-  const { id } = await requireServiceAccount(request);
+  const account = await requireServiceAccount(request);
+  const { id } = account;
   const change: AccessKeyChange = {
-    policy: fields.newPolicy,
+    ...translateInlinePolicy(fields.newPolicy, findPolicy(account)),
     name: fields.newName,
     description: fields.newDescription,
     isDisabled: isOff(newStatus),
     expiresMs: typeof newExpiration === 'string' ? parseFutureExpiration(request, newExpiration) : undefined,
   };
   validateAttributes(change);
-  request.audit({ change: describeChange({ ...change, secret: secret || undefined }) });
+  request.audit({ change: describeChange({ ...change, writtenPolicy: undefined, secret: secret || undefined }) });
   const key = secret === '' ? null : await identities.readKey(id);
   if (key !== null) await identities.replaceSecret(key, secret, request.selfServiceUser);
   await identities.updateKey(id, change, request.selfServiceUser);

@@ -44,8 +44,8 @@ export interface ServerOptions {
   readonly mayReuseRootKey: boolean;
   /** Whether the host minio.DOMAIN is the server itself instead of a bucket. */
   readonly reservesMinioHost: boolean;
-  /** Whether session policies are translated with `extendExclusions`. */
-  readonly extendsSessionExclusions: boolean;
+  /** Whether bucket policies and session policies are read as written for MinIO. */
+  readonly translatesPolicies: boolean;
   /** Whether a supervised drive whose node has left stays out after a restart. */
   readonly marksDecommissioned: boolean;
   /** Set if the process has already passed MinIO's liveness check, which must then not fail while the nodes start. */
@@ -85,7 +85,7 @@ export const DEFAULT_SERVER_OPTIONS: ServerOptions = {
   checksKmsKey: false,
   mayReuseRootKey: false,
   reservesMinioHost: false,
-  extendsSessionExclusions: false,
+  translatesPolicies: false,
   marksDecommissioned: false,
   defaultWeight: 'default-equal',
 };

@@ -46,7 +46,7 @@ const MINIO_OPTIONS = {
   mayReuseRootKey: true,
   checksKmsKey: true,
   reservesMinioHost: true,
-  extendsSessionExclusions: true,
+  translatesPolicies: true,
   marksDecommissioned: true,
   defaultWeight: 'default-size',
 } as const satisfies Partial<ServerOptions>;

@@ -11,6 +11,8 @@ export interface Comparison {
   readonly minio: Result;
   /** Whether the bucket can contain delete markers. */
   readonly isVersioned: boolean;
+  /** Whether a conversion has carried the policy over, as opposed to a client that wrote it to dht. */
+  readonly isConverted?: boolean;
 }
 
 /**
@@ -43,6 +45,18 @@ export interface Difference {
 
 const hasVersionId = ({ request }: Comparison): boolean => request.query?.['versionId'] !== undefined;
 const hasInPolicy = ({ request }: Comparison, pattern: RegExp): boolean => pattern.test(request.policy ?? '');
+const hasInStatement = ({ request }: Comparison, pattern: RegExp, effect = 'Allow'): boolean =>
+  (JSON.parse(`[${request.policy ?? ''}]`) as { Statement: { Effect: string }[] }[])
+    .flatMap(({ Statement }) => Statement)
+    .some((statement) => statement.Effect === effect && pattern.test(JSON.stringify(statement)));
+const isForVersion = (comparison: Comparison): boolean =>
+  hasVersionId(comparison) || comparison.request.headers?.['x-amz-copy-source']?.includes('versionId') === true;
+const isOnBucket = ({ request }: Comparison): boolean => request.caller === 'session' && request.key === undefined;
+const isWritten = ({ isConverted }: Comparison): boolean => isConverted !== true;
+const LOSS = { operations: /./, ours: /^403/, minio: /^20/ };
+const GAIN = { operations: /./, ours: /^20/, minio: /^403/ };
+/** Conditions that MinIO evaluates differently if a request lacks the key. */
+const ODD_CONDITION = /":""|"\*"\}|"Null":\{"aws:|"For\w+:|"NumericNot/;
 const hasInBody = ({ request }: Comparison, pattern: RegExp): boolean => pattern.test(String(request.body));
 const isPresigned = ({ request }: Comparison): boolean => request.presigning !== undefined;
 const isMissingFromMinio = (_ours: string, minio: string): boolean => minio === '';
@@ -56,19 +70,18 @@ const equalIgnoring =
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   Access: [
     {
-      subject: 'Requests for versions, copies of tagged objects, and uploads with tags, an ACL or a legal hold',
+      subject: 'Requests for versions or ACLs, copies of tagged objects, and uploads with tags, an ACL or a legal hold',
       dht: 'Need [more permissions](identity-policies.md#policies-written-for-minio)',
-      minio: 'Need only the action for the object',
+      minio: 'Need only one action',
       tolerances: [
         // S3 User Guide, "Required permissions for Amazon S3 API operations"
         {
-          operations: /Object/,
-          ours: /^403/,
-          minio: /^20/,
+          ...LOSS,
           when: (comparison) => {
             const { operation, policy, headers = {} } = comparison.request;
+            const hasTags = 'x-amz-tagging' in headers || /\/tagged/.test(headers['x-amz-copy-source'] ?? '');
             const needsMore =
-              hasVersionId(comparison) || 'x-amz-tagging' in headers || operation === 'ListObjectVersions';
+              isForVersion(comparison) || hasTags || /^(?:ListObjectVersions|GetBucketAcl)$/.test(operation);
             return policy !== undefined && needsMore;
           },
         },
@@ -81,59 +94,77 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       tolerances: [
         // S3 API Reference, GetObject and HeadBucket
         {
-          operations: /^(?:Get|Head)Object$/,
-          ours: /^(?:200|403)/,
-          minio: /^(?:200|403)/,
+          ...LOSS,
+          operations: /^(?:Get|Head|Copy)Object$/,
           when: (comparison) => hasInPolicy(comparison, /s3:GetObjectVersion"/),
         },
-        {
-          operations: /^HeadBucket$/,
-          ours: /^403/,
-          minio: /^200/,
-          when: (comparison) => hasInPolicy(comparison, /s3:\*.*"Deny"/),
-        },
+        { ...LOSS, operations: /^HeadBucket$/, when: (comparison) => hasInPolicy(comparison, /s3:\*.*"Deny"/) },
       ],
     },
     {
-      subject: 'Allowing only `s3:DeleteObjectVersion`',
-      dht: 'Allows deleting by version ID',
-      minio: 'Allows nothing without `s3:DeleteObject`',
+      subject: 'Allowing only an action for versions',
+      dht: 'Suffices, unless the policy is imported',
+      minio: 'Allows nothing without the plain action',
+      // S3 API Reference, DeleteObject
       tolerances: [
-        // S3 API Reference, DeleteObject
-        {
-          operations: /^DeleteObject$/,
-          ours: /^204/,
-          minio: /^403/,
-          when: (comparison) => hasVersionId(comparison) && hasInPolicy(comparison, /s3:DeleteObjectVersion/),
-        },
+        { ...GAIN, when: (it) => isWritten(it) && isForVersion(it) && hasInStatement(it, /s3:[\w*]*Version/) },
       ],
     },
     {
       subject: "An Allow of `BUCKET/*` in a user's, key's or session's policy",
-      dht:
-        '[Does not cover](mc-admin.md#differences-from-minio) deleting the bucket, or changing its access or ' +
-        'protection',
+      dht: 'Covers only objects, [unless the policy is imported](identity-policies.md#policies-written-for-minio)',
       minio: 'Covers every action on the bucket',
+      // IAM User Guide, "Actions, resources, and condition keys for Amazon S3"
+      tolerances: [
+        {
+          ...LOSS,
+          when: (it) =>
+            isOnBucket(it) &&
+            (isWritten(it) || /^PutBucket(?:Policy|Versioning)$/.test(it.request.operation)) &&
+            (hasInStatement(it, /"Resource":[^\]]*\/\*"/) || hasInStatement(it, /"NotResource":[^\]]*\/\*"/, 'Deny')),
+        },
+      ],
+    },
+    {
+      subject: 'A pattern such as `*-logs` in such a policy',
+      dht: 'Covers buckets, except in an imported Allow',
+      minio: 'Covers only objects',
+      // IAM User Guide, "Using wildcards in resource ARNs"
+      tolerances: [
+        { ...LOSS, when: (it) => isOnBucket(it) && hasInPolicy(it, /:::\*\w/) },
+        { ...GAIN, when: (it) => isOnBucket(it) && isWritten(it) && hasInStatement(it, /:::\*\w/) },
+      ],
+    },
+    {
+      subject: 'A condition on a missing value, or a negated `ForAnyValue` or `ForAllValues`',
+      dht: 'Unless imported, an Allow follows AWS, and a Deny applies if it does in either',
+      minio: 'Some missing values are empty, and the whole test is negated',
+      // IAM User Guide, "IAM JSON policy elements: Condition operators"
+      tolerances: [
+        { ...LOSS, when: (it) => isWritten(it) && hasInPolicy(it, ODD_CONDITION) },
+        { ...GAIN, when: (it) => isWritten(it) && hasInStatement(it, ODD_CONDITION) },
+      ],
+    },
+    {
+      subject: '`s3:ExistingObjectTag`, except in reading an object or its tags',
+      dht: "The object's tags",
+      minio: 'The tags that the client sends',
+      // S3 User Guide, "Tagging and access control policies"
+      tolerances: [LOSS, GAIN].map((outcomes) => ({
+        ...outcomes,
+        operations: /^CopyObject$/,
+        when: (it) => hasInPolicy(it, /s3:ExistingObjectTag/),
+      })),
+    },
+    {
+      subject: 'A resource that names one key',
+      dht: 'Covers only that key',
+      minio: 'Also covers `KEY/`',
     },
     {
       subject: 'A bucket policy',
       dht: 'Applies to everyone',
       minio: 'Applies only to anonymous clients',
-    },
-    {
-      subject: "A bucket policy's Deny of reading, deleting or tagging an object",
-      dht: 'Does not cover requests with a version ID',
-      minio: 'Covers them',
-      tolerances: [
-        // S3 User Guide, "Required permissions for Amazon S3 API operations"
-        {
-          operations: /Object/,
-          ours: /^20/,
-          minio: /^403/,
-          when: (comparison) =>
-            comparison.request.caller === 'anonymous' && hasVersionId(comparison) && hasInPolicy(comparison, /"Deny"/),
-        },
-      ],
     },
     {
       subject: 'An upload with `x-amz-acl: public-read`',
@@ -168,9 +199,19 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: 'Ignored',
     },
     {
-      subject: 'The condition keys and variables `s3:LocationConstraint`, `aws:groups` and `ldap:*`',
+      subject:
+        'The condition keys and variables `s3:LocationConstraint`, `aws:groups` and `ldap:*`, `BinaryEquals`, or a part of a bucket policy that cannot apply',
       dht: 'The policy is rejected',
-      minio: 'Supported',
+      minio: 'Accepted',
+      tolerances: [
+        {
+          operations: /^(?:AssumeRole|PutBucketPolicy)$/,
+          ours: /^400 MalformedPolicy/,
+          minio: /^20/,
+          when: (it) =>
+            hasInBody(it, /BinaryEquals/) || /not apply to|No action applies/.test(it.ours['message'] ?? ''),
+        },
+      ],
     },
     {
       subject: '`s3:signatureAge` of a browser form, or of a URL that is presigned with Version 2',

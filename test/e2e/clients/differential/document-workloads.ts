@@ -43,10 +43,6 @@ abstract class DocumentWorkload extends SeededWorkload {
     const copy = { operation: `PutBucket${name}`, method: 'PUT', query, body: this.#minioDocument };
     return yield* this.attempt(copy);
   }
-
-  protected pickSome<T>(choices: readonly T[], max: number): T[] {
-    return [...new Set(Array.from({ length: 1 + this.randomInt(max) }, () => this.pick(choices)))];
-  }
 }
 
 function createPut(key: string): Request {

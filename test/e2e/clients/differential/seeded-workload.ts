@@ -3,8 +3,14 @@ import type { Fields, Request, Result } from './endpoint.ts';
 
 export const toXml = (name: string, content: string | number): string => `<${name}>${content}</${name}>`;
 
-/** A sequence of requests for one bucket, which depends only on its seed and on the responses. */
-export abstract class SeededWorkload {
+/** Returns the seeds that DIFFERENTIAL_SEEDS=FIRST-LAST selects. */
+export function readSeeds(): readonly number[] {
+  const [, first, last = first] = /^(\d+)(?:-(\d+))?$/.exec(process.env['DIFFERENTIAL_SEEDS'] ?? '0') ?? [];
+  if (first === undefined) throw new Error('DIFFERENTIAL_SEEDS must be a seed or a range such as 0-199.');
+  return Array.from({ length: Number(last) - Number(first) + 1 }, (_, i) => Number(first) + i);
+}
+
+export class SeededRandom {
   readonly #seed: number;
   #drawCount = 0;
 
@@ -12,6 +18,26 @@ export abstract class SeededWorkload {
     this.#seed = seed;
   }
 
+  protected randomInt(limit: number): number {
+    return hash('sha256', `${this.#seed} ${this.#drawCount++}`, 'buffer').readUInt32BE() % limit;
+  }
+
+  protected pick<T>(choices: readonly T[]): T {
+    return choices[this.randomInt(choices.length)] as T;
+  }
+
+  protected pickSome<T>(choices: readonly T[], max: number): T[] {
+    return [...new Set(Array.from({ length: 1 + this.randomInt(max) }, () => this.pick(choices)))];
+  }
+
+  /** Returns the fields with probability 1/`oneIn`, otherwise an empty object. */
+  protected pickOptional(oneIn: number, fields: Fields): Fields {
+    return this.randomInt(oneIn) === 0 ? fields : {};
+  }
+}
+
+/** A sequence of requests for one bucket, which depends only on its seed and on the responses. */
+export abstract class SeededWorkload extends SeededRandom {
   /** Whether versioning has ever been enabled. */
   get isVersioned(): boolean {
     return false;
@@ -22,17 +48,4 @@ export abstract class SeededWorkload {
 
   /** Called before the next request is generated. */
   abstract recordResponse(request: Request, ours: Result, minio: Result): void;
-
-  protected randomInt(limit: number): number {
-    return hash('sha256', `${this.#seed} ${this.#drawCount++}`, 'buffer').readUInt32BE() % limit;
-  }
-
-  protected pick<T>(choices: readonly T[]): T {
-    return choices[this.randomInt(choices.length)] as T;
-  }
-
-  /** Returns the fields with probability 1/`oneIn`, otherwise an empty object. */
-  protected pickOptional(oneIn: number, fields: Fields): Fields {
-    return this.randomInt(oneIn) === 0 ? fields : {};
-  }
 }

@@ -13,8 +13,8 @@ import {
   type AccessRequest,
   type BucketAccess,
 } from '../../../../src/iam/access/decision.ts';
-import { extendExclusions } from '../../../../src/compat/minio/admin/policy-exclusions.ts';
 import { parseIdentityPolicy } from '../../../../src/iam/access/identity-policy.ts';
+import { ON_IMPORT, translatePolicy } from '../../../../src/iam/access/minio/translation.ts';
 import { parseStoredPolicy, type Policy } from '../../../../src/iam/access/policy.ts';
 import {
   createAdminUser,
@@ -87,7 +87,8 @@ describe('parsing', () => {
       { NotAction: undefined, NotResource: undefined },
     ],
   ])("an empty element does not change how MinIO's statement %# is translated", (statement, omitted) => {
-    expect(extendExclusions(toText(statement))).toBe(extendExclusions(toText({ ...statement, ...omitted })));
+    const translate = (elements: object): unknown => translatePolicy(toText(elements), ON_IMPORT);
+    expect(translate(statement)).toEqual(translate({ ...statement, ...omitted }));
   });
 
   test('actions of MinIO load and allow nothing', () => {

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { iamImportSchema, type IamImportJson } from '../../../../src/common/domain/http/api-types.ts';
 import { ImportIam } from '../../../../src/common/operations/identities.ts';
 import { MAX_UNZIPPED_BYTES, readIamExport } from '../../../../src/migration/iam/iam-export.ts';
@@ -122,10 +122,6 @@ test.each<[string, Export]>([
   ],
   ['a conflicting policy', { policies: { taken: DENY }, user_mappings: { anna: { policy: 'readwrite,taken' } } }],
   [
-    'a policy with an invalid name',
-    { policies: { 'a b': DENY }, user_mappings: { anna: { policy: 'readwrite,a b' } } },
-  ],
-  [
     'a conflicting group',
     { policies: { deny: DENY }, groups: { taken: STAFF.staff }, group_mappings: { taken: { policy: 'deny' } } },
   ],
@@ -193,29 +189,40 @@ test.each([
   expect(await api.identities.readKey('robot')).toBeNull();
 });
 
-test('a policy is reported if an OpenID token that names it would get more than in MinIO', async () => {
-  const listReported = async (policies: object): Promise<string[]> => {
-    const zip = createZip(toFiles({ policies })).toString('base64');
-    const { entries } = iamImportSchema.parse(await (await post({ zip, offset: 0, dryRun: true })).json());
-    return entries.filter(({ problems }) => problems.join().includes('OpenID tokens')).map(({ name }) => name);
-  };
+test("MinIO's name of a policy selects the imported one, or else the gain is reported", async () => {
   await api.identities.policies.save({ name: 'taken', document: JSON.stringify(createPolicy(READ)) });
-  const everything = createStatement('Allow', ['s3:*']);
-  const wider = {
-    readonly: createPolicy({ ...everything, ...UNSUPPORTED }),
+  const policies = {
+    readonly: createPolicy({ ...READ, ...UNSUPPORTED }),
     readwrite: createPolicy(READ),
-    writeonly: createPolicy(everything, createStatement('Deny', ['s3:GetObject'])),
-    unsupported: UNSUPPORTED_DENY,
     'invalid/name': DENY,
+    writeonly: DENY,
+    'minio-writeonly': createPolicy(READ),
     taken: DENY,
   };
-  expect(await listReported(wider)).toEqual(Object.keys(wider));
-  const readonly = createPolicy(
-    createStatement('Allow', ['s3:GetBucketLocation', 's3:GetObject', 's3:ListBucket']),
-    createStatement('Deny', ['admin:CreateUser']),
+  const zip = createZip(toFiles({ policies })).toString('base64');
+  for (const dryRun of [true, false, false]) {
+    const { entries } = iamImportSchema.parse(await (await post({ zip, offset: 0, dryRun })).json());
+    const gains = entries.filter(({ hasGain }) => hasGain).map(({ name }) => name);
+    expect(gains.filter((name) => name !== 'minio-writeonly')).toEqual(['writeonly', 'taken']);
+  }
+  const read = async (name: string): Promise<unknown> =>
+    (await api.identities.policies.read(await api.identities.policies.resolveMinioName(name)))?.document;
+  expect(await Promise.all(['readonly', 'readwrite', 'invalid/name'].map(read))).toEqual(
+    ['NotImported', 's3:ListBucket', 'Deny'].map((text) => expect.stringContaining(text)),
   );
-  const others = { writeonly: createPolicy(everything), deny: DENY, 'invalid/name': createPolicy(READ) };
-  expect(await listReported({ readonly, ...others })).toEqual([]);
+});
+
+test('a redefined built-in policy is a gain while a member runs release 0.5.0', async () => {
+  jest.spyOn(api.identities.policies, 'enableOrigins').mockResolvedValue(false);
+  const zip = createZip(toFiles({ policies: { readwrite: createPolicy(READ) } })).toString('base64');
+  expect(await (await post({ zip, offset: 0 })).json()).toMatchObject({ entries: [{ hasGain: true }] });
+});
+
+test('an imported policy reads back as written, also if it has no effect', async () => {
+  const policies = { deny: DENY, empty: createPolicy(), admin: createPolicy({ Effect: 'Allow', Action: ['admin:*'] }) };
+  const outcomes = await runImport({ policies });
+  expect(Object.values(outcomes)).toEqual(['created', 'created', 'created with problems']);
+  expect((await api.call('GET list-canned-policies')).result).toMatchObject(policies);
 });
 
 test('a policy whose Deny is not imported denies everything to the OpenID tokens that name it', async () => {
@@ -381,8 +388,6 @@ test('a member of a disabled group is disabled, because MinIO denies them everyt
 test.each([
   ['Deny', { Condition: { StringEquals: { 'aws:principaltype': ['AssumedRole'] } } }],
   ['Allow', { Condition: { StringNotEquals: { 'aws:principaltype': ['AssumedRole'] } } }],
-  ['Deny', { Condition: { StringEquals: { 's3:versionid': [''] } } }],
-  ['Allow', { Condition: { StringNotEquals: { 's3:versionid': [''] } } }],
 ] as const)('%s with %j is unsupported, because the key has other values in dht', async (effect, elements) => {
   const policies = { odd: createPolicy(createStatement(effect, ['s3:GetObject'], elements)) };
   const mappings = { anna: { policy: effect === 'Deny' ? 'readwrite,odd' : 'odd' } };

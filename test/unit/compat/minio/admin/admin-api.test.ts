@@ -1,6 +1,8 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { createRootStandIn, NO_PERMISSIONS, ROOT_STAND_IN } from '../../../../../src/compat/minio/admin/accounts.ts';
+import { pairWithText } from '../../../../../src/iam/access/minio/stored-policy.ts';
+import { ON_IMPORT, translatePolicy } from '../../../../../src/iam/access/minio/translation.ts';
 import { CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
 import { SERVICE_CALLS } from '../../../../../src/compat/minio/admin/service-calls.ts';
 import { DhtError } from '../../../../../src/common/domain/errors/error-catalog.ts';
@@ -410,9 +412,7 @@ describe('policies and groups', () => {
     expect((await attach('read', { group: 'missing' })).code).toBe('XMinioAdminNoSuchGroup');
     expect((await api.call('PUT add-canned-policy?name=bad', { body: {} })).code).toBe('XMinioMalformedIAMPolicy');
     expect((await api.call('DELETE remove-canned-policy?name=read')).code).toBe('XMinioIAMPolicyInUse');
-    expect((await api.call('GET info-canned-policy?name=read&v=2')).result['Policy']).toEqual(
-      createPolicy(createStatement('Allow', ['s3:GetObject', 's3:GetObjectVersion'])),
-    );
+    expect((await api.call('GET info-canned-policy?name=read&v=2')).result['Policy']).toEqual(READ_POLICY);
     await attach('read', undefined, 'detach');
     expect(await tryObject(ANNA)).toBe(403);
     expect((await api.call('DELETE remove-canned-policy?name=read')).status).toBe(200);
@@ -596,18 +596,76 @@ test('creating the stand-in for root does not overwrite one that was just create
   expect(await api.identities.readUser(ROOT_STAND_IN)).toMatchObject({ policies: [] });
 });
 
-test('an Allow of s3:GetObject covers reading by version ID, as mc cp does, and no other version action', async () => {
-  const policy = createPolicy(createStatement('Allow', ['s3:GetObject', 's3:DeleteObject']));
-  await addUser(ANNA);
-  await api.call('PUT add-canned-policy?name=own', { body: policy });
-  await attach('own');
-  await addAccount({ policy });
-  const send = async (method: string, credential: Credential) =>
-    (await api.gateway.send(method, '/photos/a?versionId=null', { credential })).status;
-  for (const key of [ANNA, ROBOT]) expect([await send('GET', key), await send('DELETE', key)]).toEqual([200, 403]);
-  await api.call('PUT add-canned-policy?name=deny', { body: createPolicy(createStatement('Deny', ['s3:GetObject'])) });
-  await attach('deny');
-  expect(await send('GET', ANNA)).toBe(403);
+describe('a policy that is written for MinIO', () => {
+  const objects = { Resource: ['arn:aws:s3:::photos/*'] };
+  const POLICY = createPolicy(
+    createStatement('Allow', ['s3:GetObject', 's3:ListBucket'], objects),
+    createStatement('Deny', ['s3:DeleteObject'], objects),
+  );
+  const create = (body: object) => api.call('PUT add-canned-policy?name=own', { body });
+  const read = async () => (await api.call('GET info-canned-policy?name=own')).result;
+  const tryImplied = (credential = ANNA) =>
+    Promise.all(
+      ['/photos', '/photos/a?versionId=null'].map(
+        async (path) => (await api.gateway.send('GET', path, { credential })).status,
+      ),
+    );
+
+  test('reads back as written, and its Allow is not widened', async () => {
+    await addUser(ANNA);
+    await create(POLICY);
+    await attach('own');
+    await addAccount({ policy: POLICY });
+    expect(await read()).toEqual(POLICY);
+    expect((await api.call('GET list-canned-policies')).result['own']).toEqual(POLICY);
+    const { result } = await api.call('GET info-service-account?accessKey=robot');
+    expect(JSON.parse(String(result['policy']))).toEqual(POLICY);
+    expect(await tryImplied()).toEqual([403, 403]);
+  });
+
+  test('no longer reads back once another API or release has replaced it', async () => {
+    await create(POLICY);
+    await api.identities.policies.save({ name: 'own', document: JSON.stringify(READ_POLICY) });
+    expect(await read()).toEqual(READ_POLICY);
+    await create(POLICY);
+    expect((await api.identities.policies.read('own'))?.document).toContain('s3:DeleteObjectVersion');
+  });
+
+  const imported = translatePolicy(JSON.stringify(POLICY), ON_IMPORT).document ?? '';
+  test.each([
+    ['an import', pairWithText(imported, JSON.stringify(POLICY))],
+    ['release 0.5.0', { document: imported }],
+  ])('keeps the permissions from %s until it changes', async (_title, stored) => {
+    await addUser(ANNA);
+    await api.identities.policies.save({ name: 'own', ...stored });
+    await attach('own');
+    await create(POLICY);
+    expect([await read(), await tryImplied()]).toEqual([POLICY, [200, 200]]);
+    await create(READ_POLICY);
+    expect(await tryImplied()).toEqual([403, 403]);
+  });
+
+  test('has no field that release 0.5.0 rejects, while such a member exists', async () => {
+    jest.spyOn(api.identities.policies, 'enableOrigins').mockResolvedValue(false);
+    await create(POLICY);
+    const document = expect.stringContaining('s3:DeleteObjectVersion');
+    expect(await api.identities.policies.read('own')).toEqual({ name: 'own', document });
+  });
+
+  test.each([
+    [{ replacesBuiltIn: true as const }, 'minio-readwrite', 200],
+    [{}, 'readwrite', 400],
+  ])('with %j, the name readwrite means %s', async (fields, name, status) => {
+    await addUser(ANNA);
+    await api.identities.policies.save({ name: 'minio-readwrite', document: JSON.stringify(READ_POLICY), ...fields });
+    expect((await api.call('PUT add-canned-policy?name=readwrite', { body: POLICY })).status).toBe(status);
+    await attach('readwrite');
+    expect(await api.identities.readUser('anna')).toMatchObject({ policies: [name] });
+    await api.call('PUT set-user-or-group-policy?isGroup=false&policyName=readwrite&userOrGroup=anna');
+    expect(await api.identities.readUser('anna')).toMatchObject({ policies: [name] });
+    await attach('readwrite', undefined, 'detach');
+    expect(await api.identities.readUser('anna')).toMatchObject({ policies: [] });
+  });
 });
 
 test('the readonly policy covers reading by version ID, as in MinIO', async () => {

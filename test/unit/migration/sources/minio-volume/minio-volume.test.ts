@@ -7,7 +7,7 @@ import { UnreadableFileError } from '../../../../../src/common/ports/read-only-f
 import { computeShortDigest } from '../../../../../src/migration/conversion/fingerprint.ts';
 import { scanVolume } from '../../../../../src/migration/conversion/volume-scan.ts';
 import { readIamExport } from '../../../../../src/migration/iam/iam-export.ts';
-import { translatePolicy } from '../../../../../src/compat/minio/admin/policy-translation.ts';
+import { ON_IMPORT, translatePolicy } from '../../../../../src/iam/access/minio/translation.ts';
 import { readActivityTrace } from '../../../../../src/migration/sources/minio-volume/activity-trace.ts';
 import { loadCodecs, toByteString } from '../../../../../src/migration/sources/minio-volume/codecs.ts';
 import {
@@ -556,7 +556,8 @@ describe('identities', () => {
     const files = await readIamExport(zip);
     const isLost = (name: string): boolean => {
       const policy = files['policies.json'].get(name);
-      return policy !== undefined && translatePolicy(policy).hasDeny && translatePolicy(policy).document === null;
+      const translated = policy === undefined ? null : translatePolicy(JSON.stringify(policy), ON_IMPORT);
+      return translated?.hasDeny === true && translated.document === null;
     };
     const mappings = [...files['user_mappings.json'], ...files['group_mappings.json']];
     expect(mappings.filter(([, names]) => names.some(isLost)).map(([name]) => name)).toEqual(expected);

@@ -2,17 +2,16 @@
  * In an identity policy, MinIO matches the resources of a bucket-level action against "BUCKET/", so that "BUCKET/*"
  * also covers the bucket. dht follows AWS, where it does not. MinIO's bucket policies follow AWS too.
  *
- * The translation follows MinIO wherever that denies more. It allows more only for `IMPLIED_PATTERNS`: a session for a
- * bucket's objects could otherwise publish the bucket, and that would outlast the session.
+ * The translation follows MinIO wherever that denies more. An import also allows more, but only `IMPLIED_PATTERNS`: a
+ * key for a bucket's objects could otherwise publish the bucket, and that would outlast the key.
  */
 import type { JsonObject } from '../../../common/domain/http/json-values.ts';
-import { getResourceType, KNOWN_ACTIONS, RESOURCE_ACTIONS } from '../../../iam/access/actions.ts';
-import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
-import { createActionMatcher } from '../../../iam/access/implied-actions.ts';
-import { ARN_PREFIX, parseStatements } from '../../../iam/access/policy-parser.ts';
+import { getResourceType, KNOWN_ACTIONS, RESOURCE_ACTIONS } from '../actions.ts';
+import { ARN_PREFIX } from '../policy-parser.ts';
+import { createActionMatcher, removeActions, toStrings } from './actions.ts';
 
 const BUCKET_ACTIONS = [...KNOWN_ACTIONS, 's3:HeadBucket'].filter((action) => getResourceType(action) !== 'object');
-/** The bucket-level actions that an Allow of "BUCKET/*" covers. Wildcards keep session tokens small. */
+/** The bucket-level actions that an Allow of "BUCKET/*" covers. Wildcards keep a policy small. */
 const IMPLIED_PATTERNS = [
   's3:CreateBucket',
   's3:Get*Configuration',
@@ -28,21 +27,43 @@ export const PROTECTED_ACTIONS = RESOURCE_ACTIONS.filter(
 );
 /** Captures the part before the character that matches the slash. */
 const BUCKET_WITH_SLASH = new RegExp(`^(${ARN_PREFIX}[^/]+)[/?]\\**$`);
+const ALL_BUCKETS = { Resource: [`${ARN_PREFIX}*`] };
+/** Matches a pattern such as "*-logs", which matches a bucket's name, but not the name with a slash. */
+const BUCKET_SUFFIX = new RegExp(`^${ARN_PREFIX}[^/]*[*?][^/]*(?<!\\*)$`);
 
 /**
- * Adds the bucket ARNs that MinIO implies to an identity policy.
+ * Adds the bucket ARNs that MinIO implies to the statements of an identity policy.
  *
- * @returns JSON. It is `text` itself if nothing has to be added, or if the policy is invalid.
+ * @param mayAllow - Whether the result may allow more than the statements do on AWS.
  */
-export function addBucketResources(text: string): string {
-  if (typeof parseIdentityPolicy(text) === 'string') return text;
-  const statements = parseStatements(text, false).statements as readonly JsonObject[];
+export function addBucketResources(statements: readonly JsonObject[], mayAllow: boolean): readonly JsonObject[] {
   const existing = new Set(statements.map((statement) => JSON.stringify(statement)));
-  const isNew = (statement: JsonObject): boolean => !existing.has(JSON.stringify(statement));
-  const translations = statements.map(translateStatement);
-  const added = mergeResources(translations.flatMap(([, ...rest]) => rest)).filter(isNew);
-  const translated = [...translations.map(([extended]) => extended), ...added];
-  return translated.some(isNew) ? JSON.stringify({ ...(JSON.parse(text) as object), Statement: translated }) : text;
+  const translations = statements.map((statement) =>
+    mayAllow || (statement['Effect'] === 'Deny') !== 'NotResource' in statement
+      ? translateStatement(statement)
+      : ([statement] as const),
+  );
+  const added = mergeResources(translations.flatMap(([, ...rest]) => rest));
+  return [...translations.map(([extended]) => extended), ...added.filter((it) => !existing.has(JSON.stringify(it)))];
+}
+
+/** Keeps the patterns that match no bucket in MinIO from allowing, or excepting from a Deny, a bucket's actions. */
+export function confineToObjects(statement: JsonObject): readonly JsonObject[] {
+  const isDeny = statement['Effect'] === 'Deny';
+  const element = isDeny ? 'NotResource' : 'Resource';
+  const resources = toStrings(statement[element]);
+  const isForObjects = (arn: string): boolean => BUCKET_SUFFIX.test(arn) && !resources.includes(`${arn}/*`);
+  const Action = resources.some(isForObjects) ? listBucketActions(statement) : [];
+  if (Action.length === 0) return [statement];
+  // A final "?" matches the slash.
+  const others = resources
+    .filter((arn) => !isForObjects(arn) || arn.endsWith('?'))
+    .map((arn) => (isForObjects(arn) ? `${arn.slice(0, -1)}/` : arn));
+  const { Effect, Condition } = statement;
+  if (isDeny)
+    return [statement, { Effect, Action, Condition, ...(others.length > 0 ? { NotResource: others } : ALL_BUCKETS) }];
+  const forObjects = removeActions({ ...statement, Resource: resources.filter(isForObjects) }, Action);
+  return [...(others.length > 0 ? [{ ...statement, Resource: others }] : []), ...forObjects];
 }
 
 /** Returns the statement's replacement, followed by the statements to add. */
@@ -94,8 +115,4 @@ function listBucketActions(statement: JsonObject): readonly string[] {
   const isNegated = 'NotAction' in statement;
   const isNamed = createActionMatcher(toStrings(statement[isNegated ? 'NotAction' : 'Action']));
   return BUCKET_ACTIONS.filter((action) => isNamed(action) !== isNegated);
-}
-
-function toStrings(value: unknown): readonly string[] {
-  return [value].flat().filter((item) => typeof item === 'string');
 }

@@ -1,0 +1,13 @@
+import { z } from 'zod';
+
+/** The text from which a stored policy was translated. All property names are part of the stored format. */
+export const writtenPolicySchema = z.strictObject({
+  /** Absent if the translation changed nothing. */
+  text: z.string().exactOptional(),
+  /** Of the translation. Other APIs, and release 0.5.0, replace the translation and leave this text behind. */
+  digest: z.string(),
+});
+export type WrittenPolicy = Readonly<z.infer<typeof writtenPolicySchema>>;
+
+/** With this header, PutBucketPolicy translates a policy as an import from MinIO does. */
+export const IMPORTED_POLICY_HEADER = 'x-amz-dht-minio-policy';

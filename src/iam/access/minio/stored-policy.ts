@@ -1,0 +1,82 @@
+/**
+ * A record stores the translation of a policy, which every release enforces, and beside it the text as it was written.
+ * Tools such as Terraform compare what they read with what they wrote.
+ */
+import { hash } from 'node:crypto';
+import type { WrittenPolicy } from '../../../common/domain/identity/written-policy.ts';
+import { canonicalizePolicy } from '../canonical-policy.ts';
+import { ON_SERVER, translatePolicy, type TranslationOptions } from './translation.ts';
+
+export interface StoredPolicy {
+  /** JSON with AWS's semantics. */
+  readonly document: string;
+  readonly written?: WrittenPolicy | null | undefined;
+}
+
+/** Keeps the text of an imported bucket policy in which no statement has an effect. */
+const EMPTY_BUCKET_POLICY = '{"Statement":[]}';
+
+export function pairWithText(document: string, text: string): { document: string; written: WrittenPolicy } {
+  return { document, written: { ...(text !== document && { text }), digest: computeDigest(document) } };
+}
+
+/** Returns the policy as its author wrote it. */
+export function getWrittenText(stored: StoredPolicy): string {
+  return findWrittenText(stored) ?? stored.document;
+}
+
+/** Whether `text` is the policy that `stored` was translated from, in any spelling. */
+export function isTranslationOf(stored: StoredPolicy, text: string): boolean {
+  const written = findWrittenText(stored);
+  if (written === null) return false;
+  try {
+    // Only MinIO writes an empty version, for a policy that has none.
+    const defaults = written.includes('"Version":""') && { Version: '' };
+    return (
+      canonicalizePolicy(written) ===
+      canonicalizePolicy(JSON.stringify({ ...defaults, ...(JSON.parse(text) as object) }))
+    );
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Returns what to store for a policy that a client of MinIO writes, or an error message. Writing the same policy again
+ * changes nothing, so an init script keeps the translation of a conversion.
+ *
+ * @param existing - The policy that is being replaced.
+ */
+export function translateWrite(
+  text: string,
+  existing: StoredPolicy | null,
+  options: TranslationOptions = ON_SERVER,
+): ReturnType<typeof pairWithText> | string {
+  if (existing !== null && isTranslationOf(existing, text)) return pairWithText(existing.document, text);
+  const widensAllows = options.widensAllows || (options.bucket === undefined && wasWidened(existing, text));
+  const { document, error } = translatePolicy(text, { ...options, widensAllows });
+  return error ?? pairWithText(document ?? EMPTY_BUCKET_POLICY, text);
+}
+
+/** Release 0.5.0 widened the Allow statements of every identity policy, and did not keep the text. */
+function wasWidened(existing: StoredPolicy | null, text: string): boolean {
+  if (existing === null || findWrittenText(existing) !== null) return false;
+  const { document } = translatePolicy(text, { widensAllows: true, reduces: false });
+  return document !== null && describeAllows(document) === describeAllows(existing.document);
+}
+
+/** Omits the statements for other services, which an import drops. */
+function describeAllows(document: string): string {
+  const { Statement } = JSON.parse(document) as { readonly Statement: unknown };
+  const isS3Allow = (json: string): boolean => json.includes('"Effect":"Allow"') && !/"(?:admin|kms):/.test(json);
+  const allows = [Statement].flat().filter((statement) => isS3Allow(JSON.stringify(statement)));
+  return canonicalizePolicy(JSON.stringify(allows));
+}
+
+function findWrittenText({ document, written }: StoredPolicy): string | null {
+  return written && written.digest === computeDigest(document) ? (written.text ?? document) : null;
+}
+
+function computeDigest(document: string): string {
+  return hash('sha256', document, 'base64url');
+}
