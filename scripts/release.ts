@@ -117,6 +117,12 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [[...JEST, 'differential.clients']],
     environment: { DIFFERENTIAL_SEEDS: '0-199' },
   },
+  'minio-policies': {
+    description: '20 seeds of converted and newly written policies compared with MinIO; needs minio and mc',
+    checkPrerequisites: () => void [requireProgram('minio'), requireProgram('mc')],
+    commands: [[...JEST, 'minio-volume/policies.release']],
+    environment: { DIFFERENTIAL_SEEDS: '0-19' },
+  },
   swarm: {
     description: 'every deterministic simulation, with thousands of new seeds; -- --from N fixes the first seed',
     commands: [
