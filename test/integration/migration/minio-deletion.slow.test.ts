@@ -21,6 +21,7 @@ import { reservePortRange } from '../../support/real-cluster.ts';
 
 const TIMEOUT_MS = 180_000;
 const DELETE = { DHT_MINIO_FILES: 'delete' };
+const ANNA = { id: 'anna', secret: 'anna-secret' };
 const LARGE = randomBytes(150_000).toString('hex');
 
 let port: number;
@@ -103,17 +104,18 @@ test(
 );
 
 test(
-  'plain files outlast the setting, and go with the command',
+  'a volume in file system mode keeps its users, and its files go only with the command',
   async () => {
     const volume = new FsVolumeBuilder(path.join(directory, 'd0'));
     volume.putObject('a/b', LARGE);
+    await volume.putEncryptedUser(ANNA, ROOT);
     const before = snapshotMinioFiles([volume.root]);
     const server = new ConvertingServer(port, [volume.root], DELETE);
     await server.waitUntilReady();
     expect(server.program.stderr).toContain('DHT_MINIO_FILES has no effect');
     expect(snapshotMinioFiles([volume.root])).toEqual(before);
     expect(await runCommand(server)).toMatch(/^0 /);
-    expect([list(), await server.read('/bkt/a/b')]).toEqual([['.dht'], LARGE]);
+    expect([list(), await server.read('/bkt/a/b', ANNA)]).toEqual([['.dht'], LARGE]);
   },
   TIMEOUT_MS,
 );
