@@ -31,7 +31,7 @@ const entrySchema = z.object({
 export type UncarriedEntry = z.infer<typeof entrySchema>;
 
 const REMEDIES: Readonly<Record<UncarriedKind, string>> = {
-  damaged: 'heal it in MinIO, with "mc admin heal --recursive --scan deep"',
+  damaged: 'repair the file, or heal it in MinIO with "mc admin heal --recursive --scan deep"',
   encrypted: 'download them from MinIO and upload them later, or use "dht import"',
   compressed: 'turn compression off in MinIO and write them again, or use "dht import"',
   tiered: 'download them from MinIO and upload them later, or use "dht import"',

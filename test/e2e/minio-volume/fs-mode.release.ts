@@ -19,7 +19,7 @@ import {
   readVolumeState,
   type BucketState,
 } from '../../support/minio-volume-state.ts';
-import { directory } from '../../support/program.ts';
+import { directory, Program } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { createData, formatPolicy, formatTagging, upload, USER_KEY } from './populate.ts';
 import { RealMinio, ROOT_KEY, RootClient, type MinioRequest } from './real-minio.ts';
@@ -74,6 +74,20 @@ describe.each(fs.readdirSync(RELEASES_DIRECTORY))('MinIO %s in file system mode'
     await minio.send('PUT', 'plain/new', { body: 'new' });
     expect(await server.program.exit).toBe(1);
     expect(server.program.stderr).toContain('objects of plain');
+  });
+
+  test('dht import copies from it, as advised for what only MinIO can read', async () => {
+    await using minio = await startMinio();
+    await minio.send('PUT', 'plain');
+    await minio.send('PUT', 'plain/key', { body: 'data' });
+    const port = await reservePortRange(3);
+    const server = new ConvertingServer(port, [path.join(directory, 'new')], ROOT);
+    await server.waitUntilReady(120_000);
+    const key = `${ROOT_KEY.accessKeyId}:${ROOT_KEY.secretAccessKey}`;
+    const urls = { DHT_URL: `http://127.0.0.1:${port}`, DHT_ADMIN_URL: server.adminUrl };
+    const args = ['import', '--from', `http://127.0.0.1:${minio.port}`];
+    expect(await new Program(args, { ...urls, DHT_TOKEN: key, DHT_IMPORT_KEY: key }).exit).toBe(0);
+    expect((await new RootClient(port).send('GET', 'plain/key')).body.toString()).toBe('data');
   });
 
   test('the activity trace changes with a start, an upload and a stop', async () => {

@@ -130,7 +130,8 @@ async function readMinioQuota(endpoint: Endpoint, bucket: string): Promise<numbe
   const message = { path: 'minio/admin/v3/get-bucket-quota', query: { bucket } };
   const response = await endpoint.send('GET', message).catch((error: unknown) => {
     if (isResponse(error, 403)) throw new ImportError('the source refuses to read it; allow admin:GetBucketQuota');
-    return ignoreStatus(404, 501)(error);
+    // In file system mode, MinIO has no quotas, and takes the unknown route for a mismatch of API versions.
+    return ignoreStatus(404, 426, 501)(error);
   });
   return (response && parseMinioQuota(response.body)) ?? 0;
 }

@@ -70,8 +70,6 @@ export async function loadKey(drive: FsDrive, directory: string, entry: TreeEntr
     if (isFolder) for await (const _name of listInKeyOrder(drive, path)) return null;
     if (entry.key.length > MAX_KEY_BYTES || !isUtf8(Buffer.from(entry.key, 'latin1')))
       return createUnreadableKey(key, BAD_NAME);
-    // Opening the file shows before the copy whether it may be read.
-    if (!isFolder) await (await drive.files.open(drive.root, path))?.close();
     subject = 'fs.json';
     const metadata = isFolder ? FOLDER : directory.startsWith(SYSTEM_BUCKET) ? {} : await readMetadata(drive, path);
     return presentKey({ ...drive, path, status }, key, metadata);
