@@ -82,7 +82,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a listed version is deleted', 'await isListed(server, listed)', 'false'],
   ]),
   ...createMutants('src/migration/copy/key-import.ts', TESTS, [
-    ['an interrupted copy is never read back', '!isCheckedOnWrite(object)', 'false'],
+    ['an interrupted copy is never read back', 'this.#pendingId ??= await', 'void 0 && await'],
     ['deletions need no flag', 'run.options.delete !== true', 'false'],
     ['a failed verification deletes an earlier copy', '!this.#hasWritten || !(await', '!(await'],
     ['a gap does not stop the key', 'if (isBlocked) throw', 'if (false) throw'],

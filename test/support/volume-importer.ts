@@ -26,7 +26,7 @@ export async function importBuiltVolume(
       onDifference: (text) => void result.differences.push(text),
       onUncarried: (entry) => void result.uncarried.push(entry),
     },
-    { scan, rootUser: '', deletesOthers: false, ...options },
+    { scan, rootUser: '', ...options },
   );
   await volumeImport.importSettings();
   await volumeImport.importObjects();

@@ -1,5 +1,11 @@
 /** Decides whether to convert, resume, serve or refuse. Does no I/O. Source: docs/internals/conversion.md. */
-import { createState, selectState, type ConversionState, type UncarriedSummary } from './conversion-state.ts';
+import {
+  createState,
+  selectState,
+  type Checkpoint,
+  type ConversionState,
+  type UncarriedSummary,
+} from './conversion-state.ts';
 import { compareBuckets, computeShortDigest, EMPTY_SUM, isSameFingerprint, type Fingerprint } from './fingerprint.ts';
 import { getConvertedUntil } from './run-evidence.ts';
 
@@ -62,7 +68,7 @@ export function decideStart(drives: readonly DriveFinding[], accepted: string | 
 }
 
 function forgetCopy(state: ConversionState): ConversionState {
-  return { ...state, clusterId: null, phase: state.phase === 'blocked' ? 'copying' : state.phase };
+  return { ...state, clusterId: null, checkpoints: [], phase: state.phase === 'blocked' ? 'copying' : state.phase };
 }
 
 /** Returns why the cluster with this ID must not stand in for the one that has the copy, or null. */
@@ -86,8 +92,18 @@ export function findClusterRefusal({ clusterId, phase, deletion }: ConversionSta
 export function decideAttempt(state: ConversionState, fingerprint: Fingerprint): 'discard' | 'revise' | 'resume' {
   if (state.deletion !== null) return 'resume';
   if (state.phase === 'discarding' || state.phase === 'checked' || !state.hasObjects) return 'discard';
-  const sums = new Map(fingerprint.buckets.map(({ name, keys }) => [name, keys]));
+  const sums = getKeySums(fingerprint);
   return state.fingerprint.buckets.every(({ name, keys }) => sums.get(name) === keys) ? 'resume' : 'revise';
+}
+
+/** Returns the checkpoints of the buckets whose keys have not changed. */
+export function selectCheckpoints(state: ConversionState, fingerprint: Fingerprint): readonly Checkpoint[] {
+  const [before, after] = [getKeySums(state.fingerprint), getKeySums(fingerprint)];
+  return state.checkpoints.filter(({ bucket }) => after.get(bucket) === before.get(bucket));
+}
+
+function getKeySums({ buckets }: Fingerprint): ReadonlyMap<string, string> {
+  return new Map(buckets.map(({ name, keys }) => [name, keys]));
 }
 
 /** Returns why a conversion that has deleted files must not continue, or null. It can never start again instead. */

@@ -17,6 +17,18 @@ export type UncarriedKind = (typeof UNCARRIED_KINDS)[number];
 const journalEntrySchema = z.object({ bucket: z.string(), key: z.string(), copies: z.array(z.string()) });
 export type JournalEntry = z.infer<typeof journalEntrySchema>;
 
+/** The keys of a bucket up to `after` are copied and verified, except for `failedKeys`. */
+const checkpointSchema = z.object({
+  bucket: z.string(),
+  after: z.string().nullable(),
+  /** The sum of their digests, as in the fingerprint. */
+  keys: z.string(),
+  versions: z.number(),
+  bytes: z.number(),
+  failedKeys: z.array(z.string()).readonly(),
+});
+export type Checkpoint = z.infer<typeof checkpointSchema>;
+
 const stateSchema = z.object({
   format: z.literal(1),
   /** Incremented by every change. */
@@ -43,6 +55,8 @@ const stateSchema = z.object({
   hasObjects: z.boolean().default(true),
   /** The digest that has let the copy begin. It still does after DHT_MINIO_ACCEPT has changed to a longer list. */
   acceptedDigest: z.string().nullable().default(null),
+  /** Only for buckets whose copy was made from the keys in `fingerprint`. Empty once the phase is `converted`. */
+  checkpoints: z.array(checkpointSchema).readonly().default([]),
   /** Set if part of the copy was made from other objects than the volume has now. */
   isRevised: z.boolean(),
   /** Set if MinIO's files may hold data that is neither in dht nor in the list. */
@@ -101,6 +115,7 @@ export function createState(fields: Pick<ConversionState, 'phase'> & Partial<Con
     traces: [],
     hasObjects: true,
     acceptedDigest: null,
+    checkpoints: [],
     isRevised: false,
     hasDiverged: false,
     uncarried: null,

@@ -1,8 +1,10 @@
 /** Copies a MinIO volume into a new cluster on the same drives. Source: docs/internals/conversion.md. */
 import { posix } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { assert, assertDefined } from '../../common/domain/errors/assert.ts';
 import { formatBytes } from '../../common/domain/formatting/byte-text.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { DiskLock } from '../../common/ports/disk.ts';
 import { CONVERSION_FILE } from '../../compat/minio/server/server-volume.ts';
 import { createGuardedDisk } from '../../host/guarded-disk.ts';
@@ -11,6 +13,7 @@ import { isDirectoryLocked } from '../../platform/runtime/disk/directory-lock.ts
 import { listNodeDirectories } from '../../platform/runtime/disk/drive-files.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
 import { ImportAbortedError, isReportable } from '../copy/run.ts';
+import type { MinioKey } from '../sources/minio-volume/minio-volume.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { findVersionProblem } from '../sources/minio-volume/volume-source.ts';
 import { OutdatedCopyError } from './bucket-reset.ts';
@@ -20,8 +23,10 @@ import {
   findResumeRefusal,
   isListAccepted,
   listChanges,
+  selectCheckpoints,
 } from './conversion-rules.ts';
 import { createState, selectState, type ConversionState, type UncarriedSummary } from './conversion-state.ts';
+import { CopyTracker } from './copy-tracker.ts';
 import { readLastActivity, requireStoppedMinio } from './deletion/deletion-guard.ts';
 import { KeyDeletion } from './deletion/key-deletion.ts';
 import { indexUncarried, listSystemReasons, markKept } from './deletion/reclaim.ts';
@@ -42,6 +47,7 @@ import { withPrivateCluster } from './private-cluster.ts';
 import * as list from './uncarried-list.ts';
 import { VolumeImport, type VolumeImportDeps } from './volume-import.ts';
 
+const CHECKPOINT_INTERVAL_MS = 1_000;
 const MAX_LOGGED_ENTRIES = 100;
 const MAX_LOGGED_DIFFERENCES = 1_000;
 
@@ -92,6 +98,7 @@ async function convertLocked(host: MinioHost, survey: Survey, previous: Conversi
   await host.files.write({
     ...(survey.plan === null ? state : await decideSystemRemoval(host, state)),
     phase: 'converted',
+    checkpoints: [],
   });
 }
 
@@ -152,7 +159,8 @@ async function prepareState(
   host.log.info('Resuming the conversion');
   const { clusterId, nodeIds, acceptedDigest } = previous;
   const isRevised = previous.isRevised || attempt === 'revise' || verdict === 'healed';
-  return await beginCopy(host, survey, { clusterId, nodeIds, acceptedDigest, isRevised });
+  const checkpoints = selectCheckpoints(previous, fingerprint);
+  return await beginCopy(host, survey, { clusterId, nodeIds, acceptedDigest, isRevised, checkpoints });
 }
 
 async function resumeDeletion(host: MinioHost, survey: Survey, previous: ConversionState): Promise<ConversionState> {
@@ -239,6 +247,8 @@ class CopyAttempt {
   readonly #host: MinioHost;
   readonly #survey: Survey;
   readonly #checksOnly: boolean;
+  /** Null during a deletion, which leaves no key to skip. */
+  readonly #tracker: CopyTracker | null;
   /** The entries of the list that precede the objects. */
   readonly #entries: list.UncarriedEntry[];
   /** Null until the objects are imported. */
@@ -252,6 +262,7 @@ class CopyAttempt {
     this.#host = host;
     this.#survey = survey;
     this.#checksOnly = survey.plan !== null && state.deletion === null;
+    this.#tracker = state.deletion === null ? new CopyTracker(state.checkpoints, state.isRevised) : null;
     this.#entries = [...survey.findings];
   }
 
@@ -295,7 +306,8 @@ class CopyAttempt {
       onUncarried: (entry) => (this.#writer === null ? this.#entries.push(entry) : this.#writer.add(entry)),
     };
     const reclaim = this.#deletion && { deletion: this.#deletion, measure: plan && plan.measure.bind(plan) };
-    const options = { deletesOthers: this.state.isRevised, checksOnly: this.#checksOnly, ...(reclaim && { reclaim }) };
+    const tracker = this.#tracker;
+    const options = { checksOnly: this.#checksOnly, ...(tracker && { tracker }), ...(reclaim && { reclaim }) };
     const volumeImport = new VolumeImport(deps, { scan: survey, rootUser, ...options });
     await volumeImport.importIdentities();
     if (reclaim === null) await volumeImport.resetBuckets();
@@ -303,8 +315,25 @@ class CopyAttempt {
     // A deletion begins only after the operator has accepted a complete list.
     if (reclaim === null) await this.#admit(survey.listFailedVersions(volumeImport.bucketNames));
     this.#writer = await list.UncarriedWriter.open(files.dataDirectories, this.#entries);
-    progress.begin(this.#checksOnly ? 'verifying' : 'copying', survey.total);
-    await volumeImport.importObjects();
+    progress.begin(this.#checksOnly ? 'verifying' : 'copying', survey.total, tracker?.skipped);
+    const sleeper = new Sleeper(clock);
+    const saving = tracker === null || this.#checksOnly ? null : this.#saveCheckpoints(tracker, sleeper);
+    try {
+      await volumeImport.importObjects();
+    } finally {
+      sleeper.stop();
+      await saving;
+    }
+  }
+
+  /** A lost checkpoint only costs time, and the copy itself reports a full or failed drive. */
+  async #saveCheckpoints(tracker: CopyTracker, sleeper: Sleeper): Promise<void> {
+    while (!sleeper.isStopped) {
+      await sleeper.wait(CHECKPOINT_INTERVAL_MS);
+      const checkpoints = tracker.listCheckpoints();
+      if (isDeepStrictEqual(checkpoints, this.state.checkpoints)) continue;
+      this.state = await this.#host.files.write({ ...this.state, checkpoints }).catch(() => this.state);
+    }
   }
 
   /** @throws DhtError unless the operator has accepted all that is known to be missing before any data is read. */
@@ -322,15 +351,12 @@ class CopyAttempt {
   /** Makes sure that the volume still has what was copied, and records the list. */
   async #finish(): Promise<ConversionState> {
     const { state } = this;
-    const host = this.#host;
-    const { files, progress } = host;
-    progress.begin('checking');
-    const traces = await host.readTraces();
-    const after = await host.scan(await host.openVolume(), state, ({ versions }) => progress.add(versions.length, 0));
+    const { files } = this.#host;
+    const { traces, ...after } = await this.#observeVolume();
     const refusal = state.deletion && findResumeRefusal(state, after.fingerprint, null);
     if (refusal !== null) rejectConversion(refusal);
     if (!isSameFingerprint(state.fingerprint, after.fingerprint)) {
-      await files.write({ ...state, isRevised: true });
+      await files.write({ ...state, isRevised: true, checkpoints: [] });
       rejectConversion(
         `MinIO's data changed during the conversion (${listChanges(state.fingerprint, after.fingerprint)}). dht has ` +
           'not served. To continue, stop MinIO and start dht again, which converts the changes. To stay with MinIO, ' +
@@ -343,7 +369,20 @@ class CopyAttempt {
       throw new OutdatedCopyError("MinIO's changes cannot be applied to the earlier copy");
     const uncarried = summary && { ...summary, findings: digestFindings(this.#survey) };
     const phase = this.#checksOnly ? 'checked' : 'blocked';
-    return await files.write({ ...state, phase, traces, uncarried, minioBytes: after.minioBytes });
+    const checkpoints = this.#checksOnly ? [] : (this.#tracker?.listCheckpoints({ isFinished: true }) ?? []);
+    return await files.write({ ...state, phase, traces, uncarried, checkpoints, minioBytes: after.minioBytes });
+  }
+
+  /** Scans again only after a deletion. If MinIO has run meanwhile, the conversion ends with a refusal anyway. */
+  async #observeVolume(): Promise<Pick<Survey, 'fingerprint' | 'minioBytes' | 'traces'>> {
+    const host = this.#host;
+    const survey = this.#survey;
+    if (this.#tracker !== null) return { ...survey, fingerprint: this.#tracker.observe(survey.fingerprint) };
+    const { progress } = host;
+    progress.begin('checking');
+    const traces = await host.readTraces();
+    const count = ({ versions }: MinioKey): void => progress.add(versions.length, 0);
+    return { ...(await host.scan(await host.openVolume(), this.state, count)), traces };
   }
 
   #logDifference(detail: string): void {

@@ -52,9 +52,9 @@ export class Progress {
     return TITLES[this.#step];
   }
 
-  begin(step: Step, total: Amount | null = null): void {
+  begin(step: Step, total: Amount | null = null, done: Amount = { versions: 0, bytes: 0 }): void {
     this.#step = step;
-    this.#done = { versions: 0, bytes: 0 };
+    this.#done = { ...done };
     this.#total = total;
     this.#samples = [];
   }

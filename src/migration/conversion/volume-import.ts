@@ -18,6 +18,7 @@ import {
   type VolumeHistory,
 } from '../sources/minio-volume/volume-source.ts';
 import { removeLateSettings, resetBuckets, type ResetScope } from './bucket-reset.ts';
+import type { CopyTracker } from './copy-tracker.ts';
 import type { KeyDeletion } from './deletion/key-deletion.ts';
 import { listFailures, type VersionFailure } from './preflight/key-check.ts';
 import type { Progress } from './progress.ts';
@@ -57,8 +58,8 @@ export interface VolumeImportDeps {
 export interface VolumeImportOptions {
   readonly scan: Pick<VolumeScan, 'buckets' | 'identities'>;
   readonly rootUser: string;
-  /** Whether to delete the versions that dht has and the volume lacks. */
-  readonly deletesOthers: boolean;
+  /** If absent, every key is imported, and no version is deleted. */
+  readonly tracker?: CopyTracker;
   /** Carries everything but the objects, which are only read and checked. */
   readonly checksOnly?: boolean;
   /** Set once any of MinIO's files may be gone. */
@@ -122,11 +123,14 @@ export class VolumeImport {
 
   async importObjects(): Promise<void> {
     const run = this.#run;
-    const { checksOnly = false, reclaim } = this.#options;
+    const { checksOnly = false, reclaim, tracker } = this.#options;
     if (!checksOnly) await removeLateSettings(this.#settingsRun, this.#listAccepted());
     const existing = this.#buckets.filter(({ name }) => !run.newBuckets.has(name));
     if (reclaim) await forEach(this.#settingsRun, existing.values(), ({ name }) => abortLeftoverUploads(run, name));
-    await importAllObjects({ ...run, options: { ...run.options, dryRun: checksOnly } }, this.#buckets);
+    for (const bucket of this.#buckets) {
+      const deletions = tracker?.isOutdated(bucket.name) === true ? { delete: true } : { ignoresDeletions: true };
+      await importAllObjects({ ...run, options: { ...run.options, ...deletions, dryRun: checksOnly } }, [bucket]);
+    }
     this.#sorter.finishDeletions();
     if (!checksOnly) await this.#finishSettings();
   }
@@ -149,13 +153,13 @@ export class VolumeImport {
 
 function createVolumeRun(deps: VolumeImportDeps, options: VolumeImportOptions, sorter: ProblemSorter): ImportRun {
   const { clock, volume, target, progress } = deps;
-  const { scan, deletesOthers, checksOnly = false, reclaim } = options;
+  const { scan, tracker, checksOnly = false, reclaim } = options;
   const verified = new WeakSet<KeyResult['history']>();
   const report = new ImportReport({ onProblem: (...args) => sorter.add(...args) });
   return createRun({
     ...{ clock, target, report },
     source: createVolumeSource(
-      hideJournal(volume, reclaim),
+      tracker?.wrap(volume) ?? hideJournal(volume, reclaim),
       scan.buckets,
       (bytes) => progress.add(0, bytes),
       checksOnly ? clock : null,
@@ -163,7 +167,6 @@ function createVolumeRun(deps: VolumeImportDeps, options: VolumeImportOptions, s
     options: {
       ...{ concurrency: CONCURRENCY, lifecycle: false, skipsFailedVersions: true, usesBatches: true },
       keepsPolicyText: true,
-      ...(deletesOthers && !reclaim ? { delete: true } : { ignoresDeletions: true }),
       ...(reclaim && { verifyData: true, keepsImported: true, waitsForSpace: true }),
     },
     wrapKey: (bucket, history, work) => {
@@ -178,7 +181,9 @@ function createVolumeRun(deps: VolumeImportDeps, options: VolumeImportOptions, s
       if (hasStaleEtag) deps.onDifference(`${result.bucket}/${entry.key}: ${STALE_ETAG}`);
       const bytes = entry.versions.reduce((sum, { problem, size }) => sum + (problem === null ? size : 0), 0);
       progress.add(entry.versions.length, bytes - readBytes);
-      if ((await sorter.finishKey(result)) && result.isComplete) verified.add(result.history);
+      const isCopied = (await sorter.finishKey(result)) && result.isComplete;
+      if (isCopied) verified.add(result.history);
+      tracker?.finishKey(result.bucket, entry, isCopied);
     },
   });
 }

@@ -52,7 +52,7 @@ export function rehearse(
         onDifference: (text) => result.differences.push(text),
         onUncarried: (entry) => result.entries.push(entry),
       };
-      const volumeImport = new VolumeImport(deps, { scan: survey, rootUser, deletesOthers: false });
+      const volumeImport = new VolumeImport(deps, { scan: survey, rootUser });
       await volumeImport.importIdentities();
       await volumeImport.importSettings();
       await volumeImport.importObjects();
@@ -100,7 +100,7 @@ async function openSampleImport(
   const ignore = (): void => undefined;
   const volumeImport = new VolumeImport(
     { ...deps, volume: { ...volume, walk }, progress: { add }, onDifference: ignore, onUncarried: ignore },
-    { scan: { buckets: [bucket], identities }, rootUser: '', deletesOthers: false, checksOnly },
+    { scan: { buckets: [bucket], identities }, rootUser: '', checksOnly },
   );
   await volumeImport.importSettings();
   return async (keys) => {

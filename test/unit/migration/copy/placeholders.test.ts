@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { CopyTracker } from '../../../../src/migration/conversion/copy-tracker.ts';
 import { MinioVolumeBuilder, type VersionOptions } from '../../../support/minio-volume-builder.ts';
 import { S3Gateway } from '../../../support/s3-gateway.ts';
 import { importBuiltVolume } from '../../../support/volume-importer.ts';
@@ -41,8 +42,8 @@ test.each([
   createBucket(status);
   const older = put('outdated');
   put('current', options);
-  for (const deletesOthers of [false, false, true]) {
-    const { uncarried } = await importBuiltVolume(gateway, builder, { deletesOthers });
+  for (const isRevised of [false, false, true]) {
+    const { uncarried } = await importBuiltVolume(gateway, builder, { tracker: new CopyTracker([], isRevised) });
     expect(uncarried).toMatchObject([{ key: 'key', hidesOlderVersion: true }]);
     expect([await read(), await read(`?versionId=${older}`), await countMarkers()]).toEqual([
       'NoSuchKey',
@@ -77,7 +78,7 @@ test('a healed version takes the place of its placeholder, also below another on
   builder.files.corrupt(part, -1);
   expect((await importBuiltVolume(gateway, builder)).uncarried).toHaveLength(2);
   builder.files.entries.set(part, intact);
-  expect((await importBuiltVolume(gateway, builder, { deletesOthers: true })).uncarried).toHaveLength(1);
+  expect((await importBuiltVolume(gateway, builder, { tracker: new CopyTracker([], true) })).uncarried).toHaveLength(1);
   expect([await read(), await read(`?versionId=${healed}`), await countMarkers()]).toEqual(['NoSuchKey', 'healed', 1]);
 });
 
@@ -87,6 +88,6 @@ test('an earlier copy of an object does not outlive its overwrite by an unconver
   await importBuiltVolume(gateway, builder);
   expect(await read()).toBe('outdated');
   put('current', { ...COMPRESSED, versionId: 'null' });
-  await importBuiltVolume(gateway, builder, { deletesOthers: true });
+  await importBuiltVolume(gateway, builder, { tracker: new CopyTracker([], true) });
   expect(await read()).toBe('NoSuchKey');
 });

@@ -491,7 +491,6 @@ describe('with the import', () => {
       {
         scan,
         rootUser: '',
-        deletesOthers: false,
         checksOnly: mode === 'check',
         ...(mode === 'delete' && { reclaim: { deletion, measure: () => 1 } }),
       },
