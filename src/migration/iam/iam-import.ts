@@ -469,7 +469,7 @@ function describeAttachments(kept: readonly AttachmentPlan[], dropped: readonly 
   const policy = kept.flatMap((plan) => plan.policy ?? []);
   const has = (policyName: string): boolean => kept.some(({ name }) => name === policyName);
   const isAdmin = has('consoleAdmin') && !deniesService(policy, 'admin') && !deniesService(policy, 'kms');
-  const reduced = kept.filter(({ problems }) => problems.length > 0);
+  const reduced = kept.filter(({ problems }) => problems.some((problem) => problem.startsWith('Dropped')));
   const policyLosses = [
     ...dropped,
     ...reduced.map(({ name }) => `what was dropped from the policy ${name}`),

@@ -17,8 +17,17 @@ const MINIO_ONLY_VALUES = [
   [/^s3:x-amz-server-side-encryption-customer-algorithm$/, 's3:GetObject'],
   [/^s3:RequestObjectTag/, 's3:PutBucketTagging'],
 ] as const;
+/** The other names that MinIO has for aws:username. */
+const USER_KEY = /^(?:aws:userid|ldap:username)$/i;
+const USER_VARIABLE = /(?<=\$\{ *)(?:aws:userid|ldap:username)\b/gi;
 const TAGGING_ACTIONS = ['s3:PutObject', 's3:PutObjectTagging', 's3:PutObjectVersionTagging'];
 const EXISTING_TAG = /^s3:ExistingObjectTag\//i;
+
+export function renameUserKeys(original: JsonObject): JsonObject {
+  const statement = JSON.parse(JSON.stringify(original).replace(USER_VARIABLE, 'aws:username')) as JsonObject;
+  const rename = ([operator, key, values]: Test): Test[] => [[operator, key.replace(USER_KEY, 'aws:username'), values]];
+  return replaceTests(statement, rename) ?? statement;
+}
 
 /** Returns null if the conditions never hold in MinIO. A condition that dht cannot parse is left as it is. */
 export function translateConditions(statement: JsonObject, isBucketPolicy: boolean): JsonObject | null {
@@ -105,9 +114,11 @@ export function withTests({ Condition: _old, ...statement }: JsonObject, tests: 
   const blocks = new Map<string, Map<string, unknown>>();
   for (const [operator, key, values] of tests) {
     const block = blocks.get(operator) ?? new Map<string, unknown>();
-    // Keys are case-insensitive, so a second test of the same key can have another spelling.
-    const isTaken = block.has(key) && JSON.stringify(block.get(key)) !== JSON.stringify(values);
-    blocks.set(operator, block.set(isTaken ? key.replace(/^\w+/, (service) => service.toUpperCase()) : key, values));
+    // Keys are case-insensitive, so another test of the same key can have another spelling.
+    let spelling = key;
+    for (let i = 1; block.has(spelling) && i <= key.length; i++)
+      spelling = key.slice(0, i).toUpperCase() + key.slice(i);
+    blocks.set(operator, block.set(spelling, values));
   }
   const entries = [...blocks].map(([operator, block]) => [operator, Object.fromEntries(block)] as const);
   return entries.length === 0 ? statement : { ...statement, Condition: Object.fromEntries(entries) };

@@ -14,7 +14,15 @@ import {
   removeActions,
   toStrings,
 } from './actions.ts';
-import { addTest, assumeAbsent, findLaxKey, listNewTagDenials, translateConditions, withTests } from './conditions.ts';
+import {
+  addTest,
+  assumeAbsent,
+  findLaxKey,
+  listNewTagDenials,
+  renameUserKeys,
+  translateConditions,
+  withTests,
+} from './conditions.ts';
 import { addBucketResources, confineToObjects } from './resources.ts';
 
 export interface TranslationOptions {
@@ -47,13 +55,12 @@ export interface TranslatedPolicy {
 
 /** In dht, only roles allow these. */
 const ADMIN_ACTION = /^(?:admin|kms):/;
-/** The other names that MinIO has for aws:username, as a condition key or a policy variable in compact JSON. */
-const USER_NAME = /(?<=")(?:aws:userid|ldap:username)(?=":)|(?<=\$\{ *)(?:aws:userid|ldap:username)\b/gi;
+const KNOWN_VARIABLES =
+  'aws:(?:username|groups|principaltype|Referer|SourceIp|UserAgent|SecureTransport|CurrentTime|EpochTime)\\}|' +
+  's3:(?:authType|signature|x-amz-content-sha256|LocationConstraint)|jwt:|ldap:';
 /** Starts what MinIO takes as literal text, because it does not know such a variable. */
-const LITERAL_VARIABLE =
-  /\$\{(?![*?$]\}|jwt:|ldap:|aws:(?:username|groups|principaltype|Referer|SourceIp|UserAgent|SecureTransport|CurrentTime|EpochTime)\}|s3:(?:authType|signature|x-amz-content-sha256|LocationConstraint))/g;
-const CALLER_KEY =
-  /["{](?:aws:(?:username|userid|principaltype)|ldap:\w+|jwt:\w+|s3:(?:authtype|signature\w+|x-amz-content-sha256))["}]/i;
+const LITERAL_VARIABLE = new RegExp(`\\$\\{(?![*?$]\\}|${KNOWN_VARIABLES})`, 'g');
+const CALLER_KEY = /["{](?:aws:(?:username|principaltype)|jwt:\w+|s3:(?:authtype|signature\w+|x-amz-content-\w+))["}]/i;
 const IS_ANONYMOUS = ['StringEquals', 'aws:PrincipalType', ['Anonymous']] as const;
 const ANY_STATEMENT = { Effect: 'Allow', Principal: '*', Resource: `${ARN_PREFIX}*` };
 const NAMED_PRINCIPALS =
@@ -63,11 +70,12 @@ const NAMED_PRINCIPALS =
 export function translatePolicy(text: string, options: TranslationOptions): TranslatedPolicy {
   const { bucket, reduces } = options;
   const invalidity = reduces ? null : findError(text, bucket);
-  // On a running server, a bucket policy may name users, and does so by their canonical ID.
-  const policy = parseDocument(text, bucket === undefined || reduces);
+  const policy = parseDocument(text);
   if (policy === null || invalidity !== null)
     return { document: null, error: invalidity ?? 'The policy is malformed.', hasDeny: true, problems: [] };
-  const translation = new Translation(policy.statements, options);
+  // On a running server, a bucket policy may name users, and does so by their canonical ID.
+  const statements = bucket === undefined || reduces ? policy.statements.map(renameUserKeys) : policy.statements;
+  const translation = new Translation(statements, options);
   const Statement = translation.run();
   const result = { hasDeny: policy.statements.some(isDeny), problems: [...translation.problems] };
   if (translation.error !== null || (reduces && Statement.length === 0))
@@ -77,8 +85,7 @@ export function translatePolicy(text: string, options: TranslationOptions): Tran
   const version = JSON.stringify(expanded).includes('${') && { Version: '2012-10-17' };
   const header = reduces && bucket === undefined ? { Version: '2012-10-17' } : { ...policy.header, ...version };
   const translated = JSON.stringify({ ...header, Statement });
-  const original = parseDocument(text, false);
-  const isSame = translated === JSON.stringify({ ...original?.header, Statement: original?.statements });
+  const isSame = translated === JSON.stringify({ ...policy.header, Statement: policy.statements });
   const document = isSame ? text : translated;
   // A stored bucket policy may have statements that cannot apply.
   const error = bucket === undefined || reduces ? findError(document, bucket) : null;
@@ -201,12 +208,10 @@ class Translation {
 /** Returns null unless the text is an object with statements. */
 function parseDocument(
   text: string,
-  renamesUserId: boolean,
 ): { readonly header: JsonObject; readonly statements: readonly JsonObject[] } | null {
   let document: unknown;
   try {
     document = JSON.parse(text);
-    if (renamesUserId) document = JSON.parse(JSON.stringify(document).replace(USER_NAME, 'aws:username'));
   } catch {
     return null;
   }

@@ -200,7 +200,8 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject:
-        'The condition keys and variables `s3:LocationConstraint`, `aws:groups` and `ldap:*`, `BinaryEquals`, or a part of a bucket policy that cannot apply',
+        '`s3:LocationConstraint`, `aws:groups`, `ldap:*`, `BinaryEquals`, a Deny for service accounts only, or an ' +
+        'inapplicable part of a bucket policy',
       dht: 'The policy is rejected',
       minio: 'Accepted',
       tolerances: [

@@ -213,6 +213,15 @@ test.each([ON_SERVER, ON_IMPORT])('a Deny that dht cannot apply to service accou
   expect(['AssumedRole', 'User', 'Anonymous'].map(translate)).toEqual([expect.any(String), null, null]);
 });
 
+test.each([ON_SERVER, ON_IMPORT])("aws:userid is the user's name, also beside a test of that (%j)", (options) => {
+  const principal = { ...createAdminUser('anna'), id: 'anna~1' };
+  const check = (username: string, userid: string): boolean => {
+    const Condition = { StringEquals: { 'aws:username': username, 'aws:userid': userid } };
+    return isAllowed(options, [allow('s3:GetObject', { Condition })], { principal });
+  };
+  expect([check('anna', 'anna'), check('bert', 'anna'), check('anna', 'bert')]).toEqual([true, false, false]);
+});
+
 describe('an import', () => {
   const version = { action: 's3:GetObjectVersion', values: { 's3:VersionId': ['1'] } } as const;
   const when = (Condition: object): object[] => [allow('s3:GetObject', { Condition })];
