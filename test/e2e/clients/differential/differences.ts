@@ -157,6 +157,17 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       })),
     },
     {
+      subject: 'A condition on tags or encryption, in UploadPart',
+      dht: "Tests the upload's headers",
+      minio: "Tests the part's",
+      // CreateMultipartUpload sets these for the whole object.
+      tolerances: [LOSS, GAIN].map((outcomes) => ({
+        ...outcomes,
+        operations: /^UploadPart$/,
+        when: (it) => hasInPolicy(it, /s3:RequestObjectTag/),
+      })),
+    },
+    {
       subject: 'A resource that names one key',
       dht: 'Covers only that key',
       minio: 'Also covers `KEY/`',
