@@ -6,7 +6,7 @@ import { BodyCipher } from '../../compat/minio/admin/body-cipher.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import { MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { readCreationTime } from '../../platform/runtime/conversion/minio-activity.ts';
+import { isEmptyDirectory, readCreationTime } from '../../platform/runtime/conversion/minio-activity.ts';
 import { NodeFileRemover } from '../../platform/runtime/conversion/node-file-remover.ts';
 import { NodeReadOnlyFiles } from '../../platform/runtime/conversion/node-read-only-files.ts';
 import { deriveArgon2Key } from '../../platform/runtime/secrets/node-argon2.ts';
@@ -48,7 +48,7 @@ export class MinioDrives {
     this.files = new StateFiles(directories, this.clock, onStall);
   }
 
-  /** Returns one trace for each readable drive that MinIO could start on. Waits while all are stalled. Never rejects. */
+  /** Returns a trace for each readable drive that MinIO could start on. Waits while all are stalled. Never rejects. */
   async readTraces(): Promise<readonly string[]> {
     return (await this.#readDriveTraces()).map(({ text }) => text);
   }
@@ -62,9 +62,10 @@ export class MinioDrives {
     const read = async (directory: string): Promise<DriveTrace | null> => {
       const text = await readActivityTrace(this.#minioFiles, [directory]);
       const tmpCreatedMs = await readCreationTime(`${directory}/${MINIO_DIRECTORY}/tmp`).catch(() => 0);
+      const isTrashEmpty = await isEmptyDirectory(`${directory}/${MINIO_DIRECTORY}/tmp/.trash`).catch(() => false);
       // format.json is deleted first, so if it is still there, the trace was not one of our own deletions.
       const formatCreatedMs = await readCreationTime(`${directory}/${MINIO_DIRECTORY}/format.json`);
-      return { text, formatCreatedMs, tmpCreatedMs };
+      return { text, formatCreatedMs, tmpCreatedMs, isTrashEmpty };
     };
     return (await this.files.readAll(read, () => null)).filter((trace) => trace !== null);
   }

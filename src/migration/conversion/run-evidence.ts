@@ -7,6 +7,7 @@ export interface DriveTrace {
   /** When the file system created format.json and .minio.sys/tmp, in Unix milliseconds, or 0 if that is unknown. */
   readonly formatCreatedMs: number;
   readonly tmpCreatedMs: number;
+  readonly isTrashEmpty: boolean;
 }
 
 /** The modification times in a trace, in Unix milliseconds. NaN stands for a missing or unreadable file. */
@@ -39,7 +40,10 @@ function showsActivity(known: readonly Times[], trace: DriveTrace): boolean {
   const times = parseTimes(trace.text);
   // MinIO creates both directories when it starts, although old releases have no trash.
   if (Number.isNaN(times.tmp) || (Number.isNaN(times.trash) && known.some(({ trash }) => trash > 0))) return false;
-  const isKnown = known.some(({ tmp, trash }) => isSameTime(tmp, times.tmp) && isSameTime(trash, times.trash));
+  // MinIO's deletions fill the trash, whereas operators empty it.
+  const isKnown = known.some(
+    ({ tmp, trash }) => isSameTime(tmp, times.tmp) && (trace.isTrashEmpty || isSameTime(trash, times.trash)),
+  );
   return !isKnown && !hasTimesOfCopy(times, trace);
 }
 
@@ -49,8 +53,8 @@ function isSameTime(recordedMs: number, foundMs: number): boolean {
 }
 
 /**
- * Recognizes a copy that has not preserved the times. It writes tmp together with format.json, and is done with tmp once
- * it has created the trash. MinIO leaves format.json alone, and changes tmp with every upload.
+ * Recognizes a copy that has not preserved the times. It writes tmp together with format.json, and is done with tmp
+ * once it has created the trash. MinIO leaves format.json alone, and changes tmp with every upload.
  */
 function hasTimesOfCopy({ format, tmp, trash }: Times, { formatCreatedMs, tmpCreatedMs }: DriveTrace): boolean {
   const isPreserved = tmp < tmpCreatedMs - TICK_MS;

@@ -1,6 +1,6 @@
 /** Looks for a running MinIO, which holds neither a lock nor an open file on its drives. */
 import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
-import { lstat } from 'node:fs/promises';
+import { lstat, opendir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { attempt } from '../attempt.ts';
 import { detectProcessManager } from '../process/process-manager.ts';
@@ -41,9 +41,15 @@ export function findMinioProcess(directories: readonly string[]): number | null 
   return pid === undefined ? null : Number(pid);
 }
 
-/** Returns Unix milliseconds, or 0 if the file system does not record it. @throws If the file is missing or unreadable. */
+/** Returns Unix milliseconds, or 0 if the file system has none. @throws If the file is missing or unreadable. */
 export async function readCreationTime(file: string): Promise<number> {
   return (await lstat(file)).birthtimeMs;
+}
+
+/** Reads only the first entry. @throws If the directory is missing or unreadable. */
+export async function isEmptyDirectory(path: string): Promise<boolean> {
+  const directory = await opendir(path, { bufferSize: 1 });
+  return (await directory.read().finally(() => directory.close())) === null;
 }
 
 /**

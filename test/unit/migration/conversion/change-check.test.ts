@@ -18,6 +18,7 @@ const trace = (times: readonly Time[], createdMs = [FORMATTED, FORMATTED]): Driv
   text: times.map((ms) => (typeof ms === 'number' ? `${createdMs[0] ?? 0}:${ms}000000:4096` : ms)).join(),
   formatCreatedMs: createdMs[0] ?? 0,
   tmpCreatedMs: createdMs[1] ?? 0,
+  isTrashEmpty: false,
 });
 const copy = (times: readonly Time[], tmpCreatedMs = COPIED): DriveTrace => trace(times, [COPIED, tmpCreatedMs]);
 const RECORDED = trace([FORMATTED, STOPPED, STOPPED - 9]);
@@ -45,6 +46,7 @@ describe('evidence that MinIO has run', () => {
     ['the same without creation times', [trace([COPIED, COPIED + 20, COPIED + 20], [0, 0])]],
     ['an I/O error', [trace([FORMATTED, 'unreadable', 'unreadable'])]],
     ['a changed permission', [trace([FORMATTED, STOPPED, 'unreadable'])]],
+    ['an emptied trash', [{ ...trace([FORMATTED, STOPPED, STOPPED + HOUR]), isTrashEmpty: true }]],
     ['a deleted trash', [trace([FORMATTED, STOPPED + HOUR, 'missing'])]],
     ['an accident on one drive', [RESTARTED, RECORDED]],
   ])('is not left by %s', (_name, traces) => expect(hasMinioRun([RECORDED.text], traces)).toBe(false));
