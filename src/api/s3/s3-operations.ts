@@ -526,7 +526,7 @@ export const S3_OPERATIONS: readonly S3Operation[] = [
     onImport(['s3:DeleteObject'], importDeleteMarker),
     IMPORTED_IDENTITY,
   ),
-  define('ImportBatch', 'POST /BUCKET?dht-import-batch', onResource('s3:ImportObject', importBatch), BODY_HEADERS),
+  define('ImportBatch', 'PUT /BUCKET?dht-import-batch', onResource('s3:ImportObject', importBatch), BODY_HEADERS),
   define(
     'DeleteImportedVersion',
     'DELETE /BUCKET/KEY?dht-import',

@@ -1,5 +1,4 @@
 /** Brings one key up to date. It keeps no state: each step starts from what dht has, and so can be repeated. */
-import { hash } from 'node:crypto';
 import type { ImportStateJson, StoredVersionJson } from '../../common/domain/http/import-state.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import type { ListedVersion } from '../../common/s3-client/listing.ts';
@@ -197,17 +196,16 @@ class VersionImport {
     const { headers, data } = object
       ? await loadObject(this.#run, object, identity)
       : { headers: identity, data: null };
-    const result = await batches.add({ key, versionId, headers, data: data?.toString('base64') ?? null });
+    const result = await batches.add({ key, versionId, headers, data });
     this.#hasWritten = result?.isAdded === true;
     if (this.#hasWritten) this.#run.report.totals.bytes += data?.length ?? 0;
     const stored = result?.stored;
     if (stored?.version.origin !== 'imported' || stored.version.modifiedMs !== modifiedMs) return null;
     this.isPresent =
-      object === null || data === null
-        ? stored.version.object === null
-        : stored.sha256 === hash('sha256', data) &&
-          hasSameProtection(object, stored.version) &&
-          findDifferences(object, new Map(Object.entries(stored.headers)), false).length === 0;
+      stored.hasSameData &&
+      (object === null ||
+        (hasSameProtection(object, stored.version) &&
+          findDifferences(object, new Map(Object.entries(stored.headers)), false).length === 0));
     return this.isPresent ? { object, isUpdated: false } : null;
   }
 

@@ -1,6 +1,7 @@
 /** Collects the small versions that concurrent keys of a bucket are about to write, and sends them together. */
 import {
   batchResponseSchema,
+  encodeBatch,
   MAX_BATCH_BYTES,
   MAX_BATCH_ENTRIES,
   type BatchEntry,
@@ -15,14 +16,13 @@ export const MAX_BATCHED_VERSION_BYTES = 128 * 1024;
 const MIN_KEY_WEIGHT = 1 / 16;
 const BYTES_PER_MIN_WEIGHT = 16 * 1024;
 const FULL_ENTRY_COUNT = MAX_BATCH_ENTRIES / 2;
-/** Leaves room for the entry that exceeds it. */
+/** Leaves room for the entry that exceeds it, and for the names of the headers. */
 const FULL_BYTES = MAX_BATCH_BYTES / 2;
 /** Delays each version of a key with a long history, so it is short. */
 const LINGER_MS = 4;
 
 interface Batch {
-  /** In JSON. */
-  readonly entries: string[];
+  readonly entries: BatchEntry[];
   bytes: number;
   readonly results: PromiseWithResolvers<readonly BatchResult[] | null>;
 }
@@ -46,9 +46,9 @@ export class VersionBatches {
   /** Resolves with null if the request has failed, which leaves the outcome unknown. Never rejects. */
   async add(entry: BatchEntry): Promise<BatchResult | null> {
     const batch = (this.#open ??= this.#begin());
-    const text = JSON.stringify(entry);
-    const index = batch.entries.push(text) - 1;
-    batch.bytes += text.length;
+    const index = batch.entries.push(entry) - 1;
+    batch.bytes += entry.key.length + (entry.data?.length ?? 0);
+    for (const value of Object.values(entry.headers)) batch.bytes += value.length;
     if (batch.entries.length >= FULL_ENTRY_COUNT || batch.bytes >= FULL_BYTES) this.#send(batch);
     return (await batch.results.promise)?.[index] ?? null;
   }
@@ -68,9 +68,12 @@ export class VersionBatches {
   #send({ entries, results }: Batch): void {
     this.#open = null;
     this.#inFlight++;
-    const body = Buffer.from(`[${entries.join()}]`);
+    const body = encodeBatch(entries);
+    const chunks = [body];
+    const source = { next: () => Promise.resolve(chunks.pop() ?? null) };
+    // Unlike `send`, this computes no digest of the body. Each entry has its own.
     void this.#run.target
-      .send('POST', { path: this.#bucket, query: { 'dht-import-batch': '' }, body })
+      .upload({ path: this.#bucket, query: { 'dht-import-batch': '' } }, source, body.length)
       .then((response) => batchResponseSchema.parse(JSON.parse(response.body.toString())))
       .then(results.resolve, () => results.resolve(null))
       .finally(() => this.#inFlight--);

@@ -260,7 +260,8 @@ test('nothing is written if the copy would not fit, or if the URLs name other ho
 }, 60_000);
 
 function declareSize(size: number): Record<string, unknown> {
-  return { Size: size, PartSizes: [size], PartASizes: [size] };
+  const int64 = BigInt(size);
+  return { Size: int64, PartSizes: [int64], PartASizes: [int64] };
 }
 
 if (IS_LONG_RUN) {

@@ -2,9 +2,8 @@
  * ImportBatch: adds small versions of different keys, and reads each back. It reports no errors of single entries,
  * because the client repeats those with the other import operations. Source: docs/internals/import.md.
  */
-import { createHash } from 'node:crypto';
 import {
-  batchRequestSchema,
+  decodeBatch,
   MAX_BATCH_BYTES,
   type BatchEntry,
   type BatchResult,
@@ -29,24 +28,16 @@ const HEADER_NAME = /^[\da-z_!#$%&'*+.^`|~-]+$/;
 const NO_RESULT: BatchResult = { isAdded: false, stored: null };
 
 export async function importBatch(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
-  const entries = parseEntries(await request.readBody(MAX_BATCH_BYTES));
+  const entries = decodeBatch(await request.readBody(MAX_BATCH_BYTES));
+  if (entries === null) throw new S3Error('InvalidRequest', 'The body is not a valid import batch.');
   const results = await Promise.all(
     entries.map((entry) => importEntry(request, bucket, entry).catch(replaceFailure(NO_RESULT))),
   );
   request.respond(200, ['content-type', 'application/json'], Buffer.from(JSON.stringify(results)));
 }
 
-function parseEntries(body: Buffer): readonly BatchEntry[] {
-  try {
-    return batchRequestSchema.parse(JSON.parse(body.toString()));
-  } catch {
-    throw new S3Error('InvalidRequest', 'The body is not a valid import batch.');
-  }
-}
-
 async function importEntry(batch: S3Request, bucket: Bucket, entry: BatchEntry): Promise<BatchResult> {
-  const { key, versionId, headers } = entry;
-  const data = entry.data === null ? null : Buffer.from(entry.data, 'base64');
+  const { key, versionId, headers, data } = entry;
   const hasValidHeaders = Object.entries(headers).every(
     ([name, value]) => HEADER_NAME.test(name) && HEADER_VALUE.test(value),
   );
@@ -60,7 +51,7 @@ async function importEntry(batch: S3Request, bucket: Bucket, entry: BatchEntry):
   const isAdded = await addVersion(request, authz, bucket, data).then(() => true, replaceFailure(false));
   const { audit, requestId } = request.context;
   if (isAdded) audit?.finishItem({ action: 's3:ImportObject', key, versionId }, true, { requestId, status: 200 });
-  return { isAdded, stored: await readBack(request, authz, bucket, data?.length).catch(replaceFailure(null)) };
+  return { isAdded, stored: await readBack(request, authz, bucket, entry).catch(replaceFailure(null)) };
 }
 
 async function addVersion(
@@ -93,33 +84,33 @@ function requirePredecessor({ versionId, previousId = null }: ImportedIdentity):
   return { id: 'import-batch', holds: (current) => (current?.id ?? null) === expectedId };
 }
 
-/** @param size - The data is read only if it has this many bytes. */
 async function readBack(
   request: S3Request,
   authz: Authorization,
   bucket: Bucket,
-  size: number | undefined,
+  { versionId, data }: BatchEntry,
 ): Promise<BatchResult['stored']> {
-  const versionId = request.query.get('versionId') ?? null;
   const options = { wantBody: true, customerKey: null };
   // Most entries are now current, and a lookup by ID would read the head twice.
   let found = await request.store.reader.get(authz, { ...options, versionId: null });
   if ((found.kind === 'found' ? found.version : found.marker)?.id !== versionId)
     found = await request.store.reader.get(authz, { ...options, versionId });
-  if (found.kind === 'absent') return found.marker && { version: toJson(found.marker), headers: {}, sha256: null };
+  if (found.kind === 'absent')
+    return found.marker && { version: toJson(found.marker), headers: {}, hasSameData: data === null };
   return {
     version: toJson(found.version),
     headers: toRecord(buildObjectResponseHeaders(request, bucket, found.version)),
-    sha256: found.version.content.size === size ? await digestData(found) : null,
+    hasSameData: data !== null && (await hasData(found, data)),
   };
 }
 
-async function digestData({ body, open, version }: FoundObject): Promise<string> {
-  const digest = createHash('sha256');
-  if (body !== null) return digest.update(body).digest('hex');
-  const reader = open({ offset: 0, length: version.content.size });
-  for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) digest.update(chunk);
-  return digest.digest('hex');
+async function hasData({ body, open, version }: FoundObject, data: Buffer): Promise<boolean> {
+  if (version.content.size !== data.length) return false;
+  if (body !== null) return body.equals(data);
+  const reader = open({ offset: 0, length: data.length });
+  const chunks: Buffer[] = [];
+  for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) chunks.push(chunk);
+  return Buffer.concat(chunks).equals(data);
 }
 
 /** Returns a rejection handler that rethrows only internal errors. */

@@ -1,4 +1,7 @@
-/** The request and the response of ImportBatch, both in JSON. Source: docs/internals/import.md. */
+/**
+ * The request of ImportBatch is a line of JSON with the entries, followed by their data. The response is JSON.
+ * Source: docs/internals/import.md.
+ */
 import { z } from 'zod';
 import { storedVersionSchema } from './import-state.ts';
 
@@ -10,8 +13,8 @@ const entrySchema = z.object({
   versionId: z.string(),
   /** Those of ImportObject or ImportDeleteMarker, by lowercase name. */
   headers: z.record(z.string(), z.string()),
-  /** In base64. Null for a delete marker. */
-  data: z.string().nullable(),
+  /** Of its data, in bytes. Null for a delete marker. */
+  size: z.int().nonnegative().nullable(),
 });
 
 const resultSchema = z.object({
@@ -23,15 +26,43 @@ const resultSchema = z.object({
       version: storedVersionSchema,
       /** Those of GetObject that describe the version. Empty for a delete marker. */
       headers: z.record(z.string(), z.string()),
-      /** Of the data that was read back, in hex. Null for a delete marker, or if the size is not the entry's. */
-      sha256: z.string().nullable(),
+      /** Whether the bytes that were read back are those of the entry. */
+      hasSameData: z.boolean(),
     })
     .nullable(),
 });
 
-export const batchRequestSchema = z.array(entrySchema).max(MAX_BATCH_ENTRIES);
+const entriesSchema = z.array(entrySchema).max(MAX_BATCH_ENTRIES);
 /** In the order of the entries. */
 export const batchResponseSchema = z.array(resultSchema);
 
-export type BatchEntry = z.infer<typeof entrySchema>;
+export type BatchEntry = Omit<z.infer<typeof entrySchema>, 'size'> & { readonly data: Buffer | null };
 export type BatchResult = z.infer<typeof resultSchema>;
+
+export function encodeBatch(entries: readonly BatchEntry[]): Buffer {
+  const described = entries.map(({ key, versionId, headers, data }) => ({
+    key,
+    versionId,
+    headers,
+    size: data?.length ?? null,
+  }));
+  return Buffer.concat([Buffer.from(`${JSON.stringify(described)}\n`), ...entries.flatMap(({ data }) => data ?? [])]);
+}
+
+/** Returns null if the body is malformed. The data is copied, so that a cached object does not retain the body. */
+export function decodeBatch(body: Buffer): readonly BatchEntry[] | null {
+  let offset = body.indexOf('\n') + 1;
+  try {
+    const entries = entriesSchema
+      .parse(JSON.parse(body.toString('utf8', 0, offset)))
+      .map(({ key, versionId, headers, size }) => ({
+        key,
+        versionId,
+        headers,
+        data: size === null ? null : Buffer.from(body.subarray(offset, (offset += size))),
+      }));
+    return offset === body.length ? entries : null;
+  } catch {
+    return null;
+  }
+}

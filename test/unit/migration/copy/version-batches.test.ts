@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
-import { batchResponseSchema, type BatchEntry } from '../../../../src/common/domain/http/import-batch.ts';
+import { batchResponseSchema, encodeBatch, type BatchEntry } from '../../../../src/common/domain/http/import-batch.ts';
 import type { Credential } from '../../../../src/iam/identity/identities.ts';
 import { Endpoint } from '../../../../src/migration/copy/endpoint.ts';
 import { NodeHttpClient } from '../../../../src/platform/runtime/http/node-http-client.ts';
@@ -32,9 +32,9 @@ async function read(target: string): Promise<string> {
 async function sendBatch(entries: readonly Partial<BatchEntry>[], key: Credential = ROOT_KEY): Promise<boolean[]> {
   const deps = { clock: new NodeClock(), http: new NodeHttpClient({ bytesMax: 2 ** 20 }) };
   const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], { bearer: `${key.id}:${key.secret}` });
-  const defaults = { key: 'key', versionId: 'v', headers: IDENTITY, data: btoa('imported') };
-  const body = Buffer.from(JSON.stringify(entries.map((entry) => ({ ...defaults, ...entry }))));
-  const response = await target.send('POST', { path: 'bucket', query: { 'dht-import-batch': '' }, body });
+  const defaults = { key: 'key', versionId: 'v', headers: IDENTITY, data: Buffer.from('imported') };
+  const body = encodeBatch(entries.map((entry) => ({ ...defaults, ...entry })));
+  const response = await target.send('PUT', { path: 'bucket', query: { 'dht-import-batch': '' }, body });
   return batchResponseSchema.parse(JSON.parse(response.body.toString())).map(({ isAdded }) => isAdded);
 }
 
@@ -78,7 +78,7 @@ test('a batch neither replaces nor hides a version', async () => {
   await gateway.send('PUT', '/bucket/client', { body: 'written' });
   expect(await sendBatch([{ versionId: 'null' }, { key: 'client', versionId: 'null' }])).toEqual([true, false]);
   const headers = { 'x-amz-dht-last-modified': '2021-01-01T00:00:00Z', 'x-amz-dht-etag': 'other' };
-  expect(await sendBatch([{ versionId: 'null', headers, data: btoa('newer') }])).toEqual([false]);
+  expect(await sendBatch([{ versionId: 'null', headers, data: Buffer.from('newer') }])).toEqual([false]);
   expect([await read('key'), await read('client')]).toEqual(['imported', 'written']);
 });
 
