@@ -37,7 +37,7 @@ export function parseXmlResponse(body: Buffer): ResponseElement | null {
     openElements.push(element);
   };
   parser.onclosetag = () => openElements.pop();
-  parser.ontext = (text) => {
+  parser.ontext = parser.oncdata = (text) => {
     (openElements.at(-1) ?? document).text += text;
   };
   parser.onerror = (error) => {

@@ -221,8 +221,9 @@ async function recheckList(
     const version = (await volume.readKey(bucket, key))?.versions.find((it) => it.versionId === versionId);
     if (version !== undefined && (await findVersionProblem(version)) === null) return 'healed';
   }
-  // A rejection may have been transient.
-  const mayPass = summary.counts.rejected !== undefined && !isListAccepted(summary, setup.settings.minioAccept);
+  // A rejection may have been transient, and a lost rule's target may be defined or reachable by now.
+  const { rejected, setting } = summary.counts;
+  const mayPass = (rejected ?? setting) !== undefined && !isListAccepted(summary, setup.settings.minioAccept);
   return mayPass || summary.findings !== digestFindings({ findings, rootUser }) ? 'unknown' : 'unchanged';
 }
 

@@ -35,7 +35,7 @@ describe('lifecycle rules', () => {
 
   test('keep every supported action, but never lose a condition', async () => {
     const { lost } = await convertRules({
-      plain: `${ENABLED}<Filter><Prefix>tmp/</Prefix></Filter>${expiration}`,
+      plain: `${ENABLED}<Filter><Prefix><![CDATA[tmp/]]></Prefix></Filter>${expiration}`,
       tiered: `${ENABLED}${transition}${expiration}`,
       all: `${ENABLED}<Expiration><Days>7</Days><ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration>`,
       markers: `${ENABLED}<DelMarkerExpiration><Days>1</Days></DelMarkerExpiration>`,
