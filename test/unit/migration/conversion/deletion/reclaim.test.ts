@@ -42,7 +42,11 @@ import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
 import { isUntouchedSince } from '../../../../../src/platform/runtime/conversion/minio-activity.ts';
 import { NodeFileRemover } from '../../../../../src/platform/runtime/conversion/node-file-remover.ts';
 import { NodeHttpClient } from '../../../../../src/platform/runtime/http/node-http-client.ts';
+import { getDeclaredSize } from '../../../../../src/model/transaction/body-pipeline.ts';
+import { ModelError } from '../../../../../src/common/domain/errors/model-error.ts';
 import { CrashingDrives, KilledError } from '../../../../support/crashing-drives.ts';
+import { ModelError } from '../../../../../src/common/domain/errors/model-error.ts';
+import { getDeclaredSize } from '../../../../../src/model/transaction/body-pipeline.ts';
 import { MinioVolumeBuilder, type VersionOptions } from '../../../../support/minio-volume-builder.ts';
 import { ROOT_KEY, S3Gateway } from '../../../../support/s3-gateway.ts';
 
@@ -457,7 +461,7 @@ describe('with the import', () => {
   /** Shortens the pauses between retries. */
   const fastClock = new NodeClock();
   fastClock.after = (_delayMs, callback) => clock.after(0, callback);
-  const withGateway = async (use: (target: Endpoint) => Promise<void>): Promise<void> => {
+  const withGateway = async (use: (target: Endpoint, gateway: S3Gateway) => Promise<void>): Promise<void> => {
     const gateway = await S3Gateway.start();
     const deps = { clock, http: new NodeHttpClient({ bytesMax: 2 ** 20 }) };
     const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], {
@@ -472,7 +476,7 @@ describe('with the import', () => {
     };
     target.send = (method, message) =>
       message.path.includes('iam') ? Promise.resolve(noIdentities) : send(method, message);
-    await use(target).finally(() => gateway.stop());
+    await use(target, gateway).finally(() => gateway.stop());
   };
   const run = async (
     target: Endpoint,
@@ -559,11 +563,17 @@ describe('with the import', () => {
     }));
 
   test('an earlier copy is read back before its files are deleted', () =>
-    withGateway(async (target) => {
+    withGateway(async (target, { store: { objects } }) => {
       const volume = await convert();
+      const put = objects.put.bind(objects);
+      objects.put = (authz, request) => {
+        const body = { data: Buffer.alloc(getDeclaredSize(request.body) ?? 0), checksumAlgorithm: null };
+        return put(authz, authz.key === 'a' ? { ...request, body } : request);
+      };
+      // As after a kill, the bad copy is not rolled back.
+      objects.deleteVersion = () => Promise.reject(new ModelError('ObjectLocked', 'Kept.'));
       await run(target, volume, 'keep');
-      const download = target.download.bind(target);
-      target.download = (message) => download({ ...message, path: 'bucket/b' });
+      objects.put = put;
       await run(target, volume, 'delete');
       expect(volume.listKeys()).toEqual(['a']);
     }));
