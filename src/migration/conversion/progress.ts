@@ -93,6 +93,7 @@ export class Progress {
   describe(): string {
     const { versions, bytes, totalVersions, totalBytes, percent, ...rates } = this.toJson();
     if (this.#step === 'waiting') return 'a Kubernetes Deployment needs the strategy Recreate';
+    if (this.#step === 'settings') return 'before any object is copied';
     if (totalBytes === null) return `${versions} versions so far`;
     return [
       `${percent ?? 0}%, ${versions} of ${totalVersions ?? 0} versions`,

@@ -9,8 +9,11 @@ const MAX_SAMPLED_KEYS = 30_000;
 const MAX_SAMPLED_VERSIONS = 50;
 /** A round fills the import's concurrency, and ends before the next begins. */
 const ROUND_KEYS = { first: 16, max: 1_024 };
-/** Long enough for the JIT compilers of all processes to finish. */
-const GROUP_MS = 12_000;
+/** The JIT compilers need thousands of requests, more than the budget holds of larger objects. */
+const WARM_UP = { keys: 2_000, bytesPerKey: 4_096 };
+/** A slow machine gets more than the minimum time to copy this much. */
+const MIN_WORK = getWork({ versions: 3_000, bytes: 0 });
+const GROUP_MS = { min: 12_000, max: 120_000 };
 /** The bytes of a group are spent in no fewer rounds. */
 const MIN_ROUNDS = 3;
 const READ_CONCURRENCY = 16;
@@ -63,27 +66,31 @@ export class CopySample {
   /** Returns the milliseconds for all keys, without the time to read their metadata. */
   async estimate(run: SampleRun): Promise<number> {
     const groups = this.#groups.filter(({ keyCount }) => keyCount > 0);
+    const numerous = groups.find(({ keyCount }) => keyCount >= 2 * WARM_UP.keys);
+    if (numerous) await run.copy(await readKeys(run, numerous.names.slice(-WARM_UP.keys), WARM_UP.bytesPerKey, 0));
+    const budgetBytes = (run.budgetBytes - WARM_UP.keys * WARM_UP.bytesPerKey) / groups.length;
     let totalMs = 0;
-    for (const group of groups)
-      totalMs += await estimateGroup({ ...run, budgetBytes: run.budgetBytes / groups.length }, group);
+    for (const group of groups) totalMs += await estimateGroup({ ...run, budgetBytes }, group);
     return totalMs;
   }
 }
 
-async function estimateGroup({ clock, volume, budgetBytes, copy }: SampleRun, group: Group): Promise<number> {
+async function estimateGroup(run: SampleRun, group: Group): Promise<number> {
+  const { clock, budgetBytes, copy } = run;
   const rounds: Round[] = [];
-  const endMs = clock.monotonicNow() + GROUP_MS;
+  const beganMs = clock.monotonicNow();
+  const isOver = (): boolean =>
+    clock.monotonicNow() - beganMs >= (sum(rounds, 'work') >= MIN_WORK ? GROUP_MS.min : GROUP_MS.max);
   const roundBytes = Math.floor(budgetBytes / MIN_ROUNDS);
   let [offset, count, spentBytes] = [0, ROUND_KEYS.first, 0];
   for (let round = 0; spentBytes + roundBytes <= budgetBytes; round++) {
     const isExhausted = offset >= group.names.length;
-    if (round >= MIN_ROUNDS && (isExhausted || clock.monotonicNow() >= endMs)) break;
+    if (round >= MIN_ROUNDS && (isExhausted || isOver())) break;
     if (sum(rounds, 'work') >= group.work) break;
     // A few huge keys provide several rounds.
     if (isExhausted) offset = 0;
     const names = group.names.slice(offset, (offset += count));
-    const found = await pMap(names, (name) => volume.readKey(...name), { concurrency: READ_CONCURRENCY });
-    const keys = found.flatMap((key) => (key === null ? [] : shortenKey(key, roundBytes / names.length, round)));
+    const keys = await readKeys(run, names, roundBytes / names.length, round);
     const amount = measure(keys);
     if (amount.versions === 0) continue;
     rounds.push({ ms: await copy(keys), work: getWork(amount) });
@@ -95,6 +102,17 @@ async function estimateGroup({ clock, volume, budgetBytes, copy }: SampleRun, gr
   const warm = rounds.slice(Math.floor(rounds.length / 2));
   const msPerWork = sum(warm, 'ms') / Math.max(1, sum(warm, 'work'));
   return sum(rounds, 'ms') + Math.max(0, group.work - sum(rounds, 'work')) * msPerWork;
+}
+
+/** Omits the keys that have been deleted since the scan. */
+async function readKeys(
+  { volume }: SampleRun,
+  names: Group['names'],
+  maxBytes: number,
+  round: number,
+): Promise<readonly MinioKey[]> {
+  const found = await pMap(names, (name) => volume.readKey(...name), { concurrency: READ_CONCURRENCY });
+  return found.flatMap((key) => (key === null ? [] : shortenKey(key, maxBytes, round)));
 }
 
 function sum(rounds: readonly Round[], field: keyof Round): number {

@@ -119,9 +119,13 @@ async function describeSpace({ setup }: MinioHost, { demand, volume }: Survey, p
 function describeOutage({ plan }: Survey, { startMs, setupMs, copyMs }: Rehearsal, scanMs: number): string {
   // Each run of the private cluster walks the volume. A deletion reads each key twice more, and scans at its end.
   const [runs, scans] = plan === null ? [1, 2] : [2, 6];
-  const seconds = (scans * scanMs + runs * setupMs + copyMs + startMs) / 1000;
+  const [metadataMs, fixedMs] = [scans * scanMs, runs * setupMs + startMs];
+  const format = (ms: number): string => formatDuration(ms / 1000);
   const wait = canSeeAllProcesses() ? '' : `, after up to ${QUIET_MS / 1000} s to be sure that MinIO has stopped`;
-  return `Expected outage: about ${formatDuration(seconds)}${wait}`;
+  return (
+    `Expected outage: about ${format(metadataMs + copyMs + fixedMs)}${wait}\n` +
+    `  ${format(metadataMs)} for metadata, ${format(copyMs)} for objects, ${format(fixedMs)} for users, settings and startup`
+  );
 }
 
 async function findRefusals(...checks: readonly (() => unknown)[]): Promise<string[]> {

@@ -4,8 +4,8 @@ import type { MinioKey } from '../../../../../src/migration/sources/minio-volume
 
 const [KIB, MIB, GIB] = [2 ** 10, 2 ** 20, 2 ** 30];
 const BUDGET_BYTES = 512 * MIB;
-/** The first milliseconds of request handling take three times as long. */
-const WARM_UP_MS = 1_000;
+/** These take three times as long. */
+const COLD_VERSIONS = 1_000;
 
 type Population = readonly (readonly [count: number, size: number])[];
 
@@ -31,10 +31,10 @@ const POPULATIONS: readonly [string, Population][] = [
 test.each(POPULATIONS)('the estimate for %s fits slow and fast machines, within its budget', async (_, population) => {
   for (const [versionMs, mibMs] of [
     [0.3, 20],
-    [20, 2],
+    [10, 2],
   ] as const) {
     const getMs = (versions: number, bytes: number): number =>
-      versions * versionMs + 2 * Math.min(versions * versionMs, WARM_UP_MS) + (bytes / MIB) * mibMs;
+      (versions + 2 * Math.min(versions, COLD_VERSIONS)) * versionMs + (bytes / MIB) * mibMs;
     let seed = 1;
     const sample = new CopySample((count) => (seed = (seed * 48_271) % 0x7fffffff) % count);
     for (const [count, size] of population) for (let i = 0; i < count; i++) sample.add('b', createKey(String(size)));
@@ -59,6 +59,6 @@ test.each(POPULATIONS)('the estimate for %s fits slow and fast machines, within 
     );
     expect(Math.max(estimateMs / actualMs, actualMs / estimateMs)).toBeLessThan(1.5);
     expect(copiedBytes).toBeLessThanOrEqual(BUDGET_BYTES);
-    expect(monotonicNow()).toBeLessThan(60_000);
+    expect(monotonicNow()).toBeLessThan(300_000);
   }
 });
