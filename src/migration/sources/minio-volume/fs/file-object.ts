@@ -5,7 +5,7 @@ import { posix } from 'node:path';
 import { lookup } from 'mime-types';
 import { z } from 'zod';
 import { isWellKnownSystemEntry } from '../../../../common/domain/drives/system-entries.ts';
-import type { FileStatus } from '../../../../common/ports/read-only-files.ts';
+import type { DirectorySnapshot, FileHead, FileStatus } from '../../../../common/ports/read-only-files.ts';
 import { matchesMultipartEtag } from '../../../copy/transfer.ts';
 import { computeJsonDigest, fromByteString, parseJson, toByteString } from '../codecs.ts';
 import { catchDamage, createUnreadableKey, describeDamage } from '../damage.ts';
@@ -22,8 +22,10 @@ import {
 } from '../minio-volume.ts';
 import { describeMetadata, findTransformation, type VersionAttributes } from '../stored-version.ts';
 import { toFields } from '../version-record.ts';
-import { listInKeyOrder, type FsDrive, type TreeEntry } from './file-tree.ts';
+import { getPrefix, listInKeyOrder, type FsDrive, type TreeEntry } from './file-tree.ts';
 
+const METADATA_DIRECTORY = `${SYSTEM_BUCKET}/buckets`;
+const METADATA_FILE = 'fs.json';
 const MAX_KEY_BYTES = 1024;
 /** An fs.json with 10,000 parts has about 1 MiB. */
 const MAX_METADATA_BYTES = 4 * 2 ** 20;
@@ -51,13 +53,30 @@ const metadataSchema = z.object({
 /** What a valid fs.json holds. */
 type Metadata = Omit<z.infer<typeof metadataSchema>, 'version'>;
 
+/** @param siblings - Entries with the same prefix, whose fs.json files are read together. @see loadKey */
+export async function loadKeys(drive: FsDrive, directory: string, siblings: readonly TreeEntry[]): Promise<MinioKey[]> {
+  const prefix = getPrefix(siblings[0] ?? { key: '' });
+  const names = siblings.map(({ key }) => key.slice(prefix.length));
+  const parent = `${METADATA_DIRECTORY}/${directory}/${prefix}`.slice(0, -1);
+  const mayHaveMetadata = !directory.startsWith(SYSTEM_BUCKET) && !names.includes('');
+  const snapshots = mayHaveMetadata ? await drive.files.takeSnapshots?.(drive.root, parent, names, METADATA_FILE) : [];
+  const keys = await Promise.all(siblings.map((entry, i) => loadKey(drive, directory, entry, snapshots?.[i])));
+  return keys.filter((key) => key !== null);
+}
+
 /**
  * Returns null for what is not an object: a missing path, a special file, or a directory unless the key ends with a
  * slash and it is empty.
  *
  * @param directory - A byte string: a bucket, or a directory of the system bucket, whose files have no fs.json.
+ * @param snapshot - Of the directory of its fs.json, or null if that does not exist.
  */
-export async function loadKey(drive: FsDrive, directory: string, entry: TreeEntry): Promise<MinioKey | null> {
+export async function loadKey(
+  drive: FsDrive,
+  directory: string,
+  entry: TreeEntry,
+  snapshot?: DirectorySnapshot | null,
+): Promise<MinioKey | null> {
   const key = fromByteString(entry.key);
   const isFolder = key.endsWith('/') || key === '';
   const path = `${directory}/${entry.key}`.replace(/\/$/, '');
@@ -71,7 +90,8 @@ export async function loadKey(drive: FsDrive, directory: string, entry: TreeEntr
     if (entry.key.length > MAX_KEY_BYTES || !isUtf8(Buffer.from(entry.key, 'latin1')))
       return createUnreadableKey(key, BAD_NAME);
     subject = 'fs.json';
-    const metadata = isFolder ? FOLDER : directory.startsWith(SYSTEM_BUCKET) ? {} : await readMetadata(drive, path);
+    const hasNoMetadata = snapshot === null || directory.startsWith(SYSTEM_BUCKET);
+    const metadata = isFolder ? FOLDER : hasNoMetadata ? {} : await readMetadata(drive, path, snapshot?.head);
     return presentKey({ ...drive, path, status }, key, metadata);
   } catch (error) {
     return createUnreadableKey(key, describeDamage(`its ${subject} is ${catchDamage(error).message}`, REPAIR_ADVICE));
@@ -83,16 +103,17 @@ export async function loadKey(drive: FsDrive, directory: string, entry: TreeEntr
  *
  * @throws UnreadableFileError, because the file might say that the object is encrypted.
  */
-async function readMetadata({ files, root }: FsDrive, objectPath: string): Promise<Metadata> {
-  const path = `${SYSTEM_BUCKET}/buckets/${objectPath}/fs.json`;
+async function readMetadata({ files, root }: FsDrive, objectPath: string, head?: FileHead): Promise<Metadata> {
+  const parse = (bytes: Buffer): Metadata => metadataSchema.safeParse(parseJson(bytes)).data ?? {};
+  if (head !== undefined && head.bytes.length === head.status.size) return parse(Buffer.from(head.bytes));
+  const path = `${METADATA_DIRECTORY}/${objectPath}/${METADATA_FILE}`;
   const file = await files.open(root, path).catch(async (error: unknown) => {
     // It is left from the deleted key "KEY/fs.json".
     if ((await files.stat(root, path))?.kind === 'directory') return null;
     throw error;
   });
   if (file === null) return {};
-  const bytes = await file.read(0, Math.min(file.status.size, MAX_METADATA_BYTES)).finally(() => file.close());
-  return metadataSchema.safeParse(parseJson(bytes)).data ?? {};
+  return parse(await file.read(0, Math.min(file.status.size, MAX_METADATA_BYTES)).finally(() => file.close()));
 }
 
 /** A file or an empty directory, as a walk has found it. */

@@ -17,6 +17,11 @@ export interface TreeEntry {
   readonly listingError?: MinioDamageError;
 }
 
+/** Returns the key up to and including its last slash. */
+export function getPrefix({ key }: TreeEntry): string {
+  return key.slice(0, key.lastIndexOf('/') + 1);
+}
+
 /** Twice the longest key. */
 const MAX_PATH_BYTES = 2048;
 

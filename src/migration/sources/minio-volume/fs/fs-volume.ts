@@ -11,10 +11,11 @@ import { readIdentities } from '../identities.ts';
 import type { MinioBucket, MinioBuckets, MinioKey, MinioRemains, MinioVolume } from '../minio-volume.ts';
 import { readSystemFile, type SystemFiles } from '../system-files.ts';
 import { rejectConversion } from '../volume-refusal.ts';
-import { loadKey } from './file-object.ts';
-import { listInKeyOrder, walkTree, type FsDrive } from './file-tree.ts';
+import { loadKey, loadKeys } from './file-object.ts';
+import { getPrefix, listInKeyOrder, walkTree, type FsDrive, type TreeEntry } from './file-tree.ts';
 
-const KEY_CONCURRENCY = 16;
+const BATCH_KEYS = 32;
+const BATCH_CONCURRENCY = 4;
 const BUCKET_CONCURRENCY = 8;
 /** MinIO does not serve a directory of this name. */
 const RESERVED_BUCKET = 'minio';
@@ -74,8 +75,21 @@ async function* walkKeys(drive: FsDrive, directory: string, after?: string): Asy
   if (INVALID_COMPONENT.test(directory)) return;
   const path = toByteString(directory);
   const entries = walkTree(drive, path, after === undefined ? null : toByteString(after));
-  for await (const key of pMapIterable(entries, (it) => loadKey(drive, path, it), { concurrency: KEY_CONCURRENCY }))
-    if (key !== null) yield key;
+  const load = (siblings: readonly TreeEntry[]): Promise<readonly MinioKey[]> => loadKeys(drive, path, siblings);
+  for await (const keys of pMapIterable(groupSiblings(entries), load, { concurrency: BATCH_CONCURRENCY })) yield* keys;
+}
+
+/** Batches consecutive entries of the same directory. */
+async function* groupSiblings(entries: AsyncIterable<TreeEntry>): AsyncGenerator<readonly TreeEntry[]> {
+  let batch: TreeEntry[] = [];
+  for await (const entry of entries) {
+    if (batch[0] !== undefined && (batch.length === BATCH_KEYS || getPrefix(batch[0]) !== getPrefix(entry))) {
+      yield batch;
+      batch = [];
+    }
+    batch.push(entry);
+  }
+  if (batch.length > 0) yield batch;
 }
 
 async function readKey(drive: FsDrive, bucket: string, key: string): Promise<MinioKey | null> {
