@@ -31,12 +31,15 @@ export interface PreparedSettings {
  */
 export async function prepareTakeover(plan: ServerPlan, settings: NodeSettings, log: Log): Promise<PreparedSettings> {
   if (settings.kubernetesSecret === null) return { serving: settings, converting: settings };
+  if (isAttached(plan) && settings.minioFiles === 'delete')
+    rejectSetting("remove DHT_MINIO_FILES: deleting MinIO's files frees no space on the pod's own volume");
   const scope = new TaskScope(new NodeClock(), log);
   try {
     const deps = { scope, log, random: new NodeRandom(), meter: new PromMeter(getBuildInfo()) };
     const installation = assertDefined(await loadInstallation(settings, deps), 'the installation');
     if (plan.options.peerPort === 'unrecorded') await checkEmptyPod(plan, settings, installation);
-    const serving = { ...settings, ...(plan.rootKey && (await adoptRootKey(plan.rootKey, installation))) };
+    const rootKey = isAttached(plan) ? plan.rootKey : null;
+    const serving = { ...settings, ...(rootKey && (await adoptRootKey(rootKey, installation))) };
     const secret = await readConfiguredSecret(settings, createSettingFiles(settings, scope.clock), installation);
     return { serving, converting: isolate(serving, secret) };
   } finally {
@@ -44,10 +47,15 @@ export async function prepareTakeover(plan: ServerPlan, settings: NodeSettings, 
   }
 }
 
+/** The chart mounts MinIO's Secret together with its claim. A root key in plain variables is the user's own. */
+function isAttached({ environment }: ServerPlan): boolean {
+  return 'MINIO_ROOT_USER_FILE' in environment;
+}
+
 async function checkEmptyPod(plan: ServerPlan, settings: NodeSettings, installation: Installation): Promise<void> {
   const refusal = findTakeoverRefusal({
     ordinal: parseOrdinal(settings.host, installation.api.statefulSet),
-    isAttached: plan.rootKey !== null,
+    isAttached: isAttached(plan),
     isFromMinio: plan.isFromMinio,
     clusterId: await installation.readClusterId(),
   });

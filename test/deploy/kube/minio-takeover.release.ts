@@ -6,7 +6,17 @@ import path from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { ROOT as REPOSITORY } from '../chart/chart-files.ts';
-import { client, expectEventually, guide, kubectl, listPods, namespace, readField, RELEASE } from './guide-fixture.ts';
+import {
+  client,
+  expectEventually,
+  expectNewVolume,
+  guide,
+  kubectl,
+  listPods,
+  namespace,
+  readField,
+  RELEASE,
+} from './guide-fixture.ts';
 import { listCodeBlocks, type RunOptions } from './guide.ts';
 import { IMAGE, runCommand, runHelm } from './kube-client.ts';
 
@@ -82,6 +92,7 @@ async function expectThreeCopies(): Promise<void> {
   await expectEventually(async () => {
     const ring: unknown = JSON.parse(await kubectl('exec', 'dht-0', '--', 'dht', 'status', '--json'));
     expect(ring).toMatchObject({ health: 'healthy', phase: 'stable', members: [{}, {}, {}], warnings: [] });
+    expect(ring).not.toHaveProperty('minioFiles');
   });
   for (const { ip } of pods) await expectData(`http://${ip}:8080`);
 }
@@ -187,8 +198,9 @@ test("the data outlasts MinIO's volume, a reinstall, and the converted volume", 
   await run(FREE, { variables: { VOLUME: volume } });
   await expectEventually(async () => expect(await kubectl('get', 'pv', volume, '--ignore-not-found')).toBe(''));
   await uninstall();
-  await kubectl('delete', 'pvc', 'data-dht-0');
   await run('helm install dht ./charts/dht --set minio.enabled=true');
+  await expectThreeCopies();
+  await expectNewVolume('dht-0', () => guide.run('Replace a volume', { variables: { POD: 'dht-0' } }));
   await expectThreeCopies();
 });
 

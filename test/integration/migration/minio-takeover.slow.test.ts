@@ -10,6 +10,7 @@ import { directory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 
 const POD_ENTRY_POINT = path.resolve(import.meta.dirname, '../../e2e/chaos/local-node.ts');
+const ATTACHED = { MINIO_ROOT_USER_FILE: './user' };
 const DETACHED = { MINIO_ROOT_USER: '', MINIO_ROOT_PASSWORD: '' };
 
 let api: MockApi;
@@ -17,12 +18,13 @@ let port: number;
 
 beforeEach(async () => {
   port = await reservePortRange(5);
+  fs.writeFileSync(path.join(directory, 'user'), ROOT.id);
   api = await MockApi.start();
   api.statefulSet = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 1 } };
 });
 afterEach(() => api.stop());
 
-function startPod(drive: string, variables = {}): ConvertingServer {
+function startPod(drive: string, variables: object): ConvertingServer {
   const [self, absent] = [`127.0.0.1:${port + 3}`, `127.0.0.1:${port + 4}`];
   const pod = {
     ...{ CHAOS_API: api.url, CHAOS_ENTRY_POINT: MAIN },
@@ -41,7 +43,7 @@ test("a pod converts once, and then needs neither MinIO's volume nor its Secret"
   builder.putUser(user.id, user.secret, ['readonly']);
   builder.putObject('photos', 'a', 'from MinIO');
   builder.files.writeToDisk();
-  const attached = startPod(claim);
+  const attached = startPod(claim, ATTACHED);
   await attached.waitFor(() => Promise.resolve(Boolean(api.secret.data?.['clusterId'])));
   await attached.stop('SIGKILL');
 
@@ -52,7 +54,13 @@ test("a pod converts once, and then needs neither MinIO's volume nor its Secret"
   for (const key of [ROOT, user]) expect(await detached.read('/photos/a', key)).toBe('from MinIO');
   await detached.stop('SIGKILL');
 
-  const { program } = startPod(claim);
+  const { program } = startPod(claim, ATTACHED);
   expect(await program.exit).toBe(1);
   expect(program.stderr).toContain('already converted');
 }, 180_000);
+
+test("a pod does not delete MinIO's files, which are on another volume, to make room", async () => {
+  const { program } = startPod(path.join(directory, 'claim'), { ...ATTACHED, DHT_MINIO_FILES: 'delete' });
+  expect(await program.exit).toBe(2);
+  expect(program.stderr).toContain('remove DHT_MINIO_FILES');
+});
