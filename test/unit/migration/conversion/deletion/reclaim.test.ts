@@ -45,7 +45,6 @@ import { NodeHttpClient } from '../../../../../src/platform/runtime/http/node-ht
 import { getDeclaredSize } from '../../../../../src/model/transaction/body-pipeline.ts';
 import { ModelError } from '../../../../../src/common/domain/errors/model-error.ts';
 import { CrashingDrives, KilledError } from '../../../../support/crashing-drives.ts';
-import { getDeclaredSize } from '../../../../../src/model/transaction/body-pipeline.ts';
 import { MinioVolumeBuilder, type VersionOptions } from '../../../../support/minio-volume-builder.ts';
 import { ROOT_KEY, S3Gateway } from '../../../../support/s3-gateway.ts';
 
