@@ -77,13 +77,16 @@ async function hasDeniedFile({ files }: MinioKey): Promise<boolean> {
   return false;
 }
 
-/** Only the reader knows which files it needs: a parity shard, for example, may be unreadable. */
+/** Only the reader knows which files it needs: parity may replace an unreadable one. */
 async function probeParts({ parts, read }: MinioVersion): Promise<VolumeProblem | null> {
   try {
     for (const { offset, size } of parts) await Array.fromAsync(read({ offset, size: Math.min(size, 1) }));
     return null;
   } catch (error) {
-    if (error instanceof MinioDamageError) return { kind: 'damaged', reason: error.message };
-    throw error;
+    if (!(error instanceof MinioDamageError)) throw error;
+    return {
+      kind: 'damaged',
+      reason: 'dht has no permission to read its files; run dht as the user that MinIO ran as',
+    };
   }
 }
