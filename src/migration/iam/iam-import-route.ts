@@ -19,10 +19,11 @@ export function implementIamImport(
   { replacesIdentities = false }: Pick<ServerOptions, 'replacesIdentities'> = {},
 ): Implementation {
   return implement(ImportIam, async ({ body: { zip, offset, ...options } }, { audit, requestId, memory }) => {
+    // First, so that none survives a malformed export.
+    if (replacesIdentities && offset === 0 && !options.dryRun) await eraseIdentities(services.store.documents);
     // However small the archive is, it can expand to this size, which is then parsed.
     await memory.reserve(2 * MAX_UNZIPPED_BYTES);
     const iamImport = new IamImport(services, await readIamExport(Buffer.from(zip, 'base64')), options);
-    if (replacesIdentities && offset === 0 && !options.dryRun) await eraseIdentities(services.store.documents);
     return await iamImport.runPage(offset, ({ kind, name }) => {
       if (kind !== 'mapping' && kind !== 'file')
         audit?.finishItem({ [AUDIT_FIELDS[kind]]: name }, true, { requestId, status: 200 });
