@@ -47,7 +47,11 @@ const LINK: VolumeProblem = {
 const metadataSchema = z.object({
   version: z.enum(['1.0.0', '1.0.1', '1.0.2']),
   meta: z.record(z.string(), z.string()).nullish(),
-  parts: z.array(z.object({ number: z.int().positive(), size: z.int().nonnegative() })).nullish(),
+  // Odd parts must not hide that the object is encrypted.
+  parts: z
+    .array(z.object({ number: z.int().positive(), size: z.int().nonnegative() }))
+    .nullish()
+    .catch(null),
 });
 
 /** What a valid fs.json holds. */

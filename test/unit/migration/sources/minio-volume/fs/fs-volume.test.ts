@@ -109,7 +109,7 @@ describe('a volume', () => {
 
   test('names what is encrypted or compressed, and what may be because its fs.json is unreadable', async () => {
     builder.putObject('compressed', 'x', { 'X-Minio-Internal-compression': 'klauspost/compress/s2' });
-    builder.putObject('encrypted', 'x', { 'X-Minio-Internal-Server-Side-Encryption-Iv': 'AA==' });
+    builder.putObject('encrypted', 'x', { 'X-Minio-Internal-Server-Side-Encryption-Iv': 'AA==' }, [-1]);
     builder.write('bkt/unknown', 'x');
     fs.symlinkSync('/nowhere', `${builder.write('.minio.sys/buckets/bkt/unknown/', '')}fs.json`);
     expect(await walk()).toEqual(['compressed=compressed', 'encrypted=encrypted', 'unknown=damaged']);
