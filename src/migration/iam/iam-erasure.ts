@@ -20,8 +20,8 @@ const PREFIXES = [
 ];
 
 /**
- * Deletes every user, group, policy, replication target and key but root's. Only for a cluster that has never served: unlike a deletion by
- * an administrator, it leaves no revocation that would keep the next import from creating them again.
+ * Deletes every user, group, policy, replication target and key but root's. Only for a cluster that has never served:
+ * unlike a deletion by an administrator, it leaves no revocation that would keep the next import from creating them.
  */
 export async function eraseIdentities(documents: Documents): Promise<void> {
   const isRoots = async (prefix: string, name: string): Promise<boolean> =>

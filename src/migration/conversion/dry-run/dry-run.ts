@@ -124,7 +124,8 @@ function describeOutage({ plan }: Survey, { startMs, setupMs, copyMs }: Rehearsa
   const wait = canSeeAllProcesses() ? '' : `, after up to ${QUIET_MS / 1000} s to be sure that MinIO has stopped`;
   return (
     `Expected outage: about ${format(metadataMs + copyMs + fixedMs)}${wait}\n` +
-    `  ${format(metadataMs)} for metadata, ${format(copyMs)} for objects, ${format(fixedMs)} for users, settings and startup`
+    `  ${format(metadataMs)} for metadata, ${format(copyMs)} for objects, ` +
+    `${format(fixedMs)} for users, settings and startup`
   );
 }
 

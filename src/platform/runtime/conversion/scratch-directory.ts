@@ -13,7 +13,7 @@ export interface ScratchDirectory {
 }
 
 /**
- * Creates a directory that only this user can enter, in TMPDIR or else in a usual place. Returns null if none of them is
+ * Creates a directory that only this user can enter, in TMPDIR or else in a usual place. Returns null if none is
  * writable, has enough space, and is outside `excluded`.
  */
 export async function createScratchDirectory(
