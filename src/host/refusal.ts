@@ -74,7 +74,7 @@ function describeParity({ variable, shards, code }: RequiredParity, actual: numb
   const command = code === undefined ? 'dht topology code' : formatConversion(code, actual);
   return (
     `${variable} is EC:${shards}, but the cluster has a parity of ${actual}. The variable applies ` +
-    `only to a new cluster. Start all hosts without it, and once their drives have joined, run ${quoteDryRun(command)}. ` +
-    'Afterward it may be set again'
+    `only to a new cluster. Start all hosts without it, and once their drives have joined, run ` +
+    `${quoteDryRun(command)}. Afterward it may be set again`
   );
 }

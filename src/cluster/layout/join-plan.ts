@@ -173,8 +173,10 @@ export function describeHeldJoins(
 
 function describeRefusal(decision: JoinDecision & { readonly name: string }): string | null {
   const { name } = decision;
-  if (decision.kind === 'too-small')
-    return `${name} would store ${formatBytes(decision.neededBytes)} but has room for ${formatBytes(decision.roomBytes)}`;
+  if (decision.kind === 'too-small') {
+    const { neededBytes, roomBytes } = decision;
+    return `${name} would store ${formatBytes(neededBytes)} but has room for ${formatBytes(roomBytes)}`;
+  }
   if (decision.kind === 'full') return `${name} filled during its join, which was rolled back, and is still full`;
   if (decision.kind === 'unproven') return `${name} filled during its join, which was rolled back`;
   return decision.kind === 'silent' ? `${name} does not report its free space` : null;

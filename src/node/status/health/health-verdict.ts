@@ -630,7 +630,8 @@ function checkReplicaCount(cluster: Cluster): HealthCause | null {
 function adviseOnMoreCopies({ layout, reports }: Cluster): string {
   const copies = Math.min(ADVISED_COPIES, layout.members.length);
   const code = { dataShards: 1, parityShards: copies - 1 };
-  return `Raise the replication factor with ${quoteConversion(`dht topology replicas ${copies}`, layout, code, reports)}.`;
+  const command = quoteConversion(`dht topology replicas ${copies}`, layout, code, reports);
+  return `Raise the replication factor with ${command}.`;
 }
 
 /** Returns a `degraded` cause if any member's report is affected. */
