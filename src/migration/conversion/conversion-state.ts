@@ -25,6 +25,8 @@ const checkpointSchema = z.object({
   keys: z.string(),
   versions: z.number(),
   bytes: z.number(),
+  hasVersionIds: z.boolean(),
+  hasLocks: z.boolean(),
   failedKeys: z.array(z.string()).readonly(),
 });
 export type Checkpoint = z.infer<typeof checkpointSchema>;

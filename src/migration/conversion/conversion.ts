@@ -13,7 +13,7 @@ import { isDirectoryLocked } from '../../platform/runtime/disk/directory-lock.ts
 import { listNodeDirectories } from '../../platform/runtime/disk/drive-files.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
 import { ImportAbortedError, isReportable } from '../copy/run.ts';
-import type { MinioKey } from '../sources/minio-volume/minio-volume.ts';
+import type { MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { findVersionProblem } from '../sources/minio-volume/volume-source.ts';
 import { OutdatedCopyError } from './bucket-reset.ts';
@@ -26,7 +26,7 @@ import {
   selectCheckpoints,
 } from './conversion-rules.ts';
 import { createState, selectState, type ConversionState, type UncarriedSummary } from './conversion-state.ts';
-import { CopyTracker } from './copy-tracker.ts';
+import { CopyTracker, sumCheckpoints } from './copy-tracker.ts';
 import { readLastActivity, requireStoppedMinio } from './deletion/deletion-guard.ts';
 import { KeyDeletion } from './deletion/key-deletion.ts';
 import { indexUncarried, listSystemReasons, markKept } from './deletion/reclaim.ts';
@@ -76,13 +76,29 @@ export async function convertVolume(
   if (previous === null) checkWholeVolume(volume, setup.options.volumes.length);
   await checkDrives(setup, previous === null);
   const hasDeleted = previous !== null && previous.deletion !== null;
-  const survey = { ...(await surveyVolume(host, volume, previous)), traces, hasDeleted };
+  const resumed = previous && (await surveyRemainder(host, volume, previous, traces));
+  const survey = { ...(resumed ?? (await surveyVolume(host, volume, previous))), traces, hasDeleted };
   if (previous === null) await requireSpace(setup, survey);
   const lock = await lockDrives(host, previous);
   // If the lock's handle were garbage collected, an internal error would take the place of a refusal.
   await convertLocked(host, survey, previous).finally(() => lock.release());
   const { versions, bytes } = survey.total;
   log.info("Converted MinIO's volume", { buckets: survey.buckets.length, versions, size: formatBytes(bytes) });
+}
+
+/** Skips the keys that an interrupted copy has finished. Returns null if the volume may have changed since. */
+async function surveyRemainder(
+  host: MinioHost,
+  volume: MinioVolume,
+  previous: ConversionState,
+  traces: readonly string[],
+): Promise<VolumeSurvey | null> {
+  const { phase, checkpoints, minioBytes } = previous;
+  if (phase !== 'copying' || checkpoints.length === 0 || host.setup.settings.minioFiles === 'delete') return null;
+  // Other programs can write objects as plain files, and leave no trace.
+  if (volume.format === 'fs' || !isDeepStrictEqual(previous.traces, traces)) return null;
+  const survey = await surveyVolume(host, volume, previous, { checkpoints });
+  return isSameFingerprint(previous.fingerprint, survey.fingerprint) ? { ...survey, minioBytes } : null;
 }
 
 async function convertLocked(host: MinioHost, survey: Survey, previous: ConversionState | null): Promise<void> {
@@ -176,10 +192,10 @@ async function resumeDeletion(host: MinioHost, survey: Survey, previous: Convers
 
 function beginCopy(
   { files }: MinioHost,
-  { fingerprint }: Survey,
+  { fingerprint, traces, minioBytes }: Survey,
   fields: Partial<ConversionState>,
 ): Promise<ConversionState> {
-  return files.write(createState({ phase: 'copying', fingerprint, ...fields }));
+  return files.write(createState({ phase: 'copying', fingerprint, traces, minioBytes, ...fields }));
 }
 
 /** Deletes a copy that no client has used. MinIO's files must still hold everything that it has. */
@@ -316,7 +332,7 @@ class CopyAttempt {
     // A deletion begins only after the operator has accepted a complete list.
     if (reclaim === null) await this.#admit(survey.listFailedVersions(volumeImport.bucketNames));
     this.#writer = await list.UncarriedWriter.open(files.dataDirectories, this.#entries);
-    progress.begin(this.#checksOnly ? 'verifying' : 'copying', survey.total, tracker?.skipped);
+    progress.begin(this.#checksOnly ? 'verifying' : 'copying', survey.total, sumCheckpoints(this.state.checkpoints));
     const sleeper = new Sleeper(clock);
     const saving = tracker === null || this.#checksOnly ? null : this.#saveCheckpoints(tracker, sleeper);
     try {

@@ -5,23 +5,20 @@
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
 import type { Checkpoint } from './conversion-state.ts';
-import { addToSum, EMPTY_SUM, type Fingerprint } from './fingerprint.ts';
-import { toFingerprintItem } from './volume-scan.ts';
-
-type Position = Pick<Checkpoint, 'after' | 'keys' | 'versions' | 'bytes'>;
+import { addToSum, type Fingerprint } from './fingerprint.ts';
+import { addToTally, EMPTY_TALLY, type Tally } from './volume-scan.ts';
 
 interface BucketCopy {
   /** After the last key that was handed out. */
-  position: Position;
+  position: Tally;
   /** The position before each key that a later start must not skip, oldest first. */
-  readonly unfinished: Map<MinioKey, Position>;
+  readonly unfinished: Map<MinioKey, Tally>;
   readonly failedKeys: Set<string>;
   /** A key stays unfinished for good, so the later ones need not be followed. */
   isStalled: boolean;
   isWalked: boolean;
 }
 
-const START: Position = { after: null, keys: EMPTY_SUM, versions: 0, bytes: 0 };
 /** Bounds the state. The next failure keeps its bucket's checkpoint from advancing. */
 const MAX_FAILED_KEYS = 10_000;
 
@@ -31,8 +28,6 @@ export class CopyTracker {
   /** The buckets that had a checkpoint at the start. */
   readonly #resumed = new Set<string>();
   #failedCount = 0;
-  /** What the checkpoints cover. */
-  readonly skipped = { versions: 0, bytes: 0 };
 
   /**
    * @param checkpoints - Only those of buckets whose keys have not changed since.
@@ -44,8 +39,6 @@ export class CopyTracker {
       this.#buckets.set(bucket, createCopy(position, failedKeys));
       this.#resumed.add(bucket);
       this.#failedCount += failedKeys.length;
-      this.skipped.versions += position.versions;
-      this.skipped.bytes += position.bytes;
     }
   }
 
@@ -60,7 +53,7 @@ export class CopyTracker {
     return {
       ...volume,
       async *walk(bucket, options) {
-        const copy = buckets.get(bucket) ?? createCopy(START, []);
+        const copy = buckets.get(bucket) ?? createCopy(EMPTY_TALLY, []);
         buckets.set(bucket, copy);
         const { after } = copy.position;
         for (const name of [...copy.failedKeys]) {
@@ -71,7 +64,7 @@ export class CopyTracker {
         }
         for await (const key of volume.walk(bucket, { ...options, ...(after !== null && { after }) })) {
           if (!copy.isStalled) copy.unfinished.set(key, copy.position);
-          copy.position = advance(copy.position, key);
+          copy.position = addToTally(copy.position, key);
           yield key;
         }
         copy.isWalked = true;
@@ -113,15 +106,12 @@ export class CopyTracker {
   }
 }
 
-function createCopy(position: Position, failedKeys: readonly string[]): BucketCopy {
+function createCopy(position: Tally, failedKeys: readonly string[]): BucketCopy {
   return { position, unfinished: new Map(), failedKeys: new Set(failedKeys), isStalled: false, isWalked: false };
 }
 
-function advance({ keys, versions, bytes }: Position, key: MinioKey): Position {
-  return {
-    after: key.key,
-    keys: addToSum(keys, toFingerprintItem(key)),
-    versions: versions + key.versions.length,
-    bytes: key.versions.reduce((sum, { problem, size }) => sum + (problem === null ? size : 0), bytes),
-  };
+/** Returns what the checkpoints cover. */
+export function sumCheckpoints(checkpoints: readonly Checkpoint[]): { versions: number; bytes: number } {
+  const sum = (field: 'versions' | 'bytes'): number => checkpoints.reduce((total, it) => total + it[field], 0);
+  return { versions: sum('versions'), bytes: sum('bytes') };
 }

@@ -15,7 +15,7 @@ import { readActivityTrace } from '../sources/minio-volume/activity-trace.ts';
 import type { MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../sources/minio-volume/open-volume.ts';
 import type { SystemFiles } from '../sources/minio-volume/system-files.ts';
-import type { ConversionState } from './conversion-state.ts';
+import type { Checkpoint, ConversionState } from './conversion-state.ts';
 import type { SystemRemovalDeps } from './deletion/system-removal.ts';
 import type { ServerSetup } from './private-cluster.ts';
 import { Progress } from './progress.ts';
@@ -117,7 +117,8 @@ export class MinioHost extends MinioDrives {
     volume: MinioVolume,
     state: ConversionState | null,
     visit: (key: MinioKey, bucket: string) => Promise<void> | void,
+    checkpoints: readonly Checkpoint[] = [],
   ): Promise<VolumeScan> {
-    return scanVolume(volume, this.kmsKey, visit, state);
+    return scanVolume(volume, this.kmsKey, visit, state, checkpoints);
   }
 }

@@ -2,7 +2,7 @@
 import type { MinioBucket, MinioIdentities, MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
 import { decodeRemoteTargets } from '../sources/minio-volume/remote-targets.ts';
 import type { ScannedBucket } from '../sources/minio-volume/volume-source.ts';
-import type { ConversionState, JournalEntry } from './conversion-state.ts';
+import type { Checkpoint, ConversionState, JournalEntry } from './conversion-state.ts';
 import { addToSum, computeHexDigest, EMPTY_SUM, type BucketFingerprint, type Fingerprint } from './fingerprint.ts';
 
 export interface VolumeScan {
@@ -13,31 +13,57 @@ export interface VolumeScan {
   readonly identities: MinioIdentities;
 }
 
+/** What the keys of a bucket up to `after` add up to. */
+export type Tally = Omit<Checkpoint, 'bucket' | 'failedKeys'>;
+
+export const EMPTY_TALLY: Tally = {
+  after: null,
+  keys: EMPTY_SUM,
+  versions: 0,
+  bytes: 0,
+  hasVersionIds: false,
+  hasLocks: false,
+};
+
+export function addToTally(tally: Tally, key: MinioKey): Tally {
+  const { versions } = key;
+  return {
+    after: key.key,
+    keys: addToSum(tally.keys, toFingerprintItem(key)),
+    versions: tally.versions + versions.length,
+    bytes: versions.reduce((sum, { problem, size }) => sum + (problem === null ? size : 0), tally.bytes),
+    hasVersionIds: tally.hasVersionIds || versions.some(({ versionId }) => versionId !== 'null'),
+    hasLocks: tally.hasLocks || versions.some(({ retention, legalHold }) => retention !== null || legalHold === 'ON'),
+  };
+}
+
 /**
  * @param visit - Receives each key, and can slow the scan down.
  * @param state - The keys of its journal are skipped.
+ * @param checkpoints - They stand in for their keys, which `visit` and `minioBytes` then omit.
  */
 export async function scanVolume(
   volume: MinioVolume,
   kmsKey: Buffer | undefined,
   visit: (key: MinioKey, bucket: string) => Promise<void> | void,
   state: ConversionState | null = null,
+  checkpoints: readonly Checkpoint[] = [],
 ): Promise<VolumeScan> {
   const isJournaled = createJournalFilter(state);
   const buckets: ScannedBucket[] = [];
   const summaries: BucketFingerprint[] = [];
+  const starts = new Map(checkpoints.map((checkpoint) => [checkpoint.bucket, checkpoint]));
   let minioBytes = 0;
   const identities = await volume.readIdentities(kmsKey);
   for (const bucket of (await volume.listBuckets()).buckets) {
-    let [keys, hasVersionIds, hasLocks] = [EMPTY_SUM, false, false];
-    for await (const entry of volume.walk(bucket.name)) {
+    let tally: Tally = starts.get(bucket.name) ?? EMPTY_TALLY;
+    for await (const entry of volume.walk(bucket.name, tally.after === null ? {} : { after: tally.after })) {
       if (isJournaled(bucket.name, entry)) continue;
-      keys = addToSum(keys, toFingerprintItem(entry));
-      hasVersionIds ||= entry.versions.some(({ versionId }) => versionId !== 'null');
-      hasLocks ||= entry.versions.some(({ retention, legalHold }) => retention !== null || legalHold === 'ON');
+      tally = addToTally(tally, entry);
       for (const { allocatedBytes } of entry.files) minioBytes += allocatedBytes;
       await visit(entry, bucket.name);
     }
+    const { keys, hasVersionIds, hasLocks } = tally;
     buckets.push({ ...bucket, hasVersionIds, hasLocks, remoteTargets: decodeRemoteTargets(bucket, kmsKey) });
     summaries.push({ name: bucket.name, settings: digestSettings(bucket), keys });
   }

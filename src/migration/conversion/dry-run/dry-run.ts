@@ -53,9 +53,11 @@ async function examine(host: MinioHost, deps: DryRunDeps, previous: ConversionSt
   const random = new NodeRandom();
   const sample = new CopySample((count) => Math.floor(random.float() * count));
   const beganMs = clock.monotonicNow();
-  const scanning = surveyVolume(host, volume, previous, (key, bucket) => {
-    plan.addKey(key);
-    sample.add(bucket, key);
+  const scanning = surveyVolume(host, volume, previous, {
+    onKey: (key, bucket) => {
+      plan.addKey(key);
+      sample.add(bucket, key);
+    },
   });
   const survey = await Promise.race([scanning, interrupted]);
   const scanMs = clock.monotonicNow() - beganMs;

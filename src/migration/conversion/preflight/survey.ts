@@ -1,6 +1,7 @@
 /** Reads all that MinIO's metadata says about a conversion. Writes nothing. */
 import type { MinioKey, MinioVolume } from '../../sources/minio-volume/minio-volume.ts';
-import type { ConversionState } from '../conversion-state.ts';
+import type { Checkpoint, ConversionState } from '../conversion-state.ts';
+import { sumCheckpoints } from '../copy-tracker.ts';
 import type { MinioHost } from '../minio-host.ts';
 import { DELETE_COMMAND } from '../state-files.ts';
 import type { UncarriedEntry } from '../uncarried-list.ts';
@@ -25,11 +26,17 @@ export interface Survey extends VolumeScan, SpaceNeeds {
   readonly listFailedVersions: (buckets: ReadonlySet<string>) => AsyncIterable<UncarriedEntry>;
 }
 
+export interface SurveyOptions {
+  readonly onKey?: (key: MinioKey, bucket: string) => void;
+  /** Only their failed keys are read. `demand`, `plan` and `minioBytes` omit their keys. */
+  readonly checkpoints?: readonly Checkpoint[];
+}
+
 export async function surveyVolume(
   host: MinioHost,
   volume: MinioVolume,
   previous: ConversionState | null,
-  onKey?: (key: MinioKey, bucket: string) => void,
+  { onKey, checkpoints = [] }: SurveyOptions = {},
 ): Promise<Survey> {
   const { setup, progress, clock, log } = host;
   const deletes = setup.settings.minioFiles === 'delete' && volume.format !== 'fs';
@@ -39,22 +46,28 @@ export async function surveyVolume(
     });
   const plan = deletes ? new SpacePlan(getInitialCode(setup), await measureDrives(setup)) : null;
   const demand = new Demand(getInitialCode(setup));
-  const total = { versions: 0, bytes: 0 };
+  const total = sumCheckpoints(checkpoints);
   const kept: UncarriedEntry[] = [];
   for (const detail of volume.warnings) log.warn("MinIO's volume is incomplete", { detail });
   progress.begin('scanning');
-  const scan = await host.scan(volume, previous, async (entry, bucket) => {
+  const check = async (bucket: string, key: MinioKey | null): Promise<void> => {
+    const failures = key === null ? [] : await checkKey(bucket, key, clock);
+    for (const failure of failures) if (kept.length < MAX_KEPT_ENTRIES) kept.push(failure);
+  };
+  for (const { bucket, failedKeys } of checkpoints)
+    for (const key of failedKeys) await check(bucket, await volume.readKey(bucket, key));
+  const visit = async (entry: MinioKey, bucket: string): Promise<void> => {
     const { versions } = entry;
     plan?.addKey(entry);
     const readable = versions.filter(({ problem }) => problem === null);
     demand.addKey(readable.map(({ parts }) => parts.map(({ size }) => size)));
     total.versions += versions.length;
     for (const { size } of readable) total.bytes += size;
-    const failures = await checkKey(bucket, entry, clock);
-    for (const failure of failures) if (kept.length < MAX_KEPT_ENTRIES) kept.push(failure);
+    await check(bucket, entry);
     onKey?.(entry, bucket);
     progress.add(versions.length, 0);
-  });
+  };
+  const scan = await host.scan(volume, previous, visit, checkpoints);
   async function* listFailedVersions(buckets: ReadonlySet<string>): AsyncGenerator<UncarriedEntry> {
     if (kept.length < MAX_KEPT_ENTRIES) return yield* kept.filter(({ bucket = '' }) => buckets.has(bucket));
     for (const bucket of buckets)

@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from '@jest/globals';
 import { selectCheckpoints } from '../../../../src/migration/conversion/conversion-rules.ts';
 import { createState, type Checkpoint } from '../../../../src/migration/conversion/conversion-state.ts';
-import { CopyTracker } from '../../../../src/migration/conversion/copy-tracker.ts';
+import { CopyTracker, sumCheckpoints } from '../../../../src/migration/conversion/copy-tracker.ts';
 import { isSameFingerprint, type Fingerprint } from '../../../../src/migration/conversion/fingerprint.ts';
 import { scanVolume } from '../../../../src/migration/conversion/volume-scan.ts';
 import { MinioVolumeBuilder } from '../../../support/minio-volume-builder.ts';
@@ -37,11 +37,21 @@ async function interrupt(options?: Parameters<typeof copy>[1]): Promise<readonly
 }
 
 test('a later start continues at the oldest key that was in flight, and still sees the whole bucket', async () => {
-  const tracker = new CopyTracker(await interrupt({ hanging: ['d', '\u{ff5e}'] }), false);
-  expect(tracker.skipped).toEqual({ versions: 3, bytes: 12 });
+  const checkpoints = await interrupt({ hanging: ['d', '\u{ff5e}'] });
+  const tracker = new CopyTracker(checkpoints, false);
+  expect(sumCheckpoints(checkpoints)).toEqual({ versions: 3, bytes: 12 });
   expect(await copy(tracker)).toEqual(['d', 'é', '\u{ff5e}', '\u{1f600}']);
   expect(isSameFingerprint(tracker.observe(scanned), scanned)).toBe(true);
   expect(await copy(new CopyTracker(tracker.listCheckpoints(), false))).toEqual([]);
+});
+
+test('a scan from a checkpoint reads only the rest, and has the result of a whole one', async () => {
+  builder.putObject('bucket', 'a', 'data', { versionId: 'new', metadata: { 'x-amz-object-lock-legal-hold': 'ON' } });
+  const checkpoints = await interrupt({ hanging: ['\u{ff5e}'] });
+  const read: string[] = [];
+  const rest = await scanVolume(await builder.open(), undefined, ({ key }) => void read.push(key), null, checkpoints);
+  expect(read).toEqual(['\u{ff5e}', '\u{1f600}']);
+  expect(rest).toMatchObject({ fingerprint: await scan(), buckets: [{ hasVersionIds: true, hasLocks: true }] });
 });
 
 test('every start repeats each failed key once, so that it stays on the list', async () => {
