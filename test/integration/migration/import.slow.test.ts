@@ -88,9 +88,9 @@ describe('operations', () => {
     const policy = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
     expect((await target.send('PUT', '/owned?policy', { credential, body: policy })).code).toBeNull();
     const routes = S3_OPERATIONS.map(({ route }) => route).filter((route) => route.includes('?dht-import'));
-    expect(routes).toHaveLength(8);
+    expect(routes).toHaveLength(9);
     for (const route of routes) {
-      const [method = '', path = ''] = route.replace('BUCKET/KEY', 'owned/a').split(' ');
+      const [method = '', path = ''] = route.replace('BUCKET', 'owned').replace('KEY', 'a').split(' ');
       const { code } = await target.send(method, path, { credential });
       expect([route, code, (await target.sendWithToken(method, path)).status]).toEqual([route, 'AccessDenied', 403]);
     }
