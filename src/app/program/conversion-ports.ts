@@ -22,7 +22,7 @@ import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
 import { getBuildInfo } from '../../platform/runtime/program/program-version.ts';
 import { createSettingFiles, watchGatewayTls } from './credentials.ts';
 import { announceServer } from './local-server.ts';
-import { bindConsolePort, withPortHint, type App } from './servers.ts';
+import { bindConsolePort, withPortAdvice, withPortHint, type App } from './servers.ts';
 import { createWaitingGateway, startWaitingServer } from './waiting-server.ts';
 
 const PROGRESS_PATH = '/progress.json';
@@ -74,7 +74,10 @@ export async function showProgress(
     },
   });
   const gateway = createWaitingGateway(clock, options, S3_MESSAGE);
-  const httpPort = await bind('--http-port', gateway, { host: httpListen, port: settings.httpPort, tls });
+  const httpPort = await withPortAdvice(
+    'stop MinIO if it is still running, or use --address to choose another port',
+    start(gateway, { host: httpListen, port: settings.httpPort, tls }),
+  );
   const adminPort = await bind('--admin-port', admin, { host: adminListen, port: settings.adminPort, tls: null });
   if (settings.probePort !== null)
     await bind('--probe-port', createProbesApp(checks), { host: listen, port: settings.probePort, tls: null });

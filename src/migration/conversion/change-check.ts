@@ -50,7 +50,7 @@ export class ChangeCheck {
     const { files, setup, log } = this.#host;
     do {
       const before = this.#selectState(await files.inspect());
-      const seen = { traces: await this.#host.readTraces(), contents: await this.#readContents(before) };
+      const seen = await this.#observe(before);
       const isRecorded = await this.#update(before, () => {
         const decision = decideChange(before, seen, setup.settings.minioAccept);
         if (decision.kind === 'refuse') rejectConversion(decision.message);
@@ -61,6 +61,13 @@ export class ChangeCheck {
       // `dht minio-files delete` has disturbed the scan, and stops because MinIO has run.
       await this.#scope.wait(TRACE_POLL_MS);
     } while (!this.#scope.isStopped && (await this.needsScan()));
+  }
+
+  /** Returns why a start would be refused, or null. Writes nothing. */
+  async findRefusal(): Promise<string | null> {
+    if (!(await this.needsScan())) return null;
+    const decision = decideChange(this.#state, await this.#observe(this.#state), this.#host.setup.settings.minioAccept);
+    return decision.kind === 'refuse' ? decision.message : null;
   }
 
   /** Scans whenever MinIO runs. Rejects if dht must stop serving. */
@@ -110,6 +117,10 @@ export class ChangeCheck {
 
   #selectState(drives: readonly DriveFinding[]): ConversionState {
     return selectState([this.#state, ...drives.map(({ state }) => state)]) ?? this.#state;
+  }
+
+  async #observe(state: ConversionState): Promise<Observation> {
+    return { traces: await this.#host.readTraces(), contents: await this.#readContents(state) };
   }
 
   /** Retries a scan that has failed without the stalled drives, because that says nothing about MinIO's files. */

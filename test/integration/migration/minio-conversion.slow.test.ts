@@ -1,6 +1,8 @@
 /** Starts `dht server` on volumes in MinIO's format. e2e/minio-volume/conversion.release.ts uses real ones. */
 import { hash, randomBytes, randomInt } from 'node:crypto';
+import { once } from 'node:events';
 import * as fs from 'node:fs';
+import { createServer } from 'node:net';
 import * as path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
@@ -44,6 +46,8 @@ function createVolume(driveCount: number, settings: Readonly<Record<string, stri
 }
 
 const start = (variables = {}): ConvertingServer => new ConvertingServer(port, builder.drives, variables);
+const startDryRun = (variables = {}): ConvertingServer =>
+  new ConvertingServer(port, ['--dry-run', ...builder.drives], variables);
 const put = (key: string, data: string | Buffer, options = {}): string =>
   builder.putObject('photos', key, data, { versionId: 'new', ...options });
 const findPartFile = (key: string): string =>
@@ -99,11 +103,14 @@ test(
     fs.writeFileSync(path.join(directory, 'd0/photos/a/xl.meta'), 'corrupt');
     const restarted = start();
     await restarted.waitUntilReady();
+    expect(await startDryRun().program.exit).toBe(0);
 
     put('from-minio', 'new');
     runMinio();
     expect(await restarted.program.exit).toBe(1);
     expect(restarted.program.stderr).toContain('has changed since the conversion (objects of photos)');
+    const { program: dryRun } = startDryRun();
+    expect([await dryRun.exit, dryRun.stdout]).toEqual([3, expect.stringContaining(restarted.getDigest())]);
     expect(await start().program.exit).toBe(1);
 
     const accepting = start({ DHT_MINIO_ACCEPT: restarted.getDigest() });
@@ -128,7 +135,7 @@ test(
 
     const scratch = fs.mkdtempSync(path.join(directory, 'scratch'));
     const before = snapshotMinioFiles(builder.drives);
-    const { program: dryRun } = new ConvertingServer(port, ['--dry-run', ...builder.drives], { TMPDIR: scratch });
+    const { program: dryRun } = startDryRun({ TMPDIR: scratch });
     expect(await dryRun.exit).toBe(3);
     expect(dryRun.stdout).toMatch(/compressed: photos\/compressed[^]*needed beside[^]*=delete[^]*outage: about \d+/);
     expect([snapshotMinioFiles(builder.drives), snapshotMinioFiles(builder.drives, 'inside')]).toEqual([before, []]);
@@ -243,6 +250,17 @@ test.each(['.dht', '.dht/cluster-secret'])(
   },
   60_000,
 );
+
+test('names MinIO as the likely user of a busy S3 port', async () => {
+  createVolume(1);
+  builder.files.writeToDisk();
+  const occupant = createServer().listen(port).unref();
+  await once(occupant, 'listening');
+  const { program } = start();
+  expect(await program.exit).toBe(1);
+  occupant.close();
+  expect(program.stderr).toContain('stop MinIO if it is still running');
+});
 
 test('nothing is written if the copy would not fit, or if the URLs name other hosts', async () => {
   createVolume(1);

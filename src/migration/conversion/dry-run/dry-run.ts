@@ -1,9 +1,11 @@
 /** `dht server --dry-run`: says what a conversion would do, and writes nothing to the volume. */
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { formatDuration } from '../../../common/domain/formatting/duration-text.ts';
+import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import { canSeeAllProcesses } from '../../../platform/runtime/conversion/minio-activity.ts';
 import { NodeRandom } from '../../../platform/runtime/secrets/node-random.ts';
 import { VolumeRefusalError } from '../../sources/minio-volume/volume-refusal.ts';
+import { ChangeCheck } from '../change-check.ts';
 import { decideStart, isListAccepted } from '../conversion-rules.ts';
 import type { ConversionState } from '../conversion-state.ts';
 import { QUIET_MS } from '../deletion/deletion-guard.ts';
@@ -33,6 +35,9 @@ export async function runDryRun(host: MinioHost, deps: DryRunDeps): Promise<bool
   const drives = await host.files.inspect();
   const decision = decideStart(drives, host.setup.settings.minioAccept);
   if (decision.kind === 'check') {
+    const check = new ChangeCheck(host, new TaskScope(host.clock, host.log), decision.state);
+    const refusal = await Promise.race([check.findRefusal(), deps.interrupted]);
+    if (refusal !== null) return await printRefusals(deps, [refusal]);
     await deps.print('These drives already have a cluster of dht, so a start would convert nothing.');
     return true;
   }
