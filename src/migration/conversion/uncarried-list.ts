@@ -32,7 +32,7 @@ export type UncarriedEntry = z.infer<typeof entrySchema>;
 
 const REMEDIES: Readonly<Record<UncarriedKind, string>> = {
   damaged: 'repair the file, or heal it in MinIO with "mc admin heal --recursive --scan deep"',
-  encrypted: 'download them from MinIO and upload them later, or use "dht import"',
+  encrypted: 'users and settings need MinIO\'s variables; download objects and upload them later, or use "dht import"',
   compressed: 'turn compression off in MinIO and write them again, or use "dht import"',
   tiered: 'download them from MinIO and upload them later, or use "dht import"',
   rejected: 'rename or correct them in MinIO',

@@ -51,12 +51,14 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
   // No list has every folder that a system and its packages create.
   const refused = names.some(marksManagedVolume) ? entries.store : [...entries.store, ...entries.data];
   // A stray file must not keep a node from serving the data that it already has.
-  if (refused.length > 0 && node === null)
+  if (refused.length > 0 && node === null) {
+    await rejectParentOfDrives(files, directory, entries.store);
     rejectVolume(
       `${directory} has directories that are not empty or not readable (${formatNames(refused)}), and dht ` +
         `does not serve files in place. Start dht on an empty volume, and upload them with "dht put -r" or, from ` +
         `MinIO, with "${IMPORT_COMMAND}"`,
     );
+  }
   const warn = (kind: EntryKind, text: string): string[] =>
     entries[kind].length === 0 ? [] : [`${text} in ${directory}: ${formatNames(entries[kind])}`];
   const warnings = [
@@ -68,6 +70,18 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
   ];
   const isFromMinio = (await files.list(dataDirectory)).includes(CONVERSION_FILE);
   return { directory, dataDirectory, node, isFromMinio, warnings };
+}
+
+/** Uploading the files of such a drive would store MinIO's format instead of the objects. */
+async function rejectParentOfDrives(files: ServerFiles, directory: string, stores: readonly string[]): Promise<void> {
+  const drives: string[] = [];
+  for (const path of stores.map((name) => posix.join(directory, name)))
+    if (await files.isDirectory(posix.join(path, MINIO_DIRECTORY)).catch(() => false)) drives.push(path);
+  if (drives.length > 0)
+    rejectVolume(
+      `${directory} is not a drive of MinIO, but contains some (${formatNames(drives.sort())}). To convert them, ` +
+        'give "dht server" the same directories as "minio server".',
+    );
 }
 
 /**

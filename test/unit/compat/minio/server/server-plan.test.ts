@@ -691,7 +691,7 @@ describe('the volume', () => {
     [{ '/data/localhost_4000/node.json': '' }, '(localhost_4000)'],
     [{ '/data/images/a': '', '/data/video/a': '', '/data/lost+found/': '', '/data/.DS_Store': '' }, '(images)'],
     [{ '/data/@eaDir/a': '', '/data/old/localhost_4000/log/a': '' }, '(old)'],
-    [{ '/data/d1/.minio.sys/format.json': '' }, '(d1)'],
+    [{ '/data/d1/.minio.sys/format.json': '' }, 'not a drive of MinIO, but contains some (/data/d1)'],
     [{ '/data/Disk 1/.dht/cluster-secret': '' }, '(Disk 1)'],
     [{ '/data/.dht/localhost_7401/node.json': '', ...USED_VOLUME }, 'several nodes'],
   ])('is refused with %j', async (tree, message) => {
