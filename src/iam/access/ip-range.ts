@@ -33,6 +33,14 @@ export function parseRange(range: string): IpRange | null {
   return prefixLength <= ADDRESS_BITS[ip.family] ? { ...ip, prefixLength } : null;
 }
 
+/** Returns the family and the bits of the prefix, which are the same for every spelling of a range. */
+export function formatPrefix({ family, address, prefixLength }: IpRange): string {
+  const [separator, radix, width] = family === 'ipv4' ? ['.', 10, 8] : [':', 16, 16];
+  const toBits = (group: string): string => group && parseInt(group, radix).toString(2).padStart(width, '0');
+  const [head = '', tail = ''] = address.split('::').map((part) => part.split(separator).map(toBits).join(''));
+  return `${family} ${(head + tail.padStart(ADDRESS_BITS[family] - head.length, '0')).slice(0, prefixLength)}`;
+}
+
 /**
  * Parses an IP address, or returns null if it is invalid. An IPv4-mapped address (::ffff:10.0.0.1) counts as IPv4.
  * Unlike node:net, this parser accepts leading zeros and a redundant "::", because stored policies may contain them.

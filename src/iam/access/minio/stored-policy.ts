@@ -3,8 +3,10 @@
  * Tools such as Terraform compare what they read with what they wrote.
  */
 import { hash } from 'node:crypto';
+import { isJsonObject } from '../../../common/domain/http/json-values.ts';
 import type { WrittenPolicy } from '../../../common/domain/identity/written-policy.ts';
 import { canonicalizePolicy } from '../canonical-policy.ts';
+import { formatPrefix, parseRange } from '../ip-range.ts';
 import { ON_SERVER, translatePolicy, type TranslationOptions } from './translation.ts';
 
 export interface StoredPolicy {
@@ -15,6 +17,13 @@ export interface StoredPolicy {
 
 /** Keeps the text of an imported bucket policy in which no statement has an effect. */
 const EMPTY_BUCKET_POLICY = '{"Statement":[]}';
+/** By condition operator. A falsy result means that the value is compared as it was written. */
+const VALUE_PARSERS: readonly (readonly [RegExp, (text: string) => string | number | null])[] = [
+  [/^(?:Not)?IpAddress/, parsePrefix],
+  [/^Date/, (text) => (text.includes('T') ? Date.parse(text) : null)],
+  [/^Numeric/, Number],
+  [/^(?:Bool|Null)/, (text) => text.toLowerCase()],
+];
 
 export function pairWithText(document: string, text: string): { document: string; written: WrittenPolicy } {
   return { document, written: { ...(text !== document && { text }), digest: computeDigest(document) } };
@@ -32,13 +41,30 @@ export function isTranslationOf(stored: StoredPolicy, text: string): boolean {
   try {
     // Only MinIO writes an empty version, for a policy that has none.
     const defaults = written.includes('"Version":""') && { Version: '' };
-    return (
-      canonicalizePolicy(written) ===
-      canonicalizePolicy(JSON.stringify({ ...defaults, ...(JSON.parse(text) as object) }))
-    );
+    // MinIO ignores the principals of an identity policy, and does not store them.
+    const hasPrincipals = written.includes('Principal"');
+    const revive = (name: string, value: unknown): unknown =>
+      name === 'Principal' && !hasPrincipals ? undefined : reduceToMeaning(name, value);
+    const describe = (json: string, header: object | false): string =>
+      canonicalizePolicy(JSON.stringify({ ...header, ...(JSON.parse(json, revive) as object) }));
+    return describe(written, false) === describe(text, defaults);
   } catch {
     return false;
   }
+}
+
+/** MinIO stores the parsed values of conditions, and only one of the statements that differ only in Sid. */
+function reduceToMeaning(name: string, value: unknown): unknown {
+  if (/^(?:Sid|I[Dd])$/.test(name) && typeof value === 'string') return undefined;
+  const [, parse] = VALUE_PARSERS.find(([operator]) => operator.test(name)) ?? [];
+  if (parse === undefined || !isJsonObject(value)) return value;
+  const reduce = (item: unknown): unknown => parse(String(item)) || item;
+  return Object.fromEntries(Object.entries(value).map(([key, items]) => [key, [items].flat().map(reduce)]));
+}
+
+function parsePrefix(text: string): string | null {
+  const range = parseRange(text);
+  return range && formatPrefix(range);
 }
 
 /**
