@@ -93,8 +93,10 @@ export class Federation implements WebIdentityTrust {
     const { name, policies: asserted = [] } = identity.readProfile();
     const store = this.#identities.policies;
     const stored = new Set(await store.listNames());
-    const resolve = (policy: string): Promise<string> =>
-      store.resolveMinioName(resolveGroupPath(policy, stored), stored);
+    const resolve = async (policy: string): Promise<string> => {
+      const found = await store.resolveMinioName(trimGroupPath(policy), stored);
+      return stored.has(found) ? found : policy;
+    };
     const resolved = new Set(await Promise.all([...new Set(asserted)].map(resolve)));
     const { names = [], missing = [] } = Object.groupBy(resolved, (policy) =>
       stored.has(policy) || isBuiltInPolicy(policy) ? 'names' : 'missing',
@@ -139,9 +141,8 @@ function ignoreOutage(error: unknown): void {
  * Keycloak can send a group as the path "/NAME". MinIO joins it to the directory of its stored policies, and so finds
  * the policy NAME unless that is built in. Skipping it would lose its Deny.
  */
-function resolveGroupPath(asserted: string, storedPolicies: ReadonlySet<string>): string {
-  const name = /^\/*([^/]+)\/*$/.exec(asserted)?.[1];
-  return name !== undefined && storedPolicies.has(name) ? name : asserted;
+function trimGroupPath(asserted: string): string {
+  return /^\/*([^/]+)\/*$/.exec(asserted)?.[1] ?? asserted;
 }
 
 /** Covers the settings that decide who gets which policies, so that changing one ends the provider's sessions. */

@@ -11,6 +11,7 @@ import { translateOpenId } from '../../../src/compat/minio/server/openid-variabl
 import { ServerEnvironment } from '../../../src/compat/minio/server/server-environment.ts';
 import { Documents } from '../../../src/documents/documents.ts';
 import { SSO_SESSIONS_PREFIX } from '../../../src/documents/reserved-names.ts';
+import { toImportedName } from '../../../src/iam/identity/policies.ts';
 import { MAX_MAPPED_GROUPS } from '../../../src/iam/oidc/federation.ts';
 import { MAX_KEYS_PER_SUBJECT } from '../../../src/iam/oidc/federated-keys.ts';
 import { parseProviders } from '../../../src/iam/oidc/provider-config.ts';
@@ -306,6 +307,7 @@ describe('AssumeRoleWithWebIdentity', () => {
       for (const [name, Effect, Action] of [
         ['get', 'Allow', 's3:GetObject'],
         ['no-put', 'Deny', 's3:PutObject'],
+        [toImportedName('No Put'), 'Deny', 's3:PutObject'],
       ] as const) {
         const document = JSON.stringify({ Statement: { Effect, Action, Resource: '*' } });
         await first.identities.policies.save({ name, document });
@@ -313,6 +315,7 @@ describe('AssumeRoleWithWebIdentity', () => {
       const assumeWith = (...policy: string[]) => assume(issuer.sign({ policy }), null);
       expect(await probe(await assumeWith('/get'))).toEqual(READS);
       expect(await probe(await assumeWith('readwrite', '/no-put'))).toEqual(READS);
+      expect(await probe(await assumeWith('readwrite', '/No Put'))).toEqual(READS);
       expect((await assumeWith('/team/get', '/get/team', '/team/../get')).get('Code')).toBe('AccessDenied');
     });
 
