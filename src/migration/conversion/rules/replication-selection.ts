@@ -18,13 +18,20 @@ import {
 const ROOT = 'ReplicationConfiguration';
 const SITE_RULE_PREFIX = 'site-repl-';
 const UNKNOWN_TARGET = 'its remote target is missing, or needs the MINIO_KMS_SECRET_KEY that MinIO had';
+const LOST_LOCKS =
+  'it is kept, but without retentions and legal holds: only a default retention at the destination locks new copies';
 
 export interface ReplicationSelection extends RuleSelection {
   /** The destination of `document`. */
   readonly target: RemoteTarget | null;
 }
 
-export function selectReplicationRules(root: ResponseElement, targets: readonly RemoteTarget[]): ReplicationSelection {
+/** @param hasLock - Whether the bucket has Object Lock. */
+export function selectReplicationRules(
+  root: ResponseElement,
+  targets: readonly RemoteTarget[],
+  hasLock: boolean,
+): ReplicationSelection {
   const kept: ResponseElement[] = [];
   const problems: RuleProblem[] = [];
   let chosen = null as RemoteTarget | null;
@@ -47,7 +54,7 @@ export function selectReplicationRules(root: ResponseElement, targets: readonly 
   const rules = [...root.children.filter(({ name }) => name === 'Rule').entries()];
   // A disabled rule must not decide the destination.
   for (const [index, rule] of rules.toSorted(([, a], [, b]) => Number(isEnabled(b)) - Number(isEnabled(a)))) {
-    const reason = add(rule);
+    const reason = add(rule) ?? (hasLock ? LOST_LOCKS : null);
     if (reason !== null) problems.push({ rule: nameRule(rule, index), reason, isLost: isEnabled(rule) });
   }
   return { document: chosen && formatDocument(ROOT, kept), target: chosen, problems };

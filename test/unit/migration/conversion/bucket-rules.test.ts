@@ -50,6 +50,27 @@ describe('lifecycle rules', () => {
     ]);
   });
 
+  test('never delete versions that MinIO has kept by ignoring a limit on their number', async () => {
+    const keep = (count: number, filter: string, days = ''): string =>
+      `${ENABLED}<Filter>${filter}</Filter><NoncurrentVersionExpiration>${days}` +
+      `<NewerNoncurrentVersions>${count}</NewerNoncurrentVersions></NoncurrentVersionExpiration>`;
+    const under = (prefix: string): string => `<Prefix>${prefix}</Prefix>`;
+    const { lost } = await convertRules({
+      disabled: keep(99, '').replace('Enabled', 'Disabled'),
+      tagged: keep(20, '<Tag><Key>a</Key><Value>b</Value></Tag>') + expiration,
+      large: keep(20, '<ObjectSizeGreaterThan>1</ObjectSizeGreaterThan>'),
+      first: keep(10, under('a/b/'), '<NoncurrentDays>7</NoncurrentDays>'),
+      fewer: keep(2, under('a/'), '<NoncurrentDays>7</NoncurrentDays>'),
+      sooner: keep(10, under('a/b/c/')),
+      more: keep(11, under('a/b/d/'), '<NoncurrentDays>7</NoncurrentDays>'),
+      apart: keep(1, under('b/')),
+    });
+    expect(lost).toEqual(['tagged', 'large', 'fewer', 'sooner'].map((id) => `lifecycle rule ${id}`));
+    expect((await readBucket()).lifecycle.map(({ id, noncurrent }) => `${id} ${noncurrent?.kept ?? 'all'}`)).toEqual([
+      ...['disabled 99', 'tagged all', 'first 10', 'more 11', 'apart 1'],
+    ]);
+  });
+
   test('that exceed the size of a bucket record lose only the excess', async () => {
     const { lost } = await convertRules(
       Object.fromEntries(Array.from({ length: 400 }, (_, i) => [i, ENABLED + expiration])),
@@ -103,6 +124,7 @@ describe('replication rules', () => {
   function convertRules(
     rules: readonly (readonly string[])[],
     secretKey = ROOT_KEY.secret,
+    documents: Record<string, string> = {},
   ): ReturnType<typeof convert> {
     const credentials = { accessKey: ROOT_KEY.id, secretKey };
     const targets = ['first', 'second'].map((arn) => ({
@@ -117,6 +139,7 @@ describe('replication rules', () => {
         `<Destination><Bucket>${arn}</Bucket></Destination></Rule>`,
     );
     return convert({
+      ...documents,
       ReplicationConfigXML: `<ReplicationConfiguration>${xml.join('')}<Role></Role></ReplicationConfiguration>`,
       BucketTargetsConfigJSON: JSON.stringify({ Targets: targets }),
     });
@@ -137,6 +160,17 @@ describe('replication rules', () => {
     await gateway.send('PUT', '/bucket/new', { body: 'new' });
     await gateway.store.jobs.runDueWork();
     expect((await remote.send('GET', '/copy/new')).text).toBe('new');
+  });
+
+  test('need acceptance if MinIO has replicated Object Lock with them', async () => {
+    const { lost } = await convertRules([['plain', 'first']], ROOT_KEY.secret, {
+      VersioningConfigXML: `<VersioningConfiguration>${ENABLED}</VersioningConfiguration>`,
+      ObjectLockConfigXML:
+        '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>',
+    });
+    expect(lost).toEqual(['replication rule plain']);
+    expect((await readBucket()).replication).toMatchObject({ rules: [{ id: 'plain' }] });
+    expect(await listWarnings()).toEqual([expect.stringContaining('replication rules')]);
   });
 
   test('are lost if the remote target rejects its key', async () => {
