@@ -57,7 +57,7 @@ export const GROUP_CALLS = {
   }),
 };
 
-/** Adding members creates the group. Removing no members deletes it. */
+/** Adding members creates the group, but never enables it. Removing no members deletes it. */
 async function updateMembers({ services: { identities }, body, audit }: CallRequest): Promise<void> {
   const { group, members: listed, groupStatus, isRemove } = parseBody(membersBody, body);
   const members = [...new Set(listed)];
@@ -66,7 +66,7 @@ async function updateMembers({ services: { identities }, body, audit }: CallRequ
   // Check every member, including the limit on their groups, before the first write.
   for (const name of members) changeGroups((await requireUser(identities, name)).groups, change);
   if (isRemove) await requireGroup(identities, group);
-  else await identities.groups.save({ name: group, ...(groupStatus && { isDisabled: groupStatus === 'disabled' }) });
+  else await identities.groups.save({ name: group, ...(groupStatus === 'disabled' && { isDisabled: true }) });
   for (const name of members) await identities.updateUser(name, change);
   if (!isRemove || members.length > 0) return;
   audit({ operation: 'DeleteGroup', change: null });

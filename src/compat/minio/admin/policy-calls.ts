@@ -6,7 +6,7 @@ import { ignoreLost } from '../../../common/domain/registers/lost-record.ts';
 import { getWrittenText, translateWrite } from '../../../iam/access/minio/stored-policy.ts';
 import type { GroupChange, GroupRecord } from '../../../iam/identity/groups.ts';
 import type { Identities } from '../../../iam/identity/identities.ts';
-import { BUILT_IN_POLICIES, type PolicyRecord } from '../../../iam/identity/policies.ts';
+import { BUILT_IN_POLICIES, isBuiltInPolicy, type PolicyRecord } from '../../../iam/identity/policies.ts';
 import { requireGroup, requireUser } from './accounts.ts';
 import {
   IDENTITY_ACCESS,
@@ -81,9 +81,12 @@ export const POLICY_CALLS = {
     operation: 'DeletePolicy',
     access: IDENTITY_ACCESS,
     query: nameQuery,
-    run: async ({ services, query: { name }, audit }) => {
+    run: async ({ services, query, audit }) => {
+      const { policies } = services.identities;
+      // Deleting the redefinition of a built-in policy would give its tokens the original.
+      const name = isBuiltInPolicy(query.name) ? query.name : await policies.resolveMinioName(query.name);
       audit({ targetPolicy: name });
-      await services.identities.policies.delete(name).catch((error: unknown) => {
+      await policies.delete(name).catch((error: unknown) => {
         const isInUse = error instanceof DhtError && error.code === 'DHT_ERR_CONFLICT';
         throw isInUse ? new AdminError('XMinioIAMPolicyInUse', error.message) : error;
       });

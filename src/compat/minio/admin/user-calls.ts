@@ -66,7 +66,10 @@ export const USER_CALLS = {
 
 type UserRequest = CallRequest<z.infer<typeof accessKeyQuery>>;
 
-/** As in MinIO, adding an existing user replaces the secret key and the status, and keeps the permissions. */
+/**
+ * As in MinIO, adding an existing user replaces the secret key and keeps the permissions. But it never enables the
+ * user: an import disables those whom a Deny or a disabled group would no longer bind, and init scripts run again.
+ */
 async function addUser({ services: { identities }, query: { accessKey: name }, body, audit }: UserRequest) {
   audit({ targetUser: name, targetAccessKeyId: name });
   const { secretKey: secret, status } = parseBody(addUserBody, body);
@@ -84,8 +87,7 @@ async function addUser({ services: { identities }, query: { accessKey: name }, b
   if (existing === null) await identities.saveUser({ name, ...NO_PERMISSIONS, isDisabled }, 'create');
   if (isOwnKey) await identities.replaceSecret(key, secret);
   else await identities.createKey(name, { credential: { id: name, secret }, expiresMs: null });
-  // This comes last, so that the previous secret of a disabled user never works again.
-  if (existing !== null && existing.isDisabled !== isDisabled) await identities.updateUser(name, { isDisabled });
+  if (existing !== null && isDisabled) await identities.updateUser(name, { isDisabled });
 }
 
 /** Returns the name of the user, who must not be the caller. */

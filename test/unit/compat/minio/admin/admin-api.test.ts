@@ -10,6 +10,7 @@ import { SYSTEM_PREFIX } from '../../../../../src/common/domain/registers/partit
 import { KEY_PREFIX } from '../../../../../src/documents/reserved-names.ts';
 import type { Credential } from '../../../../../src/iam/identity/identities.ts';
 import { SimRandom } from '../../../../simulation/harness/sim-random.ts';
+import { toImportedName } from '../../../../../src/iam/identity/policies.ts';
 import { generateCiphertext } from '../../../../support/fuzz-requests.ts';
 import { fc } from '../../../../support/property-testing.ts';
 import { ROOT_KEY } from '../../../../support/s3-gateway.ts';
@@ -273,7 +274,7 @@ test('listings name lost users, keys and policies', async () => {
 });
 
 describe('users', () => {
-  test('adding a user again replaces the secret and keeps the policies', async () => {
+  test('adding a user again replaces the secret, keeps the policies, and does not enable the user', async () => {
     const user = { id: 'anna@example.com', secret: 'first-secret' };
     await addUser(user);
     expect(await tryObject(user)).toBe(403);
@@ -281,13 +282,17 @@ describe('users', () => {
     await api.call('PUT set-user-status?accessKey=anna%40example.com&status=disabled');
     expect(await tryObject(user)).toBe(403);
     const changed = { ...user, secret: 'second-secret' };
+    await addUser(user);
+    expect(await tryObject(user)).toBe(403);
     await addUser(changed);
+    expect(await tryObject(changed)).toBe(403);
+    await api.call('PUT set-user-status?accessKey=anna%40example.com&status=enabled');
     expect([await tryObject(user), await tryObject(changed)]).toEqual([403, 200]);
     expect(await api.call('GET list-users')).toMatchObject({
       isEncrypted: true,
       result: { [user.id]: { status: 'enabled', policyName: 'readonly' } },
     });
-    expect(api.auditEntries.at(-1)).toMatchObject({ operation: 'PutUser', user: 'root', targetUser: user.id });
+    expect(api.auditEntries.at(-2)).toMatchObject({ operation: 'PutUser', user: 'root', targetUser: user.id });
     expect(JSON.stringify(api.auditEntries)).not.toContain('-secret');
     expect((await api.call('DELETE remove-user?accessKey=anna%40example.com')).status).toBe(200);
     expect((await api.call('DELETE remove-user?accessKey=anna%40example.com')).code).toBe('XMinioAdminNoSuchUser');
@@ -444,6 +449,7 @@ describe('policies and groups', () => {
     expect(await tryObject(ANNA)).toBe(200);
     await api.call('PUT set-group-status?group=staff&status=disabled');
     await updateGroup(['anna']);
+    await api.call('PUT update-group-members', { body: { group: 'staff', groupStatus: 'enabled', isRemove: false } });
     expect(await tryObject(ANNA)).toBe(403);
     expect((await api.call('GET group?group=staff')).result).toMatchObject({ members: ['anna'], policy: 'read' });
     expect((await updateGroup([], true)).code).toBe('XMinioAdminGroupNotEmpty');
@@ -650,6 +656,13 @@ describe('a policy that is written for MinIO', () => {
     await create(POLICY);
     const document = expect.stringContaining('s3:DeleteObjectVersion');
     expect(await api.identities.policies.read('own')).toEqual({ name: 'own', document });
+  });
+
+  test('that an import has renamed is removed by its old name', async () => {
+    const name = toImportedName('a b');
+    await api.identities.policies.save({ name, document: JSON.stringify(READ_POLICY) });
+    expect((await api.call('DELETE remove-canned-policy?name=a%20b')).status).toBe(200);
+    expect(await api.identities.policies.read(name)).toBeNull();
   });
 
   test.each([
