@@ -9,6 +9,7 @@ import { DEFAULT_SETTINGS, type NodeSettings } from '../../config/settings.ts';
 import type { Credential } from '../../iam/identity/identities.ts';
 import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
 import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
+import { planConversionCache } from '../../platform/runtime/process/memory-limit.ts';
 import { SupervisedProcess, type ProcessExit } from '../../platform/runtime/process/supervised-process.ts';
 import { readClusterId } from '../copy/cluster-id.ts';
 import { Endpoint } from '../copy/endpoint.ts';
@@ -108,6 +109,7 @@ function toPrivateSetup({ settings, options, drives }: ServerSetup, conversionKe
       ...{ httpConnectionsMax: null, httpRequestsMax: DEFAULT_SETTINGS.httpRequestsMax * options.volumes.length },
       ...{ buckets: [], declarationFile: null, oidcProvidersFile: null },
       ...{ auditLog: null, drainDelay: 0, outAfter: 0, leavePolicy: 'never' },
+      indexMemory: planConversionCache(settings.indexMemory, options.volumes.length),
       // Its start and stop would be taken for those of the server.
       logLevel: settings.logLevel === 'debug' ? 'debug' : 'error',
     },

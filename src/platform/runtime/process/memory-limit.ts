@@ -5,6 +5,8 @@ const MIB = 2 ** 20;
 /** Peaks under ordinary load, without the index cache. Source: docs/operations/sizing.md#memory. */
 const NODE_MIB = 192;
 const SUPERVISOR_MIB = 96;
+/** The process that reads MinIO's volume, beside the nodes that it writes to. */
+const CONVERSION_MIB = 192;
 /** The mapped Node.js binary, which the processes share. */
 const RUNTIME_MIB = 64;
 const MIN_CACHE_MIB = 16;
@@ -46,4 +48,11 @@ export function planMemory({ indexMemory, driveCount }: MemoryDemand, limitBytes
     `${neededMib} MiB under load: ${processMib} MiB for processes and ${nodeCount * cacheMib} MiB for the index ` +
     `cache. Raise the memory limit${fitsSmallerCache ? ', or lower --index-memory' : ''}`;
   return { cacheMib, shortage };
+}
+
+/** Returns the value of --index-memory for the nodes of a conversion, in MiB. A configured one is an upper bound. */
+export function planConversionCache(indexMemory: number | null, drives: number, limitBytes = getMemoryLimit()): number {
+  const demand = { indexMemory: null, ...(drives > 1 && { driveCount: drives }) };
+  const { cacheMib } = planMemory(demand, limitBytes - CONVERSION_MIB * MIB);
+  return Math.min(indexMemory ?? Infinity, drives * cacheMib);
 }

@@ -1,5 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
-import { getMemoryLimit, planMemory } from '../../../../../src/platform/runtime/process/memory-limit.ts';
+import {
+  getMemoryLimit,
+  planConversionCache,
+  planMemory,
+} from '../../../../../src/platform/runtime/process/memory-limit.ts';
 
 const GIB = 2 ** 30;
 
@@ -29,4 +33,13 @@ describe('memory limit', () => {
   ])('%j does not fit in %d GiB', (demand, limitGib, message) => {
     expect(planMemory(demand, limitGib * GIB).shortage).toMatch(message);
   });
+});
+
+test.each([
+  { indexMemory: null, drives: 1, limitMib: 512, cacheMib: 21 },
+  { indexMemory: 200, drives: 1, limitMib: 512, cacheMib: 21 },
+  { indexMemory: 32, drives: 1, limitMib: 4096, cacheMib: 32 },
+  { indexMemory: null, drives: 4, limitMib: 1024, cacheMib: 64 },
+])('the nodes of a conversion leave memory to its reader: %j', ({ indexMemory, drives, limitMib, cacheMib }) => {
+  expect(planConversionCache(indexMemory, drives, limitMib * 2 ** 20)).toBe(cacheMib);
 });
