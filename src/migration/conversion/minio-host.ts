@@ -11,7 +11,7 @@ import { NodeFileRemover } from '../../platform/runtime/conversion/node-file-rem
 import { NodeReadOnlyFiles } from '../../platform/runtime/conversion/node-read-only-files.ts';
 import { deriveArgon2Key } from '../../platform/runtime/secrets/node-argon2.ts';
 import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
-import { readActivityTrace } from '../sources/minio-volume/activity-trace.ts';
+import { hasFsFormat, readActivityTrace } from '../sources/minio-volume/activity-trace.ts';
 import type { MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../sources/minio-volume/open-volume.ts';
 import type { SystemFiles } from '../sources/minio-volume/system-files.ts';
@@ -63,9 +63,12 @@ export class MinioDrives {
       const text = await readActivityTrace(this.#minioFiles, [directory]);
       const tmpCreatedMs = await readCreationTime(`${directory}/${MINIO_DIRECTORY}/tmp`).catch(() => 0);
       const isTrashEmpty = await isEmptyDirectory(`${directory}/${MINIO_DIRECTORY}/tmp/.trash`).catch(() => false);
+      // A drive with a trash has another format, and is spared a read at every poll.
+      const isFileSystemMode =
+        text.endsWith('missing') && (await hasFsFormat(this.#minioFiles, directory).catch(() => false));
       // format.json is deleted first, so if it is still there, the trace was not one of our own deletions.
       const formatCreatedMs = await readCreationTime(`${directory}/${MINIO_DIRECTORY}/format.json`);
-      return { text, formatCreatedMs, tmpCreatedMs, isTrashEmpty };
+      return { text, formatCreatedMs, tmpCreatedMs, isTrashEmpty, isFileSystemMode };
     };
     return (await this.files.readAll(read, () => null)).filter((trace) => trace !== null);
   }

@@ -8,6 +8,7 @@ export interface DriveTrace {
   readonly formatCreatedMs: number;
   readonly tmpCreatedMs: number;
   readonly isTrashEmpty: boolean;
+  readonly isFileSystemMode: boolean;
 }
 
 /** The modification times in a trace, in Unix milliseconds. NaN stands for a missing or unreadable file. */
@@ -44,7 +45,16 @@ function showsActivity(known: readonly Times[], trace: DriveTrace): boolean {
   const isKnown = known.some(
     ({ tmp, trash }) => isSameTime(tmp, times.tmp) && (trace.isTrashEmpty || isSameTime(trash, times.trash)),
   );
-  return !isKnown && !hasTimesOfCopy(times, trace);
+  return !isKnown && !hasTimesOfCopy(times, trace) && !hasCopiedTmp(known, times, trace);
+}
+
+/**
+ * In file system mode, a copy may write every fs.json between format.json and tmp. But MinIO never replaces tmp there,
+ * so one that has not changed since its creation came with the copy.
+ */
+function hasCopiedTmp(known: readonly Times[], { tmp }: Times, trace: DriveTrace): boolean {
+  const isCopy = trace.isFileSystemMode && known.every((times) => trace.formatCreatedMs > times.tmp);
+  return isCopy && tmp >= trace.tmpCreatedMs - TICK_MS && tmp <= trace.tmpCreatedMs + COPY_WINDOW_MS;
 }
 
 /** Archives round times to seconds. */

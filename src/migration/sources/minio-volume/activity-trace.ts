@@ -43,12 +43,17 @@ async function toStamp(status: Promise<FileStatus | null>): Promise<string> {
  */
 export async function findLatestStaging(files: ReadOnlyFiles, root: string): Promise<FileStatus | null> {
   let latest = await files.stat(root, TMP);
-  const format = await files.open(root, FORMAT_FILE);
-  const text = await format?.read(0, MAX_FORMAT_BYTES).finally(() => format.close());
-  if (latest === null || !FS_FORMAT.test(text?.toString() ?? '')) return latest;
+  if (latest === null || !(await hasFsFormat(files, root))) return latest;
   for (const name of [...((await files.list(root, TMP))?.keys() ?? [])].sort().slice(0, MAX_STAGING_DIRECTORIES)) {
     const status = await files.stat(root, `${TMP}/${name}`);
     if (status !== null && status.modifiedMs > latest.modifiedMs) latest = status;
   }
   return latest;
+}
+
+/** Whether the drive is in file system mode. @throws UnreadableFileError */
+export async function hasFsFormat(files: ReadOnlyFiles, root: string): Promise<boolean> {
+  const format = await files.open(root, FORMAT_FILE);
+  const text = await format?.read(0, MAX_FORMAT_BYTES).finally(() => format.close());
+  return FS_FORMAT.test(text?.toString() ?? '');
 }

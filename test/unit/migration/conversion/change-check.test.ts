@@ -19,6 +19,7 @@ const trace = (times: readonly Time[], createdMs = [FORMATTED, FORMATTED]): Driv
   formatCreatedMs: createdMs[0] ?? 0,
   tmpCreatedMs: createdMs[1] ?? 0,
   isTrashEmpty: false,
+  isFileSystemMode: false,
 });
 const copy = (times: readonly Time[], tmpCreatedMs = COPIED): DriveTrace => trace(times, [COPIED, tmpCreatedMs]);
 const RECORDED = trace([FORMATTED, STOPPED, STOPPED - 9]);
@@ -54,6 +55,16 @@ describe('evidence that MinIO has run', () => {
   test('is left by a release without a trash', () => {
     const [before, after] = [trace([FORMATTED, STOPPED, 'missing']), trace([FORMATTED, STOPPED + HOUR, 'missing'])];
     expect([before, after].map((found) => hasMinioRun([before.text], [found]))).toEqual([false, true]);
+  });
+
+  test.each<[string, DriveTrace, boolean]>([
+    ['a slow copy', copy([COPIED, COPIED + HOUR, 'missing'], COPIED + HOUR), false],
+    ['a run after it', copy([COPIED, COPIED + 2 * HOUR, 'missing'], COPIED + HOUR), true],
+    ['a run that creates tmp again', trace([FORMATTED, COPIED, 'missing'], [FORMATTED, COPIED]), true],
+  ])('in file system mode, after %s', (_name, found, isRun) => {
+    const recorded = [trace([FORMATTED, STOPPED, 'missing']).text];
+    const modes = [true, false].map((isFileSystemMode) => hasMinioRun(recorded, [{ ...found, isFileSystemMode }]));
+    expect(modes).toEqual([isRun, true]);
   });
 });
 
