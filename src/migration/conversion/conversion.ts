@@ -187,7 +187,8 @@ async function resumeDeletion(host: MinioHost, survey: Survey, previous: Convers
   if (isDone && (await recheckList(host, survey, previous.uncarried)) === 'unchanged') return previous;
   host.log.info('Resuming the conversion');
   if (survey.plan === null) await checkSpace(host.setup, survey.demand, survey.volume.format);
-  return await host.files.write({ ...previous, phase: 'copying', fingerprint, minioBytes });
+  const isRevised = previous.isRevised || !isSameFingerprint(previous.fingerprint, fingerprint);
+  return await host.files.write({ ...previous, phase: 'copying', fingerprint, minioBytes, isRevised });
 }
 
 function beginCopy(
@@ -271,6 +272,8 @@ class CopyAttempt {
   /** Null until the objects are imported. */
   #writer: list.UncarriedWriter | null = null;
   #deletion: KeyDeletion | null = null;
+  /** Whether a new copy could have versions that this one rejects. */
+  #mayBeOutdated: boolean;
   #expectedRejections = 0;
   #differenceCount = 0;
 
@@ -281,6 +284,7 @@ class CopyAttempt {
     this.#checksOnly = survey.plan !== null && state.deletion === null;
     this.#tracker = state.deletion === null ? new CopyTracker(state.checkpoints, state.isRevised) : null;
     this.#entries = [...survey.findings];
+    this.#mayBeOutdated = state.isRevised;
   }
 
   /** @throws OutdatedCopyError */
@@ -294,8 +298,10 @@ class CopyAttempt {
       this.state = await bind(clusterId, target);
       if (this.state.deletion !== null) this.#deletion = await openDeletion(host, this.#survey, this.state);
     };
-    // After a deletion, MinIO's files may lack what dht has.
-    const options = { ...setup.options, replacesIdentities: !this.#survey.hasDeleted };
+    // Another release may have translated the policies. But a changed or damaged volume may lack what dht has.
+    const { hasDeleted, identities } = this.#survey;
+    const replacesIdentities = !hasDeleted || (!this.state.isRevised && identities.problems.length === 0);
+    const options = { ...setup.options, replacesIdentities };
     const work = { prepare, write: (target: Endpoint) => this.#import(target) };
     await withPrivateCluster({ ...setup, options }, host, work).catch(async (error: unknown) => {
       // If a drive is full, the next start needs this space.
@@ -324,6 +330,7 @@ class CopyAttempt {
     };
     const reclaim = this.#deletion && { deletion: this.#deletion, measure: plan && plan.measure.bind(plan) };
     const tracker = this.#tracker;
+    const isResumed = this.state.hasObjects;
     const options = { checksOnly: this.#checksOnly, ...(tracker && { tracker }), ...(reclaim && { reclaim }) };
     const volumeImport = new VolumeImport(deps, { scan: survey, rootUser, ...options });
     await volumeImport.importIdentities();
@@ -341,6 +348,8 @@ class CopyAttempt {
       sleeper.stop();
       await saving;
     }
+    // A repair does not change the fingerprint.
+    this.#mayBeOutdated ||= isResumed && volumeImport.hasLateVersion;
   }
 
   /** A lost checkpoint only costs time, and the copy itself reports a full or failed drive. */
@@ -382,7 +391,7 @@ class CopyAttempt {
     }
     const summary = await assertDefined(this.#writer, 'the list of an import').finish();
     // The import cannot insert a healed version below a newer one, or delete a locked one. A new copy has neither.
-    if (state.isRevised && (summary?.counts.rejected ?? 0) > this.#expectedRejections)
+    if (this.#mayBeOutdated && state.deletion === null && (summary?.counts.rejected ?? 0) > this.#expectedRejections)
       throw new OutdatedCopyError("MinIO's changes cannot be applied to the earlier copy");
     const uncarried = summary && { ...summary, findings: digestFindings(this.#survey) };
     const phase = this.#checksOnly ? 'checked' : 'blocked';

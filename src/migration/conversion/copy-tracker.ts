@@ -27,6 +27,7 @@ export class CopyTracker {
   readonly #isRevised: boolean;
   /** The buckets that had a checkpoint at the start. */
   readonly #resumed = new Set<string>();
+  readonly #repeated = new WeakSet<MinioKey>();
   #failedCount = 0;
 
   /**
@@ -47,9 +48,14 @@ export class CopyTracker {
     return this.#isRevised && !this.#resumed.has(bucket);
   }
 
+  /** Whether the key has failed before, so that its checkpoint has counted it. */
+  isRepeated(key: MinioKey): boolean {
+    return this.#repeated.has(key);
+  }
+
   /** Returns the volume with only the keys that are left to copy. Each bucket can be walked once. */
   wrap(volume: MinioVolume): MinioVolume {
-    const buckets = this.#buckets;
+    const [buckets, repeated] = [this.#buckets, this.#repeated];
     return {
       ...volume,
       async *walk(bucket, options) {
@@ -60,7 +66,10 @@ export class CopyTracker {
           const key = await volume.readKey(bucket, name);
           // A key that has disappeared must not pass for a copied one.
           if (key === null) copy.position = { ...copy.position, keys: addToSum(copy.position.keys, name) };
-          else yield key;
+          else {
+            repeated.add(key);
+            yield key;
+          }
         }
         for await (const key of volume.walk(bucket, { ...options, ...(after !== null && { after }) })) {
           if (!copy.isStalled) copy.unfinished.set(key, copy.position);

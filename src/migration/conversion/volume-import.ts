@@ -96,6 +96,11 @@ export class VolumeImport {
     return new Set(this.#buckets.map(({ name }) => name));
   }
 
+  /** Whether an intact version has failed below a newer one. Only a new copy can have both. */
+  get hasLateVersion(): boolean {
+    return this.#sorter.hasLateVersion;
+  }
+
   /** Precedes the settings, because bucket policies can name users. */
   async importIdentities(): Promise<void> {
     const run = this.#run;
@@ -166,7 +171,7 @@ function createVolumeRun(deps: VolumeImportDeps, options: VolumeImportOptions, s
     ),
     options: {
       ...{ concurrency: CONCURRENCY, lifecycle: false, skipsFailedVersions: true, usesBatches: true },
-      keepsPolicyText: true,
+      ...{ keepsPolicyText: true, hasExactHeaders: true },
       ...(reclaim && { verifyData: true, keepsImported: true, waitsForSpace: true }),
     },
     wrapKey: (bucket, history, work) => {
@@ -180,7 +185,8 @@ function createVolumeRun(deps: VolumeImportDeps, options: VolumeImportOptions, s
       const { entry, readBytes, hasStaleEtag } = result.history as VolumeHistory;
       if (hasStaleEtag) deps.onDifference(`${result.bucket}/${entry.key}: ${STALE_ETAG}`);
       const bytes = entry.versions.reduce((sum, { problem, size }) => sum + (problem === null ? size : 0), 0);
-      progress.add(entry.versions.length, bytes - readBytes);
+      if (tracker?.isRepeated(entry) === true) progress.add(0, -readBytes);
+      else progress.add(entry.versions.length, bytes - readBytes);
       const isCopied = (await sorter.finishKey(result)) && result.isComplete;
       if (isCopied) verified.add(result.history);
       tracker?.finishKey(result.bucket, entry, isCopied);
@@ -209,6 +215,7 @@ function hideJournal(volume: MinioVolume, reclaim: VolumeImportOptions['reclaim'
 class ProblemSorter {
   /** The kind of a problem that names no bucket or object. */
   settingKind: 'identity' | 'setting' = 'identity';
+  hasLateVersion = false;
   readonly #deps: VolumeImportDeps;
   /** The problems of the keys in flight, by bucket and key. */
   readonly #pending = new Map<string, ImportProblem[]>();
@@ -246,7 +253,7 @@ class ProblemSorter {
    * Asks the volume why a version has failed, because the import stops at the first of several possible reasons.
    * Returns whether the key has no problem.
    */
-  async finishKey({ bucket, history }: KeyResult): Promise<boolean> {
+  async finishKey({ bucket, history, hasSuperseded }: KeyResult): Promise<boolean> {
     const { entry } = history as VolumeHistory;
     const problems = this.#pending.get(`${bucket}/${entry.key}`);
     if (problems === undefined) return true;
@@ -257,6 +264,7 @@ class ProblemSorter {
       const version = byId.get(versionId ?? '');
       failures.push({ versionId, reason, cause: version ? await findVersionProblem(version) : entry.problem });
     }
+    this.hasLateVersion ||= hasSuperseded && failures.some(({ cause }) => cause === null);
     for (const failure of listFailures(bucket, entry, failures, this.#deps.clock)) this.#deps.onUncarried(failure);
     return false;
   }

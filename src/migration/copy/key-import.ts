@@ -53,6 +53,7 @@ class KeyImport {
   /** Once a newer version is imported, an older one can no longer be, so a gap stops the key. */
   #isBlocked = false;
   #isComplete = true;
+  #hasSuperseded = false;
   #isSearched = false;
 
   constructor(scope: BucketRun, history: KeyHistory, stored: StoredVersions) {
@@ -84,7 +85,8 @@ class KeyImport {
     if (!isListed && this.#stored.size > 0) await checks.keep('metadata', key);
     if (!this.#isSearched && bucket.hasMinioAccessRules && bucket.reportHiddenKeys !== undefined)
       run.report.coverage.unsearchedKeys++;
-    await run.onKeyDone?.({ bucket: bucket.name, history, isComplete: isListed && this.#isComplete });
+    const isComplete = isListed && this.#isComplete;
+    await run.onKeyDone?.({ bucket: bucket.name, history, isComplete, hasSuperseded: this.#hasSuperseded });
   }
 
   #skipUnchanged(listed: SourceVersion, stored: DetailedVersion | undefined): boolean {
@@ -118,6 +120,7 @@ class KeyImport {
       version.run(this.#isBlocked, checks.needsData(listed.key), batches),
     );
     this.#isComplete &&= isImported;
+    this.#hasSuperseded ||= !isImported && version.isSuperseded;
     if (version.hasOmission || (!isImported && (version.isPresent || isStored)))
       await checks.keep('metadata', listed.key);
     const isSkipped = version.isSuperseded || version.isUnreadable || run.options.skipsFailedVersions === true;
@@ -205,7 +208,7 @@ class VersionImport {
       stored.hasSameData &&
       (object === null ||
         (hasSameProtection(object, stored.version) &&
-          findDifferences(object, new Map(Object.entries(stored.headers)), false).length === 0));
+          this.#findDifferences(object, new Map(Object.entries(stored.headers))).length === 0));
     return this.isPresent ? { object, isUpdated: false } : null;
   }
 
@@ -299,7 +302,7 @@ class VersionImport {
   async #verify(object: SourceObject, verifiesData: boolean): Promise<void> {
     const run = this.#run;
     const { headers } = await retry(run, () => run.target.send('HEAD', addressCopy(object)));
-    const differences = findDifferences(object, headers, this.#isMetadataChanged && !this.#hasWritten);
+    const differences = this.#findDifferences(object, headers);
     if (headers.get('content-length') !== String(object.size)) differences.push('size');
     if (this.#hasWritten) {
       const { version } = await retry(run, () => readState(run, object));
@@ -318,6 +321,15 @@ class VersionImport {
     throw new ImportError(`verification failed: the data in dht differs from the source; ${advice}`);
   }
 
+  /** Names what differs between a version and the response headers of its copy. */
+  #findDifferences(object: SourceObject, headers: HttpResponse['headers']): string[] {
+    const isStrict = !this.#hasWritten && (this.#isMetadataChanged || this.#run.options.hasExactHeaders === true);
+    const differences = findMetadataDifferences(object.headers, headers, isStrict);
+    if (headers.get('etag') !== `"${object.etag}"`) differences.push('ETag');
+    if (isEncrypted(object.headers) && !isEncrypted(headers)) differences.push('encryption');
+    return differences;
+  }
+
   /** Deletes a damaged copy, which the next run would take for a good one. Returns false if dht refuses. */
   async #rollBack(): Promise<boolean> {
     const run = this.#run;
@@ -330,14 +342,6 @@ class VersionImport {
     this.isPresent = this.isSuperseded = false;
     return true;
   }
-}
-
-/** Names what differs between a version and the response headers of its copy. @see findMetadataDifferences */
-function findDifferences(object: SourceObject, headers: HttpResponse['headers'], isStrict: boolean): string[] {
-  const differences = findMetadataDifferences(object.headers, headers, isStrict);
-  if (headers.get('etag') !== `"${object.etag}"`) differences.push('ETag');
-  if (isEncrypted(object.headers) && !isEncrypted(headers)) differences.push('encryption');
-  return differences;
 }
 
 function ignoreReportable(error: unknown): null {

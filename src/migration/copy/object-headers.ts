@@ -29,7 +29,9 @@ export function findMetadataDifferences(
   isStrict: boolean,
 ): string[] {
   const [expected, actual] = [pickMetadata(source), pickMetadata(copy)];
-  const added = Object.keys(actual).filter((name) => !(name in expected) && (isStrict || name.startsWith('x-amz-')));
+  // dht gives an object without a content type the default one.
+  const isCompared = (name: string): boolean => (isStrict ? name !== 'content-type' : name.startsWith('x-amz-'));
+  const added = Object.keys(actual).filter((name) => !(name in expected) && isCompared(name));
   return [...Object.keys(expected), ...added].filter(
     (name) => normalize(name, expected[name]) !== normalize(name, actual[name]),
   );

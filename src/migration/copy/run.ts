@@ -25,6 +25,8 @@ export interface ImportOptions {
   readonly keepsImported?: boolean;
   /** Repeats a write that dht has no space for, because it may be about to free some. */
   readonly waitsForSpace?: boolean;
+  /** No proxy adds or drops the source's headers, so one that only dht has is outdated. */
+  readonly hasExactHeaders?: boolean;
   /** Tries ImportBatch first for each small version. Its data is then read even if dht already has it. */
   readonly usesBatches?: boolean;
 }
@@ -35,6 +37,8 @@ export interface KeyResult {
   readonly history: KeyHistory;
   /** dht has every version, with its tags and lock. Data of an earlier run was compared only if it was in doubt. */
   readonly isComplete: boolean;
+  /** A version has failed, and dht has a newer one, below which it can never be added. */
+  readonly hasSuperseded: boolean;
 }
 
 export interface ImportSetup {

@@ -389,6 +389,27 @@ if (IS_LONG_RUN) {
   );
 
   test(
+    'a repaired version below a newer one is converted, even if a user has changed too',
+    async () => {
+      createVolume(1);
+      const older = put('history', LARGE);
+      put('history', 'newer');
+      const intactPart = builder.files.entries.get(findPartFile('history')) as Buffer;
+      builder.files.corrupt(findPartFile('history'), -1);
+      builder.files.writeToDisk();
+      expect(await start().program.exit).toBe(1);
+
+      builder.putUser('ben', 'ben-secret', ['readwrite']);
+      builder.files.writeToDisk();
+      fs.writeFileSync(findPartFile('history'), intactPart);
+      const server = start();
+      await server.waitUntilReady();
+      expect((await server.send(`HEAD /photos/history?versionId=${older}`)).status).toBe(200);
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
     'a change during the conversion is converted, and files that are deleted afterward are not missed',
     async () => {
       createVolume(1);

@@ -172,6 +172,37 @@ test(
 );
 
 if (IS_LONG_RUN) {
+  test.each([
+    ['replaces the policies that another release has translated', false, 200],
+    ['keeps the policies once a change by MinIO was accepted', true, 403],
+  ])(
+    'a resumed deletion %s',
+    async (_, isChanged, status) => {
+      createVolume(1, true);
+      const putPolicy = (Action: string): void => {
+        builder.putPolicy('own', [{ Effect: 'Allow', Action, Resource: 'arn:aws:s3:::*' }]);
+        builder.files.writeToDisk();
+      };
+      builder.putUser('ben', 'ben-secret', ['own']);
+      putPolicy('s3:PutObject');
+      const blocked = start();
+      expect(await blocked.program.exit).toBe(1);
+      putPolicy('s3:GetObject');
+      const volume = await openMinioVolume(new NodeReadOnlyFiles(), builder.drives);
+      const { fingerprint } = await scanVolume(volume, undefined, () => undefined);
+      const deletion = { journal: [], isRemovingSystem: false };
+      editState({ phase: 'copying', deletion, ...(!isChanged && { fingerprint }) });
+      let server = start({ ...DELETE, DHT_MINIO_ACCEPT: blocked.getDigest() });
+      for (let refusals = isChanged ? 2 : 0; refusals > 0; refusals--) {
+        expect(await server.program.exit).toBe(1);
+        server = start({ ...DELETE, DHT_MINIO_ACCEPT: server.getDigest() });
+      }
+      await server.waitUntilReady();
+      expect((await server.send('HEAD /photos/a', { id: 'ben', secret: 'ben-secret' })).status).toBe(status);
+    },
+    TIMEOUT_MS,
+  );
+
   test(
     'a conversion that was killed before it recorded its cluster takes only an empty one',
     async () => {

@@ -63,6 +63,13 @@ test('every start repeats each failed key once, so that it stays on the list', a
   expect(isSameFingerprint(third.observe(scanned), scanned)).toBe(true);
 });
 
+test('the progress can tell a repeated key, which it has already counted', async () => {
+  const checkpoints = await interrupt({ failing: ['b'], hanging: ['d'] });
+  const tracker = new CopyTracker(checkpoints, false);
+  const keys = await Array.fromAsync(tracker.wrap(await builder.open()).walk('bucket'));
+  expect(sumCheckpoints(checkpoints).versions + keys.filter((key) => !tracker.isRepeated(key)).length).toBe(7);
+});
+
 test('no checkpoint passes a key whose versions are unknown', async () => {
   const file = builder.files.entries.keys().find((name) => name.endsWith('/d/xl.meta')) ?? '';
   builder.files.corrupt(file, 20);

@@ -73,6 +73,16 @@ test('a copy that reads back differently is reported and deleted', async () => {
   expect(await read('key')).toBe('NoSuchKey');
 });
 
+test.each([4, 200_000])('an earlier copy of %i bytes does not pass once MinIO has removed a header', async (size) => {
+  const put = (metadata = {}): string =>
+    builder.putObject('bucket', 'key', 'x'.repeat(size), { modifiedMs: 1_600_000_000_000, metadata });
+  put({ 'content-encoding': 'gzip' });
+  for (let run = 0; run < 2; run++) expect((await importBuiltVolume(gateway, builder)).uncarried).toEqual([]);
+  put();
+  const { uncarried } = await importBuiltVolume(gateway, builder);
+  expect(uncarried.map(({ reason }) => reason)).toEqual([expect.stringContaining('content-encoding')]);
+});
+
 test('a batch neither replaces nor hides a version', async () => {
   await gateway.send('PUT', '/bucket');
   await gateway.send('PUT', '/bucket/client', { body: 'written' });
