@@ -10,6 +10,9 @@ import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
 import { fitOpenFiles, getOpenFileLimit } from '../../platform/runtime/network/connection-limits.ts';
 import { planMemory } from '../../platform/runtime/process/memory-limit.ts';
 
+/** A conversion reads each object once, right after writing it, and shares the memory with its reader. */
+const CONVERSION_CACHES = { recordCacheBytes: 2 ** 20, bodyCacheBytes: 2 * 2 ** 20 };
+
 /** Converts user-facing settings to the options of a DhtNode. */
 export function toNodeOptions(
   settings: NodeSettings,
@@ -76,6 +79,7 @@ export function toNodeOptions(
 function toStoreTuning(settings: NodeSettings, isConverting: boolean): typeof NODE_TUNING.store {
   return {
     ...NODE_TUNING.store,
+    ...(isConverting && CONVERSION_CACHES),
     indexBytesMax: planMemory(settings).cacheMib * 2 ** 20,
     space: {
       ...NODE_TUNING.store.space,

@@ -16,6 +16,8 @@ import { Endpoint } from '../copy/endpoint.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { CONVERSION_COMMAND } from './conversion-command.ts';
 
+/** Otherwise glibc moves the buffers of batches to its heap, whose fragments take another 30 MiB. */
+const MALLOC_TUNING = { MALLOC_MMAP_THRESHOLD_: String(128 * 1024) };
 const SECRET_BYTES = 32;
 const MAX_RESPONSE_BYTES = 64 * 2 ** 20;
 const POLL_MS = 50;
@@ -45,7 +47,11 @@ export async function withPrivateCluster(
   work: PrivateWork,
 ): Promise<void> {
   const { promise: listening, resolve } = Promise.withResolvers<{ readonly httpPort: number }>();
-  const child = new SupervisedProcess<ServerSetup, Awaited<typeof listening>>([CONVERSION_COMMAND], resolve);
+  const child = new SupervisedProcess<ServerSetup, Awaited<typeof listening>>(
+    [CONVERSION_COMMAND],
+    resolve,
+    MALLOC_TUNING,
+  );
   const http = new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES });
   const sleeper = new Sleeper(clock);
   // Not the root key, because MinIO allows characters in it that a bearer token cannot have.
@@ -53,7 +59,9 @@ export async function withPrivateCluster(
   child.send(toPrivateSetup(setup, key));
   const warnIfSlow = (): ReturnType<Clock['after']> =>
     clock.after(SLOW_START_MS, () =>
-      log.warn('The nodes for the conversion are not ready yet', { advice: '--log-level debug shows their log' }),
+      log.warn('The nodes for the conversion are not ready yet', {
+        advice: 'If a drive is full, free or enlarge it, and they continue. --log-level debug shows their log',
+      }),
     );
   let slowStart = warnIfSlow();
   const waitFor = async (url: string): Promise<void> => {

@@ -27,9 +27,15 @@ export class SupervisedProcess<Command extends object, Report> {
   readonly #queued = new Set<Socket>();
   readonly exited: Promise<ProcessExit>;
 
-  constructor(args: readonly string[], onReport: (report: Report) => void) {
+  /** @param variables - Defaults for its environment. */
+  constructor(args: readonly string[], onReport: (report: Report) => void, variables: NodeJS.ProcessEnv = {}) {
+    const env = { ...variables, ...process.env };
     // Detached, so that Ctrl-C reaches only the parent, which orders the shutdown.
-    const child = fork(process.argv[1] ?? '', args, { detached: true, stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
+    const child = fork(process.argv[1] ?? '', args, {
+      detached: true,
+      env,
+      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+    });
     this.#child = child;
     child.on('message', (report) => onReport(report as Report));
     this.exited = new Promise<ProcessExit>((resolve) => {
