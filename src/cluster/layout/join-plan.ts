@@ -3,10 +3,11 @@
  *
  * The share of a joining node depends on which others join with it. The first of five new drives of a single server
  * would receive all data on its own, but only half of it together with the others. Nodes that list each other therefore
- * join together or not at all.
+ * join together. They proceed without a missing or refused one only after a wait, or to relieve a full cluster.
  */
 import type { Layout } from '../../common/domain/cluster/layout.ts';
-import { getUnusableBytes } from '../../common/domain/drives/space-level.ts';
+import { normalizeAddress } from '../../common/domain/cluster/node-address.ts';
+import { getUnusableBytes, MIN_RESERVE_BYTES } from '../../common/domain/drives/space-level.ts';
 import { formatBytes } from '../../common/domain/formatting/byte-text.ts';
 import { formatDuration } from '../../common/domain/formatting/duration-text.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -20,10 +21,11 @@ export interface JoinCandidate {
   readonly node: JoiningNode;
   /** The names or addresses of the nodes that are configured to be members together with this one. */
   readonly listed: readonly string[];
-  /** Whether it may still wait for listed nodes that have not asked to join. */
+  /** Whether it may still wait for listed nodes that are missing or refused. */
   readonly awaitsListed: boolean;
-  /** Candidates with the same value share a file system. */
+  /** Candidates with the same value share file systems, `directoryCount` of them each. */
   readonly volumeId: string;
+  readonly directoryCount: number;
   /** The `getRoomRatio` that did not suffice, if an earlier join has filled its volume. */
   readonly failedRatio?: number | undefined;
 }
@@ -38,6 +40,8 @@ type Volumes = ReadonlyMap<NodeId, MemberVolume>;
 
 /** By this factor a volume needs more room, or a smaller share, than when it filled. */
 const RETRY_MARGIN = 1.2;
+/** Less room than this may not hold the next object. */
+const MIN_ROOM_BYTES = 16 * 2 ** 20;
 const MAX_NAMES = 3;
 
 /**
@@ -51,13 +55,21 @@ export function* decideJoins(
 ): Steps<Map<NodeId, JoinDecision>> {
   const decisions = new Map<NodeId, JoinDecision>();
   const missing = findMissing(layout, candidates);
-  for (const { node, listed, awaitsListed } of candidates) {
+  const members = layout.members.filter(({ state }) => state !== 'joining');
+  // With fewer members, a part of the nodes frees no space, and each of them may be needed for a quorum.
+  const hasAllReplicas = members.length >= layout.replicas;
+  const needsRelief =
+    hasAllReplicas && members.flatMap(({ nodeId }) => volumes.get(nodeId) ?? []).some((it) => isVolumeFull(it));
+  const mayWait = ({ awaitsListed }: JoinCandidate): boolean => awaitsListed && !needsRelief;
+  for (const candidate of candidates) {
+    const { node, listed } = candidate;
     if (!volumes.has(node.nodeId)) decisions.set(node.nodeId, { kind: 'silent' });
-    else if (awaitsListed && listed.some((name) => missing.has(name))) decisions.set(node.nodeId, { kind: 'awaiting' });
+    else if (mayWait(candidate) && listed.some((name) => missing.has(name)))
+      decisions.set(node.nodeId, { kind: 'awaiting' });
   }
   // Without the refused candidates, the others have larger shares and must be checked again.
   for (;;) {
-    const remaining = refuseListedTogether(candidates, decisions);
+    const remaining = refuseListedTogether(candidates, decisions, (it) => !hasAllReplicas || mayWait(it));
     if (remaining.length === 0) return decisions;
     const nodes = remaining.map(({ node }) => node);
     const checked = checkJoins(yield* previewJoins(layout, nodes), remaining, volumes);
@@ -70,19 +82,24 @@ export function* decideJoins(
 /** Returns the listed nodes that are neither members nor candidates. */
 function findMissing({ members }: Layout, candidates: readonly JoinCandidate[]): ReadonlySet<string> {
   const present = new Set([...members, ...candidates.map(({ node }) => node)].flatMap(listNames));
-  return new Set(candidates.flatMap(({ listed }) => listed)).difference(present);
+  const listed = new Set(candidates.flatMap((candidate) => candidate.listed));
+  return new Set(listed.values().filter((name) => !present.has(normalizeAddress(name))));
 }
 
 /** Adds to `decisions`, which so far only hold back, and returns the candidates that are left. */
 function refuseListedTogether(
   candidates: readonly JoinCandidate[],
   decisions: Map<NodeId, JoinDecision>,
+  needsListed: (candidate: JoinCandidate) => boolean,
 ): readonly JoinCandidate[] {
   for (;;) {
     const held = candidates.filter(({ node }) => decisions.has(node.nodeId));
     const remaining = candidates.filter(({ node }) => !decisions.has(node.nodeId));
     const heldNames = new Set(held.flatMap(({ node }) => listNames(node)));
-    const linked = remaining.filter(({ listed }) => listed.some((name) => heldNames.has(name)));
+    if (heldNames.size === 0) return remaining;
+    const linked = remaining
+      .filter(needsListed)
+      .filter(({ listed }) => listed.some((name) => heldNames.has(normalizeAddress(name))));
     if (linked.length === 0) return remaining;
     for (const { node } of linked) decisions.set(node.nodeId, { kind: 'listed-with-refused' });
   }
@@ -98,8 +115,9 @@ export function checkJoins(
   const joining = candidates.filter(({ node }) => shares.has(node.nodeId));
   const decisions = new Map<NodeId, JoinDecision>();
   for (const group of Map.groupBy(joining, ({ volumeId }) => volumeId).values()) {
+    const volumeCount = Math.ceil(group.length / (group[0]?.directoryCount ?? 1));
     const sum = (getBytes: (nodeId: NodeId) => number | undefined): number =>
-      group.reduce((total, { node }) => total + (getBytes(node.nodeId) ?? 0), 0);
+      group.reduce((total, { node }) => total + (getBytes(node.nodeId) ?? 0), 0) / volumeCount;
     const neededBytes = sum((nodeId) => shares.get(nodeId));
     // What a node has kept from an earlier membership is reused or deleted.
     const keptBytes = sum((nodeId) => volumes.get(nodeId)?.bodyBytes);
@@ -126,6 +144,12 @@ export function estimateJoinBytes(moving: Layout, volumes: Volumes): ReadonlyMap
   const replicaBytes = estimateReplicaBytes(moving, new Map(holders.map(([id, it]) => [id, estimateAfterCleanup(it)])));
   const joining = moving.members.filter(({ state }) => state === 'joining');
   return new Map(joining.map(({ nodeId }) => [nodeId, Math.round((after.get(nodeId) ?? 0) * replicaBytes)]));
+}
+
+/** Whether a joining node can receive no more. A small volume rejects object data long before its level is `full`. */
+export function hasFilled(volume: MemberVolume): boolean {
+  const { totalBytes, freeBytes, rangesLeft } = volume;
+  return isVolumeFull(volume) || (totalBytes > 0 && rangesLeft > 0 && freeBytes < MIN_RESERVE_BYTES + MIN_ROOM_BYTES);
 }
 
 /** Returns how many times a node's share of the data fits into its room. */
@@ -159,16 +183,26 @@ export function describeHeldJoins(
       `Start all listed nodes. After ${formatDuration(waitMs / 1000)}, the others join without them if the data fits.`
     );
   const has = (kind: JoinDecision['kind']): boolean => held.some((decision) => decision.kind === kind);
-  const canWeight = has('too-small') && !layout.isWeightedBySize && layout.members.length + count > layout.replicas;
+  const nodes = [...layout.members, ...candidates.map(({ node }) => node)];
+  const canWeight = nodes.some(
+    (it) => decisions.get(it.nodeId)?.kind === 'too-small' && followsWeight(it, nodes, layout),
+  );
+  const autoWeights = layout.isWeightedBySize ? '' : ', or see "dht topology weights --auto --dry-run"';
   const advice = [
     ...(missing === '' ? [] : [`Start the other listed nodes: ${missing}.`]),
     has('too-small') || has('full') || has('unproven')
       ? 'Free or expand these volumes, add more drives, or delete objects; the join then starts by itself.'
       : 'Check the network and the logs.',
-    ...(canWeight ? ['A smaller drive needs a smaller weight: see "dht topology weights --auto --dry-run".'] : []),
+    ...(canWeight ? [`To give a node less data, restart it with a lower --weight${autoWeights}.`] : []),
     ...(has('unproven') ? ['To try again without more room, restart the node that filled.'] : []),
   ];
   return `${subject}: ${formatList(refusals, '; ')}. The cluster continues as it is. ${advice.join(' ')}`;
+}
+
+/** A host's only drive stores a full replica at any weight, unless there are more hosts than replicas. */
+function followsWeight(node: JoiningNode, nodes: readonly JoiningNode[], { replicas }: Layout): boolean {
+  const hosts = Map.groupBy(nodes, ({ machine, nodeId }) => machine || nodeId);
+  return hosts.size > replicas || (nodes.length > replicas && (hosts.get(node.machine)?.length ?? 0) > 1);
 }
 
 function describeRefusal(decision: JoinDecision & { readonly name: string }): string | null {
@@ -188,5 +222,5 @@ function formatList(items: readonly string[], separator: string): string {
 }
 
 function listNames({ name, advertise }: JoiningNode): string[] {
-  return [name, advertise];
+  return [name, advertise].map(normalizeAddress);
 }

@@ -19,11 +19,11 @@ import {
   describeHeldJoins,
   estimateJoinBytes,
   getRoomRatio,
+  hasFilled,
   type JoinCandidate,
   type JoinDecision,
 } from '../layout/join-plan.ts';
 import { listNewcomers } from '../layout/next-layout.ts';
-import { isVolumeFull } from '../layout/rebalance-space.ts';
 import { resolveJoinWeights, type Applicant } from '../layout/weights.ts';
 import { findMember } from '../ring/placement.ts';
 import { getPollIntervalMs, pollCapacity } from './capacity-poll.ts';
@@ -174,7 +174,7 @@ export class JoinSpaceCheck {
   #trackFilled(newcomers: readonly LayoutMember[], now: MonotonicMs): void {
     for (const { nodeId } of newcomers) {
       const volume = this.#plan?.volumes.get(nodeId);
-      const isPolledFull = volume !== undefined && isVolumeFull(volume);
+      const isPolledFull = volume !== undefined && hasFilled(volume);
       if (!isPolledFull && !this.#deps.full().has(nodeId)) this.#filled.delete(nodeId);
       else if (!this.#filled.has(nodeId)) this.#filled.set(nodeId, { since: now });
     }
@@ -203,6 +203,7 @@ export class JoinSpaceCheck {
         listed,
         awaitsListed: ![node.name, ...listed].some((name) => overdue.has(name)),
         volumeId: identifyVolume(applicants[i] ?? node),
+        directoryCount: applicants[i]?.weightRequest?.directoryCount ?? 1,
         failedRatio: this.#failures.get(node.nodeId)?.ratio,
       };
     });

@@ -89,7 +89,7 @@ export interface LayoutLeaderDeps extends Pick<MembershipOptions, 'getDrives' | 
 }
 
 interface PendingJoin extends JoinApplication {
-  lastRequestAt: MonotonicMs;
+  readonly lastRequestAt: MonotonicMs;
   /** Why the voters hold back joins, as last reported by one of them. */
   relayedDetail?: string;
 }
@@ -180,16 +180,16 @@ export class LayoutLeader {
       return buildJoinReply('rejected', `the cluster has reached the limit of ${MAX_MEMBERS} members`);
     const { nodeId, name, advertise } = request.node;
     const { zone, machine, weight, weightRequest } = request;
+    const joiningNode = { nodeId, name, advertise, zone, machine, weight, weightRequest };
     const pendingJoin = this.#joins.get(nodeId);
     if (pendingJoin === undefined) {
       if (this.#joins.size >= MAX_PENDING_JOINS) return buildJoinReply('accepted', '');
-      this.#joins.set(nodeId, {
-        joiningNode: { nodeId, name, advertise, zone, machine, weight, weightRequest },
-        firstRequestAt: now,
-        lastRequestAt: now,
-      });
+      this.#joins.set(nodeId, { joiningNode, firstRequestAt: now, lastRequestAt: now });
       this.#nextPlanAt = now;
-    } else pendingJoin.lastRequestAt = now;
+    } else {
+      // A postponed node may have restarted with other settings before its request expired.
+      this.#joins.set(nodeId, { ...pendingJoin, joiningNode, lastRequestAt: now });
+    }
     if (from === nodeId) this.#forwardToVoters(layout, request);
     const isVoter = layout.voters.includes(this.#deps.self.nodeId);
     return buildJoinReply('accepted', (isVoter ? this.#joinCheck.explanation : pendingJoin?.relayedDetail) ?? '');

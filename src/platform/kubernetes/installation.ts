@@ -64,7 +64,7 @@ export class Installation {
   /** The previous read of the StatefulSet. A member counts as orphaned only if two consecutive reads agree. */
   #previousRead: DesiredNodes | null = null;
   #desiredMembers: number | null = null;
-  #podCountAtStart = 0;
+  #ordinalsAtStart: readonly number[] = [];
   /** As of the last successful read. */
   #retainsVolumes = true;
   #shutdownDecision: ShutdownDecision | null = null;
@@ -112,13 +112,13 @@ export class Installation {
     const desiredNodes = await this.#readDesiredWithRetry(MAX_STARTUP_READ_ATTEMPTS);
     if (desiredNodes.kind !== 'known') return null;
     this.#ownerUid = desiredNodes.uid;
-    this.#podCountAtStart = desiredNodes.replicas;
+    this.#ordinalsAtStart = Array.from({ length: desiredNodes.replicas }, (_, i) => desiredNodes.firstOrdinal + i);
     return code === null ? Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desiredNodes.replicas)) : getCodeWidth(code);
   }
 
   /** Returns the names of the StatefulSet's nodes, as of `readBootstrapCount`. */
   listNodeNames(port: number): readonly string[] {
-    return Array.from({ length: this.#podCountAtStart }, (_, i) => `${this.#options.statefulSet}-${i}:${port}`);
+    return this.#ordinalsAtStart.map((ordinal) => `${this.#options.statefulSet}-${ordinal}:${port}`);
   }
 
   /** Returns the zone of a Kubernetes node, or null if it cannot be read. */

@@ -37,7 +37,8 @@ export function isSameAddress(a: string, b: string): boolean {
   return a === b || normalizeAddress(a) === normalizeAddress(b);
 }
 
-function normalizeAddress(text: string): string {
+/** Returns one spelling for all `host:port` strings that `isSameAddress` takes for equal. */
+export function normalizeAddress(text: string): string {
   const address = parseAddress(text);
   if (address === null) return text;
   const host = address.host.toLowerCase().replace(/\.$/, '');

@@ -39,14 +39,15 @@ class Growth extends Scenario {
   readonly rules;
   /** How much of its real size each object is reported to have. */
   reportedFraction = 1;
-  readonly #listed: readonly string[];
+  /** What the nodes that start from now on list. */
+  listed: readonly string[];
   #writeCount = 0;
 
   constructor(listed: readonly string[], disabled: Partial<Rules> = {}) {
     const rules = { ...ALL_RULES, ...disabled };
     super(rules, TUNING, { tokensPerNode: 8, candidatesPerToken: 4 });
     this.rules = rules;
-    this.#listed = listed;
+    this.listed = listed;
   }
 
   get first(): SimNode {
@@ -74,11 +75,17 @@ class Growth extends Scenario {
     const [host = ''] = name.split(':');
     this.locations.set(name, { zone: '', machine: host });
     const drive = { host, path: '/data', directoryCount: 1 };
-    this.drives.set(name, { drive, weight, listedNodes: this.#listed });
+    this.drives.set(name, { drive, weight, listedNodes: this.listed });
     const node = this.addNode(name, name === 'a:1' ? [] : ['a:1'], 0);
     this.resize(node, size);
     await this.#scaleObjects(node);
     return node;
+  }
+
+  async growToThree(): Promise<void> {
+    for (const name of ['b:1', 'c:1']) await this.add(name, 2.4);
+    expect(await this.hasGrownTo(3)).toBe(true);
+    await this.waitUntilQuiescent();
   }
 
   async restart(node: SimNode): Promise<void> {
@@ -177,6 +184,30 @@ test('a join that cannot fit does not start until there is room', async () => {
     growth.resize(small, 2);
     expect(await growth.hasGrownTo(3)).toBe(true);
     expect(await growth.getWarnings()).not.toContain('joined');
+  });
+});
+
+test('a postponed node joins with the weight that it is restarted with', async () => {
+  const growth = new Growth([]);
+  await growth.check(async () => {
+    await growth.growToThree();
+    const node = await growth.add('d:1', 0.5, 100);
+    await growth.sleep(7_000);
+    expect(await growth.getWarnings()).toMatch(/d:1 would store.*--weight/);
+    growth.drives.set('d:1', { ...growth.drives.get('d:1'), weight: 0.3 });
+    await growth.restart(node);
+    expect(await growth.hasGrownTo(4)).toBe(true);
+  });
+});
+
+test('a full cluster does not wait for a listed node', async () => {
+  const growth = new Growth([]);
+  await growth.check(async () => {
+    await growth.growToThree();
+    growth.resize(growth.getNode('b:1'), growth.getNode('b:1').disk.usedBytes() / DATA_BYTES / 0.95);
+    growth.listed = ['b:2', 'gone:1'];
+    await growth.add('b:2', 2);
+    expect(await growth.hasGrownTo(4, WAIT_MS - 1_000)).toBe(true);
   });
 });
 

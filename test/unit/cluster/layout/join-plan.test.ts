@@ -1,6 +1,11 @@
 import { expect, test } from '@jest/globals';
 import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
-import { decideJoins, describeHeldJoins, type JoinCandidate } from '../../../../src/cluster/layout/join-plan.ts';
+import {
+  decideJoins,
+  describeHeldJoins,
+  hasFilled,
+  type JoinCandidate,
+} from '../../../../src/cluster/layout/join-plan.ts';
 import type { MemberVolume } from '../../../../src/cluster/layout/rebalance-space.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { runToEnd } from '../../../../src/common/domain/steps.ts';
@@ -30,7 +35,14 @@ function plan(members: Sizes, added: Sizes, overrides: Partial<JoinCandidate> = 
   const layout = bootstrap(buildNodes(members));
   const nodes = buildNodes(added);
   const listed = nodes.map(({ name }) => name);
-  const candidates = nodes.map((node) => ({ node, listed, awaitsListed: true, volumeId: node.nodeId, ...overrides }));
+  const candidates = nodes.map((node) => ({
+    node,
+    listed,
+    awaitsListed: true,
+    volumeId: node.nodeId,
+    directoryCount: 1,
+    ...overrides,
+  }));
   const storedGib = 100 * Math.min(1, 3 / layout.members.length);
   const volumes = new Map([
     ...layout.members.map(({ nodeId, weight }) => [nodeId, buildVolume(weight, storedGib)] as const),
@@ -60,6 +72,21 @@ test('refuses all listed drives if one host cannot hold its copy', () => {
   expect(explanation).toContain('2 nodes have not joined: c1:1 would store 100.0 GiB but has room for 79.0 GiB.');
 });
 
+test('advises a lower weight only if that lowers the share', () => {
+  expect(plan(FOUR, { b1: 200, c1: 80 }).explanation).not.toContain('weight');
+  expect(plan(FOUR, { b1: 200, c1: 5, c2: 20 }).explanation).toContain('--weight');
+});
+
+test('a refused node is waited for no longer than a missing one, unless the others would have too few copies', () => {
+  const overdue = { awaitsListed: false };
+  expect(plan(FOUR, { b1: 200, c1: 80 }, overdue).kinds).toEqual(['admitted', 'too-small']);
+  expect(plan({ a1: 200 }, { b1: 200, c1: 80 }, overdue).kinds).toEqual(['listed-with-refused', 'too-small']);
+});
+
+test('recognizes a listed node in another spelling', () => {
+  expect(plan({ a1: 200 }, { b1: 200 }, { listed: ['A1.:1', 'b1:1'] }).kinds).toEqual(['admitted']);
+});
+
 test('a node that is too small does not hold back an unrelated one', () => {
   expect(plan({ a1: 200 }, { b1: 200, c1: 80 }, { listed: [] }).kinds).toEqual(['admitted', 'too-small']);
 });
@@ -77,7 +104,24 @@ test('waits for a listed node even if the data would fit, but not forever', () =
 });
 
 test('directories on one file system share its room', () => {
-  expect(plan({ a1: 200 }, { a2: 150, a3: 150 }, { volumeId: 'shared' }).kinds).toEqual(['too-small', 'too-small']);
+  expect(plan({ a1: 200 }, { a2: 150, a3: 150 }, { volumeId: 'shared', directoryCount: 2 }).kinds).toEqual([
+    'too-small',
+    'too-small',
+  ]);
+});
+
+test('equal file systems of one host are not taken for one', () => {
+  const shared = { volumeId: 'shared', directoryCount: 2 };
+  expect(plan({ a1: 200 }, { a2: 150, a3: 150, a4: 150, a5: 150 }, shared).kinds).toEqual(Array(4).fill('admitted'));
+});
+
+test.each([
+  [70, 1, true],
+  [70, 0, false],
+  [100, 1, false],
+])('a small volume with %i MiB free and %i ranges to receive has filled: %s', (freeMib, rangesLeft, isFilled) => {
+  const volume = { ...buildVolume(0.25, 0.1), reserveBytes: 0.02 * GIB, freeBytes: freeMib * 2 ** 20, rangesLeft };
+  expect(hasFilled(volume)).toBe(isFilled);
 });
 
 test('data from an earlier membership counts as room', () => {

@@ -173,7 +173,10 @@ test('the best host tolerance of this cluster is expected until its entry is rem
   }));
 
 test('lists the nodes of all pods, so that they join together', () =>
-  run(({ installation }) => {
+  run(async (fixture) => {
+    const { installation } = fixture;
     expect(installation.listNodeNames(7400).join()).toBe('dht-0:7400,dht-1:7400,dht-2:7400,dht-3:7400,dht-4:7400');
-    return Promise.resolve();
+    fixture.desired = buildStatefulSet({ replicas: 2, firstOrdinal: 3 });
+    await installation.readBootstrapCount();
+    expect(installation.listNodeNames(7400).join()).toBe('dht-3:7400,dht-4:7400');
   }));
