@@ -21,10 +21,15 @@ export interface VersionFailure {
 }
 
 /** @param key - Read with its files. @returns The entries that the copy would add to the list for the same reasons. */
-export async function checkKey(bucket: string, key: MinioKey, clock: Clock): Promise<readonly UncarriedEntry[]> {
+export async function checkKey(
+  bucket: string,
+  key: MinioKey,
+  clock: Clock,
+  isDenied = isAccessDenied,
+): Promise<readonly UncarriedEntry[]> {
   if (key.problem !== null) return listFailures(bucket, key, [{ reason: '', cause: key.problem }], clock);
   const failures: VersionFailure[] = [];
-  const isSuspect = await hasDeniedFile(key);
+  const isSuspect = await hasDeniedFile(key, isDenied);
   const versions = key.versions.toReversed().values();
   for (const listed of new VolumeHistory(bucket, key, () => undefined).readOldestFirst()) {
     const version = versions.next().value as MinioVersion;
@@ -71,9 +76,9 @@ function describeFutureTime(modifiedMs: number, clock: Clock): string {
   return ` (its time, ${time}, is ahead of this host's clock; correct the clock or wait, and start again)`;
 }
 
-async function hasDeniedFile({ files }: MinioKey): Promise<boolean> {
+async function hasDeniedFile({ files }: MinioKey, isDenied: typeof isAccessDenied): Promise<boolean> {
   for (const { drive, partFiles } of files)
-    for (const file of partFiles) if (await isAccessDenied(`${drive}/${file}`, 'read')) return true;
+    for (const file of partFiles) if (await isDenied(`${drive}/${file}`, 'read')) return true;
   return false;
 }
 

@@ -1,11 +1,7 @@
-import * as fs from 'node:fs';
-import * as os from 'node:os';
-import * as path from 'node:path';
 import { expect, test } from '@jest/globals';
+import { UnreadableFileError } from '../../../../../src/common/ports/read-only-files.ts';
 import { checkKey } from '../../../../../src/migration/conversion/preflight/key-check.ts';
 import type { UncarriedEntry } from '../../../../../src/migration/conversion/uncarried-list.ts';
-import { openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
-import { NodeReadOnlyFiles } from '../../../../../src/platform/runtime/conversion/node-read-only-files.ts';
 import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
 import { MinioVolumeBuilder, type VersionOptions } from '../../../../support/minio-volume-builder.ts';
 import { S3Gateway } from '../../../../support/s3-gateway.ts';
@@ -64,24 +60,20 @@ test('the check lists exactly the versions that the copy fails on, without readi
   expect(new Set(checked.map(({ kind }) => kind)).size).toBe(5);
 }, 30_000);
 
-// Permissions do not bind root.
-(process.getuid?.() === 0 ? test.skip : test)(
-  'a part file without read permission fails only if it is needed',
-  async () => {
-    const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'dht-key-check-'));
-    try {
-      const builder = new MinioVolumeBuilder([0, 1, 2, 3].map((i) => path.join(directory, `d${i}`)));
-      builder.putBucket('bucket');
-      for (const key of ['denied', 'repairable']) builder.putObject('bucket', key, 'x', { isInline: false });
-      builder.files.writeToDisk();
-      for (const file of fs.globSync(`${directory}/{d?/bucket/denied,d0/bucket/repairable}/*/part.1`))
-        fs.chmodSync(file, 0);
-      const failures: UncarriedEntry[] = [];
-      for await (const key of (await openMinioVolume(new NodeReadOnlyFiles(), builder.drives)).walk('bucket'))
-        failures.push(...(await checkKey('bucket', key, new NodeClock())));
-      expect(failures).toMatchObject([{ kind: 'damaged', key: 'denied' }]);
-    } finally {
-      fs.rmSync(directory, { recursive: true });
-    }
-  },
-);
+// The permissions are simulated, because real ones do not bind root.
+test('a part file without read permission fails only if it is needed', async () => {
+  const builder = new MinioVolumeBuilder(['/d0', '/d1', '/d2', '/d3']);
+  builder.putBucket('bucket');
+  for (const key of ['denied', 'repairable']) builder.putObject('bucket', key, 'x', { isInline: false });
+  const isDenied = (file: string): Promise<boolean> =>
+    Promise.resolve(/^\/(?:d\d\/bucket\/denied|d0\/bucket\/repairable)\/.*part\.1$/.test(file));
+  const open = builder.files.open.bind(builder.files);
+  builder.files.open = async (root, relative) => {
+    if (await isDenied(`${root}/${relative}`)) throw new UnreadableFileError('EACCES');
+    return await open(root, relative);
+  };
+  const failures: UncarriedEntry[] = [];
+  for await (const key of (await builder.open()).walk('bucket'))
+    failures.push(...(await checkKey('bucket', key, new NodeClock(), isDenied)));
+  expect(failures).toMatchObject([{ kind: 'damaged', key: 'denied' }]);
+});
