@@ -157,6 +157,19 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       })),
     },
     {
+      subject: '`s3:RequestObjectTag` in a copy',
+      dht: 'Includes inherited tags',
+      minio: 'Only those sent',
+      // A condition must not be bypassed by copying a tagged object.
+      tolerances: [LOSS, GAIN].map((outcomes) => ({
+        ...outcomes,
+        operations: /^CopyObject$/,
+        when: (it) =>
+          hasInPolicy(it, /s3:RequestObjectTag/) &&
+          it.request.headers?.['x-amz-copy-source']?.includes('/tagged') === true,
+      })),
+    },
+    {
       subject: 'A condition on tags or encryption, in UploadPart',
       dht: "Tests the upload's headers",
       minio: "Tests the part's",
