@@ -6,7 +6,6 @@ import { MAX_RULES_AND_TAGS_BYTES } from '../../../api/s3/bucket-configuration.t
 import { parseLifecycle } from '../../../api/s3/operations/bucket-lifecycle.ts';
 import { parseXml } from '../../../api/s3/xml.ts';
 import { getChildText, type ResponseElement } from '../../../common/s3-client/xml-response.ts';
-import type { LifecycleRule } from '../../../model/buckets/lifecycle-rules.ts';
 import {
   findRejection,
   formatDocument,
@@ -16,6 +15,8 @@ import {
   type RuleProblem,
   type RuleSelection,
 } from './rule-selection.ts';
+
+type LifecycleRule = ReturnType<typeof parseLifecycle>[number];
 
 const ROOT = 'LifecycleConfiguration';
 const ACTIONS = [
