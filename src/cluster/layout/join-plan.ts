@@ -141,9 +141,16 @@ export function checkJoins(
 export function estimateJoinBytes(moving: Layout, volumes: Volumes): ReadonlyMap<NodeId, number> {
   const [before, after] = [sumShares(moving, 'old'), sumShares(moving, 'new')];
   const holders = [...volumes].filter(([nodeId]) => before.has(nodeId));
-  const replicaBytes = estimateReplicaBytes(moving, new Map(holders.map(([id, it]) => [id, estimateAfterCleanup(it)])));
+  const stored = holders.map(([id, volume]) => [id, limitToUsedBytes(estimateAfterCleanup(volume))] as const);
+  const replicaBytes = estimateReplicaBytes(moving, new Map(stored));
   const joining = moving.members.filter(({ state }) => state === 'joining');
   return new Map(joining.map(({ nodeId }) => [nodeId, Math.round((after.get(nodeId) ?? 0) * replicaBytes)]));
+}
+
+/** A file system that compresses uses less than the data's size. If the new one does not, its join is rolled back. */
+function limitToUsedBytes(volume: MemberVolume): MemberVolume {
+  const { totalBytes, freeBytes, bodyBytes } = volume;
+  return totalBytes === 0 ? volume : { ...volume, bodyBytes: Math.min(bodyBytes, Math.max(0, totalBytes - freeBytes)) };
 }
 
 /** Whether a joining node can receive no more. A small volume rejects object data long before its level is `full`. */

@@ -25,13 +25,14 @@ function buildNodes(sizes: Sizes): JoiningNode[] {
   }));
 }
 
-function buildVolume(sizeGib: number, storedGib: number): MemberVolume {
+function buildVolume(sizeGib: number, storedGib: number, compression = 1): MemberVolume {
   const [totalBytes, bodyBytes] = [sizeGib * GIB, storedGib * GIB];
-  return { totalBytes, freeBytes: totalBytes - bodyBytes, reserveBytes: GIB, bodyBytes, rangesLeft: 0, bytesLeft: 0 };
+  const freeBytes = totalBytes - bodyBytes / compression;
+  return { totalBytes, freeBytes, reserveBytes: GIB, bodyBytes, rangesLeft: 0, bytesLeft: 0 };
 }
 
 /** The cluster stores 100 GiB. By default, the candidates list each other. */
-function plan(members: Sizes, added: Sizes, overrides: Partial<JoinCandidate> = {}, keptGib = 0) {
+function plan(members: Sizes, added: Sizes, overrides: Partial<JoinCandidate> = {}, keptGib = 0, compression = 1) {
   const layout = bootstrap(buildNodes(members));
   const nodes = buildNodes(added);
   const listed = nodes.map(({ name }) => name);
@@ -45,7 +46,7 @@ function plan(members: Sizes, added: Sizes, overrides: Partial<JoinCandidate> = 
   }));
   const storedGib = 100 * Math.min(1, 3 / layout.members.length);
   const volumes = new Map([
-    ...layout.members.map(({ nodeId, weight }) => [nodeId, buildVolume(weight, storedGib)] as const),
+    ...layout.members.map(({ nodeId, weight }) => [nodeId, buildVolume(weight, storedGib, compression)] as const),
     ...nodes.map(({ nodeId, weight }) => [nodeId, buildVolume(weight, keptGib)] as const),
   ]);
   const decisions = runToEnd(decideJoins(layout, candidates, volumes));
@@ -70,6 +71,11 @@ test('refuses all listed drives if one host cannot hold its copy', () => {
   const { kinds, explanation } = plan(FOUR, { b1: 200, c1: 80 });
   expect(kinds).toEqual(['listed-with-refused', 'too-small']);
   expect(explanation).toContain('2 nodes have not joined: c1:1 would store 100.0 GiB but has room for 79.0 GiB.');
+});
+
+test('expects a new drive to compress as well as the old ones', () => {
+  const kinds = [1, 4].flatMap((compression) => plan({ a1: 200 }, { b1: 50 }, {}, 0, compression).kinds);
+  expect(kinds).toEqual(['too-small', 'admitted']);
 });
 
 test('advises a lower weight only if that lowers the share', () => {
