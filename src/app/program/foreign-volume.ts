@@ -86,7 +86,8 @@ async function rejectPartialCopy(directory: string): Promise<void> {
   if (state === null || state === 'corrupt' || state.phase === 'converted') return;
   throw new DhtError(
     'DHT_ERR_DATA_DIR_FOREIGN',
-    `${directory} holds an unfinished conversion from MinIO. Resume it with "dht server", or with the chart's minio values`,
+    `${directory} holds an unfinished conversion from MinIO. Resume it with "dht server", or with the chart's ` +
+      'minio values',
   );
 }
 

@@ -23,7 +23,7 @@ export interface VersionIdentity {
   readonly id: string;
   /** The version that was next older when this one was committed. No older version has a higher `seq`. */
   readonly prev: Seq | null;
-  /** The `modifiedMs` of that version if it was imported, because `prev` then does not date it. Not in release 0.5.0. */
+  /** The `modifiedMs` of that version if it was imported, because `prev` then does not date it. Absent in 0.5.0. */
   readonly prevModifiedMs?: number;
   /** Unix milliseconds. */
   readonly modifiedMs: number;

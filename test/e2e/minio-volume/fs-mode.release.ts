@@ -152,7 +152,8 @@ async function populateSettings(minio: RealMinio): Promise<void> {
     body: read('Allow', 'a/*', { Principal: { AWS: ['*'] } }),
   });
   const rule = '<ID>old</ID><Status>Enabled</Status><Filter><Prefix>tmp/</Prefix></Filter>';
-  const body = `<LifecycleConfiguration><Rule>${rule}<Expiration><Days>30</Days></Expiration></Rule></LifecycleConfiguration>`;
+  const action = '<Expiration><Days>30</Days></Expiration>';
+  const body = `<LifecycleConfiguration><Rule>${rule}${action}</Rule></LifecycleConfiguration>`;
   await minio.send('PUT', 'plain', { query: { lifecycle: '' }, body });
   await admin('add-canned-policy', { name: 'no-described' }, read('Deny', 'described'));
   await minio.mc(`admin user add m ${USER_KEY.accessKeyId} ${USER_KEY.secretAccessKey}`);

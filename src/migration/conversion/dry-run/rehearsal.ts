@@ -93,7 +93,6 @@ async function openSampleImport(
     deps.progress.add(versions, bytes);
     endedMs = clock.monotonicNow();
   };
-  // eslint-disable-next-line @typescript-eslint/require-await -- The interface needs an asynchronous generator.
   async function* walk(): AsyncGenerator<MinioKey> {
     for (const key of round) yield { ...key, key: String(serial++).padStart(40, '0') };
   }

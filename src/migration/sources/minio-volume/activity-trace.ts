@@ -54,6 +54,9 @@ export async function findLatestStaging(files: ReadOnlyFiles, root: string): Pro
 /** Whether the drive is in file system mode. @throws UnreadableFileError */
 export async function hasFsFormat(files: ReadOnlyFiles, root: string): Promise<boolean> {
   const format = await files.open(root, FORMAT_FILE);
-  const text = await format?.read(0, MAX_FORMAT_BYTES).finally(() => format.close());
-  return FS_FORMAT.test(text?.toString() ?? '');
+  try {
+    return FS_FORMAT.test((await format?.read(0, MAX_FORMAT_BYTES))?.toString() ?? '');
+  } finally {
+    await format?.close();
+  }
 }

@@ -1,4 +1,4 @@
-/** Reads the destinations of a bucket's replication rules, which MinIO encrypts like an SSE-S3 object if it has a KMS. */
+/** Reads the destinations of a bucket's replication rules, which MinIO encrypts with SSE-S3 if it has a KMS. */
 import { createDecipheriv, createHmac } from 'node:crypto';
 import { z } from 'zod';
 import { parseJson } from './codecs.ts';

@@ -13,7 +13,7 @@ export function canSeeAllProcesses(): boolean {
   return process.platform === 'linux' && !isIsolated;
 }
 
-/** Returns the ID of a visible `minio server` or `minio gateway nas` process whose arguments name one of the directories, or null. */
+/** Returns the ID of a visible `minio server` or `minio gateway nas` process on one of the directories, or null. */
 export function findMinioProcess(directories: readonly string[]): number | null {
   const identify = (path: string): string | undefined => {
     const status = attempt(() => statSync(path, { bigint: true }));

@@ -1,4 +1,4 @@
-/** Runs snapshot-worker.ts. A thread takes 20 MiB, so all drives share one unless it is stuck on a slow or hung drive. */
+/** Runs snapshot-worker.ts. A thread takes 20 MiB, so all drives share one unless it is stuck on a slow drive. */
 import { extname } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import type { SnapshotReply, SnapshotRequest } from './snapshot-worker.ts';

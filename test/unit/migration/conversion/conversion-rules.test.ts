@@ -144,7 +144,10 @@ describe('after a run of MinIO', () => {
     ['bucket photos deleted', see(withBuckets())],
     ['unknown format', see('unknown format')],
   ])('the refusal names the change: %s', (change, seen) => {
-    expect(decideChange(CONVERTED, seen, null)).toEqual({ kind: 'refuse', message: expect.stringContaining(change) });
+    expect(decideChange(CONVERTED, seen, null)).toEqual({
+      kind: 'refuse',
+      message: expect.stringContaining(change) as unknown,
+    });
   });
 
   test.each([false, true])(

@@ -669,7 +669,7 @@ describe('on disk', () => {
     fs.mkdirSync(`${drive}/many`);
     for (const name of names) fs.writeFileSync(`${drive}/many/${name}`, '');
     const entries = (await Array.fromAsync(new NodeReadOnlyFiles().readDirectory(drive, 'many'))).flat();
-    expect(entries.sort()).toEqual(names.map((name) => [toByteString(name), 'file']).sort());
+    expect(entries.map(String).sort()).toEqual(names.map((name) => `${toByteString(name)},file`).sort());
   });
 
   test('a FIFO does not block', async () => {

@@ -178,7 +178,7 @@ describe('a volume', () => {
     expect(await readLastActivity([builder.root])).toBeGreaterThan(1000);
   });
 
-  test('is imported with ETags that fit the files, whatever fs.json says, and a second import changes nothing', async () => {
+  test('is imported with ETags that fit the files, whatever fs.json says, and only once', async () => {
     const parts = [Buffer.alloc(5 * 2 ** 20), Buffer.from('end')];
     const joined = Buffer.concat(parts);
     const multipart = `${md5(Buffer.concat(parts.map((part) => hash('md5', part, 'buffer'))))}-2`;
@@ -215,7 +215,7 @@ describe('a volume', () => {
       for (let run = 0; run < 2; run++) {
         const { uncarried, differences } = await importBuiltVolume(gateway, builder);
         const stale = differences.filter((text) => text.includes('ETag')).map((text) => text.split(':')[0]);
-        expect([uncarried, stale.sort()]).toEqual([[], ['bkt/parts-stale', 'bkt/stale']]);
+        expect([uncarried, stale.map(String).sort()]).toEqual([[], ['bkt/parts-stale', 'bkt/stale']]);
         expect(differences).toContainEqual(expect.stringContaining('FIFO'));
       }
       for (const [key, [etag, type, count]] of Object.entries(expected)) {
