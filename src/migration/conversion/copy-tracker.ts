@@ -14,7 +14,7 @@ interface BucketCopy {
   /** The position before each key that a later start must not skip, oldest first. */
   readonly unfinished: Map<MinioKey, Tally>;
   readonly failedKeys: Set<string>;
-  /** A key stays unfinished for good, so the later ones need not be followed. */
+  /** A key stays unfinished permanently, so the later ones need not be followed. */
   isStalled: boolean;
   isWalked: boolean;
 }

@@ -199,7 +199,10 @@ export async function forEach<T>(
     load -= weight;
     onVisited?.();
   };
-  const waitForVisit = (): Promise<void> => new Promise((resolve) => void (onVisited = resolve));
+  const waitForVisit = (): Promise<void> =>
+    new Promise((resolve) => {
+      onVisited = resolve;
+    });
   try {
     for (let step = await iterator.next(); step.done !== true && errors.length === 0; step = await iterator.next()) {
       void start(step.value, weigh(step.value));

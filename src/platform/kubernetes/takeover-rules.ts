@@ -11,7 +11,7 @@ export interface EmptyPod {
 
 /**
  * Only the first pod's conversion may create the cluster, and only once. Any other cluster would be empty or stale, and
- * would look like a finished takeover to whoever removes MinIO next.
+ * would look like a finished takeover to the operator who removes MinIO next.
  *
  * @returns Why the pod must not start, or null.
  */
