@@ -65,7 +65,11 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       ["a user escapes a policy's Deny", 'policies.isDenyLost || groups.isDenyLost', 'groups.isDenyLost'],
       ["a user escapes a group's Deny", 'policies.isDenyLost || groups.isDenyLost', 'policies.isDenyLost'],
-      ['a member of a disabled group is enabled', '!isEnabled || disabledGroup !== undefined', '!isEnabled'],
+      [
+        'a member of a disabled group is enabled',
+        "!isEnabled || memberships.some(([, { status }]) => status !== 'enabled')",
+        '!isEnabled',
+      ],
       ['a group is imported without its Deny', 'if (isDenyLost) return', 'if (false) return'],
       [
         'a different policy of the same name is attached',

@@ -118,7 +118,10 @@ export class IamImport {
     for (const [kind, name, plan] of steps.slice(offset, offset + PAGE_SIZE)) {
       const result = await this.#runStep(plan);
       const isImported = result.outcome === 'created' || result.outcome === 'unchanged';
-      const gains = kind === 'policy' ? await this.#listClaimGains(name, result) : [];
+      const gains = [
+        ...(kind === 'policy' ? await this.#listClaimGains(name, result) : []),
+        ...(kind === 'user' && isImported ? this.#listUserGains(name) : []),
+      ];
       const losses = isImported ? await this.#listLosses(kind, name) : [];
       const entry = {
         kind,
@@ -309,12 +312,20 @@ export class IamImport {
         problems: [...problems, 'The user is disabled and has no policies or groups.'],
       };
     const isEnabled = this.#source['users.json'].get(name)?.status === 'enabled';
-    const [disabledGroup] = memberships.find(([, { status }]) => status !== 'enabled') ?? [];
-    if (isEnabled && disabledGroup !== undefined)
-      problems.push(`The user is disabled: MinIO denies everything to members of the disabled group ${disabledGroup}.`);
-    const isDisabled = !isEnabled || disabledGroup !== undefined;
+    const isDisabled = !isEnabled || memberships.some(([, { status }]) => status !== 'enabled');
     const attached = { policies: changePolicies(policies.names, {}), groups: changeGroups(groups.names, {}) };
     return { user: { name, ...NO_PERMISSIONS, ...attached, isDisabled }, problems };
+  }
+
+  /** In dht, a disabled group only grants nothing. The user's own status replaces it, but init scripts set that. */
+  #listUserGains(name: string): readonly string[] {
+    const [group] = this.#listMemberships(name).find(([, { status }]) => status !== 'enabled') ?? [];
+    if (group === undefined || this.#source['users.json'].get(name)?.status !== 'enabled') return [];
+    return [
+      `The user is disabled: MinIO denies everything to members of the disabled group ${group}. Unlike in MinIO, ` +
+        '"mc admin user enable" gives them access, also when an init script runs it again. ' +
+        'Disable or remove the user, both in MinIO and in such a script.',
+    ];
   }
 
   #listMemberships(name: string): readonly (readonly [group: string, { readonly status: string }])[] {

@@ -385,6 +385,18 @@ test('a member of a disabled group is disabled, because MinIO denies them everyt
   expect(await api.identities.readUser('anna')).toMatchObject({ policies: ['readwrite'], groups: ['staff'] });
 });
 
+test('a member of a disabled group is a gain, because an init script may enable them', async () => {
+  const groups = { staff: { status: 'disabled', members: ['anna', 'bert'] } };
+  const users = { ...ANNA, bert: { secretKey: 'secret-of-bert', status: 'disabled' } };
+  const zip = createZip(toFiles({ users, groups })).toString('base64');
+  for (const dryRun of [true, false, false]) {
+    const { entries } = iamImportSchema.parse(await (await post({ zip, offset: 0, dryRun })).json());
+    expect(entries.filter(({ hasGain }) => hasGain)).toMatchObject([
+      { name: 'anna', problems: [expect.stringContaining('mc admin user enable')] },
+    ]);
+  }
+});
+
 test.each([
   ['Deny', { Condition: { StringEquals: { 'aws:principaltype': ['AssumedRole'] } } }],
   ['Allow', { Condition: { StringNotEquals: { 'aws:principaltype': ['AssumedRole'] } } }],
