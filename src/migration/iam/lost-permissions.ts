@@ -47,7 +47,7 @@ const STRICTER_RULES: readonly StricterRule[] = [
     ['s3:GetObjectTagging', 's3:GetObjectVersionTagging'],
     { requires: 's3:PutObject' },
   ],
-  ['uploading with an ACL', 's3:PutObject', ['s3:PutObjectAcl']],
+  ['uploading with an ACL where ACLs are enabled', 's3:PutObject', ['s3:PutObjectAcl']],
   ['uploading with a legal hold', 's3:PutObject', ['s3:PutObjectLegalHold']],
   ['uploading a form with a retention', 's3:PutObject', ['s3:PutObjectRetention']],
   ['uploading with If-Match', 's3:PutObject', ['s3:GetObject']],

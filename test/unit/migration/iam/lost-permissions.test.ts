@@ -31,7 +31,7 @@ const SECONDARY_CHECKS: Readonly<Record<string, Readonly<Record<string, string>>
   'authorization.ts': {
     [NO_LOSS]: 'GetObjectAttributes PutObject',
     'uploading or copying with tags': 'PutObjectTagging',
-    'uploading with an ACL': 'PutObjectAcl',
+    'uploading with an ACL where ACLs are enabled': 'PutObjectAcl',
     'uploading with a legal hold': 'PutObjectLegalHold',
     'uploading a form with a retention': 'PutObjectRetention',
     'uploading with If-Match': 'GetObject',
