@@ -47,12 +47,16 @@ export interface DriveSpace extends DiskSpace {
   readonly directory: string;
   /** Drives with the same device share their space. */
   readonly device: number;
+  /** The device of MinIO's files. It differs from `device` if a file system is mounted at .dht. */
+  readonly minioDevice?: number;
   /** The value of --disk-reserve. */
   readonly reserveMib?: number | null;
 }
 
 export interface FileSystem extends DiskSpace {
   readonly directories: readonly string[];
+  /** The drives on which deleting MinIO's files frees its space. */
+  readonly minioDirectories: readonly string[];
   /** How many replicas or shards of an object it gets, on average. */
   readonly share: number;
   /** What must stay free for the server to accept uploads. */
@@ -75,6 +79,9 @@ export function listFileSystems(code: ErasureCode, drives: readonly DriveSpace[]
     return {
       ...space,
       directories: group.map(({ directory }) => directory),
+      minioDirectories: drives
+        .filter(({ device, minioDevice = device }) => minioDevice === space.device)
+        .map(({ directory }) => directory),
       share,
       reserveBytes: getUnusableBytes({ totalBytes, reserveBytes }) + group.length * ballastBytes,
       lendableBytes: getLendableBytes(reserveBytes),

@@ -2,7 +2,7 @@
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/bodies/erasure-code.ts';
 import { IMPORT_COMMAND } from '../../../compat/minio/server/server-error.ts';
 import { listFirstStartProblems } from '../../../host/drives/drive-plan.ts';
-import { findLink, isAccessDenied } from '../../../platform/runtime/conversion/conversion-files.ts';
+import { findLink, isAccessDenied, readDevice } from '../../../platform/runtime/conversion/conversion-files.ts';
 import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/disk/drive-files.ts';
 import { NodeDisk } from '../../../platform/runtime/disk/node-disk.ts';
 import { IMPORT_INSTEAD } from '../../sources/minio-volume/drive-formats.ts';
@@ -103,6 +103,7 @@ export async function measureDrives({ settings, options }: ServerSetup): Promise
     ...(await new NodeDisk().getSpace(volume?.existing ?? path)),
     directory: path,
     device,
+    minioDevice: (await readDevice(path)) ?? device,
     reserveMib: settings.diskReserve,
   }));
   return await Promise.all(drives);

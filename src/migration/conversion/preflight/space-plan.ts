@@ -46,12 +46,12 @@ export class SpacePlan {
     const bytes = this.measure(key);
     const freed = key.versions.every(({ problem }) => problem === null) ? key.files : [];
     for (const account of this.#accounts) {
-      const { growthBytes, peak, directories } = account;
+      const { growthBytes, peak, minioDirectories } = account;
       const keyBytes = this.#countCopies(account) * bytes;
       if (growthBytes + keyBytes > peak.growthBytes + peak.keyBytes) account.peak = { growthBytes, keyBytes };
       account.growthBytes += account.share * bytes;
       for (const { drive, allocatedBytes } of freed)
-        if (directories.includes(drive)) account.growthBytes -= allocatedBytes;
+        if (minioDirectories.includes(drive)) account.growthBytes -= allocatedBytes;
       account.maxGrowthBytes = Math.max(account.maxGrowthBytes, account.growthBytes);
     }
   }

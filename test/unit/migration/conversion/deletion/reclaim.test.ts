@@ -414,9 +414,14 @@ test('the time that the nodes take to start does not count toward the estimate',
 
 describe('space', () => {
   const GIB = 2 ** 30;
-  const plan = (freeGib: number, keys: readonly (readonly [gib: number, isKept?: boolean])[]): SpacePlan => {
+  const plan = (
+    freeGib: number,
+    keys: readonly (readonly [gib: number, isKept?: boolean])[],
+    minioDevice = 1,
+  ): SpacePlan => {
     const space = { totalBytes: 1000 * GIB, freeBytes: freeGib * GIB, totalInodes: 0, freeInodes: 0 };
-    const result = new SpacePlan({ dataShards: 1, parityShards: 0 }, [{ ...space, directory: '/d0', device: 1 }]);
+    const drive = { ...space, directory: '/d0', device: 1, minioDevice };
+    const result = new SpacePlan({ dataShards: 1, parityShards: 0 }, [drive]);
     for (const [gib, isKept] of keys) {
       const versions = [{ problem: null, parts: [{ size: gib * GIB }] }, ...(isKept ? [{ problem: {} }] : [])];
       result.addKey({
@@ -435,6 +440,11 @@ describe('space', () => {
         Array.from({ length: 18 }, () => [50]),
       ).findShortages(),
     ).toEqual([]));
+
+  test("files on another file system than dht's make no room", () =>
+    expect(plan(100, [[50], [50], [50]], 2).findShortages()).toEqual([
+      expect.stringContaining('100.0 GiB for growth'),
+    ]));
 
   test('a key that is too large does not', () =>
     expect(plan(80, [[80]]).findShortages()).toEqual([expect.stringContaining('80.0 GiB for its largest key')]));
