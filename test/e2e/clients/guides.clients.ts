@@ -15,11 +15,14 @@ import { requireProgram, run } from './installed.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 const SETUP_PAGE = 'docs/guides/setup.md';
+/** test/deploy/kube/minio-takeover.release.ts runs its examples. */
+const KUBERNETES_PAGE = 'docs/guides/minio-helm.md';
 
 const pages = ['docs/reference/v1-api.md'];
 for (const file of await readdir(path.join(ROOT, 'docs/guides'))) {
   const page = `docs/guides/${file}`;
-  if (file.endsWith('.md') && page !== SETUP_PAGE && (await readExamples(page)).length > 0) pages.push(page);
+  if (page === SETUP_PAGE || page === KUBERNETES_PAGE) continue;
+  if (file.endsWith('.md') && (await readExamples(page)).length > 0) pages.push(page);
 }
 
 type Endpoints = Pick<RealNode, 'url' | 'adminUrl'>;
