@@ -165,7 +165,8 @@ export function decideChange(state: ConversionState, seen: Observation, accepted
     );
   if (state.fingerprint.identities === '')
     return refuse(
-      `${describeChange(state, contents)}. To serve dht's data and ignore MinIO's, set DHT_MINIO_ACCEPT=${digest}. ` +
+      `${describeChange(state, contents)}. First rule out I/O errors and wrong permissions in .dht. ` +
+        `To serve dht's data and ignore MinIO's, set DHT_MINIO_ACCEPT=${digest}. ` +
         `Only if dht has never deleted any of MinIO's files, you can instead ${MOVE_ASIDE} to convert them again, ` +
         'without what clients wrote to dht',
     );

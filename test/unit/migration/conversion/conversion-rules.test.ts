@@ -84,7 +84,7 @@ describe('a start', () => {
     const seen = { traces: ['t1'], contents: { fingerprint: ORIGINAL, minioBytes: 1, isPartial: false } };
     expect(decision.kind === 'check' && decideChange(decision.state, seen, null)).toEqual({
       kind: 'refuse',
-      message: expect.stringContaining('no readable record') as unknown,
+      message: expect.stringMatching(/no readable record.*I\/O errors.*DHT_MINIO_ACCEPT/) as unknown,
     });
   });
 
