@@ -27,6 +27,8 @@ export interface KeyDeletionDeps {
   readonly saveState: (state: ConversionState) => Promise<ConversionState>;
   /** Rejects unless it is still safe to delete. */
   readonly requireSafety: () => Promise<void>;
+  /** Whether a key that an interrupted run has verified may still go. Without it, its unchanged digests suffice. */
+  readonly reverify?: (bucket: string, key: MinioKey) => Promise<boolean>;
 }
 
 interface BatchEntry extends JournalEntry {
@@ -184,11 +186,12 @@ export class KeyDeletion {
 
   /** Returns false if the key has changed since it was verified. */
   async #removeData(removal: Removal, isReplay: boolean): Promise<boolean> {
-    const { volume, remover } = this.#deps;
+    const { volume, remover, reverify } = this.#deps;
     const { entry, unsynced } = removal;
     const key = await volume.readKey(entry.bucket, entry.key);
     if (key === null) return true;
     if (!isSameKey(entry, key)) return false;
+    if (isReplay && (await reverify?.(entry.bucket, key)) === false) return false;
     for (const { drive, partFiles, dataDirectories, metadataFile } of key.files) {
       for (const file of partFiles) await remover.removeFile(drive, toByteString(file));
       for (const directory of dataDirectories.map(toByteString))

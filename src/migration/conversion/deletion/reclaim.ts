@@ -47,7 +47,10 @@ export async function reclaim(deps: ReclaimDeps, state: ConversionState, isDryRu
   const refusal = deps.cluster.isSalvaged ? null : findClusterRefusal(state, deps.cluster.id);
   if (refusal !== null) rejectConversion(refusal);
   const uncarried = await indexUncarried(deps.readUncarried()).catch(() => null);
-  const deletion = isDryRun ? null : await KeyDeletion.open(deps, state);
+  // A plain file's digest covers only its size and time, which some programs keep when they edit it.
+  const reverify = async (bucket: string, key: MinioKey): Promise<boolean> =>
+    state.fingerprint.format !== 'fs' || (key.problem === null && (await deps.compare(bucket, key)) === 'stored');
+  const deletion = isDryRun ? null : await KeyDeletion.open({ ...deps, reverify }, state);
   const tally = await visitKeys({ deps, state: deletion?.state ?? state, uncarried, deletion });
   const latest = (await deletion?.finish()) ?? state;
   const stuck = deletion === null ? [] : (latest.deletion?.journal ?? []);

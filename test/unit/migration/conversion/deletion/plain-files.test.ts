@@ -93,6 +93,18 @@ test('a file is kept if it was added later, even with an old time, or changes af
   expect([report.system, listBucket()]).toEqual(['kept', ['b', 'dir', 'dir/added']]);
 });
 
+test('a file is kept if its bytes, but not its size and time, have changed since an interrupted run', async () => {
+  await convert();
+  const saveState = (next: ConversionState): Promise<never> => {
+    state = next;
+    return Promise.reject(new Error('power cut'));
+  };
+  await expect(run({ saveState })).rejects.toThrow('power cut');
+  fs.utimesSync(builder.write('bkt/b', 'DATA'), 1, 1);
+  expect(await run()).toMatchObject({ deleted: { keys: 4 }, kept: [{ examples: ['bkt/b'] }], system: 'kept' });
+  expect(listBucket()).toEqual(['b']);
+});
+
 test('system entries are converted but kept, and the deletion needs no .minio.sys', async () => {
   builder.write('bkt/.DS_Store', 'data');
   builder.write('bkt/.stfolder/', '');
