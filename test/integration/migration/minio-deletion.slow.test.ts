@@ -307,7 +307,7 @@ if (IS_LONG_RUN) {
       await server.program.exit;
       const accepting = start({ DHT_MINIO_ACCEPT: server.getDigest() });
       await accepting.waitUntilReady();
-      expect(await runCommand(accepting)).toMatch(/^0 [^]*deleted or changed them:\n {2}photos\/a\n/);
+      expect(await runCommand(accepting)).toMatch(/^0 [^]*may be the only copy:\n {2}photos\/a\n/);
       expect([list('photos'), await accepting.read('/photos/a')]).toEqual([['a', 'z'], LARGE]);
     },
     TIMEOUT_MS,
