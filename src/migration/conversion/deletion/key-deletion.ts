@@ -27,7 +27,7 @@ export interface KeyDeletionDeps {
   readonly saveState: (state: ConversionState) => Promise<ConversionState>;
   /** Rejects unless it is still safe to delete. */
   readonly requireSafety: () => Promise<void>;
-  /** Whether a key that an interrupted run has verified may still go. Without it, its unchanged digests suffice. */
+  /** Whether a verified key may still go, right before it does. Without it, its unchanged digests suffice. */
   readonly reverify?: (bucket: string, key: MinioKey) => Promise<boolean>;
 }
 
@@ -191,7 +191,7 @@ export class KeyDeletion {
     const key = await volume.readKey(entry.bucket, entry.key);
     if (key === null) return true;
     if (!isSameKey(entry, key)) return false;
-    if (isReplay && (await reverify?.(entry.bucket, key)) === false) return false;
+    if ((await reverify?.(entry.bucket, key)) === false) return false;
     for (const { drive, partFiles, dataDirectories, metadataFile } of key.files) {
       for (const file of partFiles) await remover.removeFile(drive, toByteString(file));
       for (const directory of dataDirectories.map(toByteString))

@@ -105,6 +105,16 @@ test('a file is kept if its bytes, but not its size and time, have changed since
   expect(listBucket()).toEqual(['b']);
 });
 
+test('a file is kept if such an edit follows its first comparison', async () => {
+  await convert();
+  const saveState = (next: ConversionState): Promise<ConversionState> => {
+    fs.utimesSync(builder.write('bkt/b', 'DATA'), 1, 1);
+    return Promise.resolve((state = next));
+  };
+  await run({ saveState });
+  expect(listBucket()).toEqual(['b']);
+});
+
 test('system entries are converted but kept, and the deletion needs no .minio.sys', async () => {
   builder.write('bkt/.DS_Store', 'data');
   builder.write('bkt/.stfolder/', '');
