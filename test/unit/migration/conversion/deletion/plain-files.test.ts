@@ -108,7 +108,7 @@ test('a file is kept if its bytes, but not its size and time, have changed since
 test('a file is kept if such an edit follows its first comparison', async () => {
   await convert();
   const saveState = (next: ConversionState): Promise<ConversionState> => {
-    fs.utimesSync(builder.write('bkt/b', 'DATA'), 1, 1);
+    if (next.deletion?.journal.some(({ key }) => key === 'b')) fs.utimesSync(builder.write('bkt/b', 'DATA'), 1, 1);
     return Promise.resolve((state = next));
   };
   await run({ saveState });
