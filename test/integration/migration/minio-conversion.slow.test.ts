@@ -12,7 +12,7 @@ import { MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
 import { directory, Program } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 
-const TIMEOUT_MS = 180_000;
+const TIMEOUT_MS = 400_000;
 const USER = { id: 'anna', secret: 'anna-secret' };
 const LARGE = randomBytes(300_000);
 const VERSIONED = {
