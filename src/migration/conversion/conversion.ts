@@ -83,7 +83,9 @@ export async function convertVolume(
   // If the lock's handle were garbage collected, an internal error would take the place of a refusal.
   await convertLocked(host, survey, previous).finally(() => lock.release());
   const { versions, bytes } = survey.total;
-  log.info("Converted MinIO's volume", { buckets: survey.buckets.length, versions, size: formatBytes(bytes) });
+  // The scan no longer finds the keys whose files an earlier start has deleted.
+  const amount = hasDeleted ? {} : { versions, size: formatBytes(bytes) };
+  log.info("Converted MinIO's volume", { buckets: survey.buckets.length, ...amount });
 }
 
 /** Skips the keys that an interrupted copy has finished. Returns null if the volume may have changed since. */
