@@ -181,7 +181,9 @@ test.each(IS_LONG_RUN ? [1, 4] : [1])(
     for (const name of ['ben', 'carl']) builder.putUser(name, `${name}-secret`, ['own']);
     put('intact', LARGE);
     put('damaged', LARGE);
-    builder.files.corrupt(findPartFile('damaged'), -1);
+    // On every drive, because parity replaces a single shard.
+    for (const file of [...builder.files.entries.keys()])
+      if (/\/damaged\/.*part\.1$/.test(file)) builder.files.corrupt(file, -1);
     builder.files.writeToDisk();
     const blocked = start();
     expect(await blocked.program.exit).toBe(1);
