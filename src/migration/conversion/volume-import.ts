@@ -24,7 +24,7 @@ import { listFailures, type VersionFailure } from './preflight/key-check.ts';
 import type { Progress } from './progress.ts';
 import { carryRules, isRuleSetting } from './rules/bucket-rules.ts';
 import type { UncarriedEntry } from './uncarried-list.ts';
-import type { VolumeScan } from './volume-scan.ts';
+import { sumReadableBytes, type VolumeScan } from './volume-scan.ts';
 
 const STALE_ETAG = 'its file no longer matches its ETag, so it is converted as MinIO served it, with a new one';
 const CONCURRENCY = 16;
@@ -184,7 +184,7 @@ function createVolumeRun(deps: VolumeImportDeps, options: VolumeImportOptions, s
     onKeyDone: async (result) => {
       const { entry, readBytes, hasStaleEtag } = result.history as VolumeHistory;
       if (hasStaleEtag) deps.onDifference(`${result.bucket}/${entry.key}: ${STALE_ETAG}`);
-      const bytes = entry.versions.reduce((sum, { problem, size }) => sum + (problem === null ? size : 0), 0);
+      const bytes = sumReadableBytes(entry);
       if (tracker?.isRepeated(entry) === true) progress.add(0, -readBytes);
       else progress.add(entry.versions.length, bytes - readBytes);
       const isCopied = (await sorter.finishKey(result)) && result.isComplete;

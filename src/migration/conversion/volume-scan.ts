@@ -25,13 +25,17 @@ export const EMPTY_TALLY: Tally = {
   hasLocks: false,
 };
 
+export function sumReadableBytes({ versions }: MinioKey): number {
+  return versions.reduce((sum, { problem, size }) => sum + (problem === null ? size : 0), 0);
+}
+
 export function addToTally(tally: Tally, key: MinioKey): Tally {
   const { versions } = key;
   return {
     after: key.key,
     keys: addToSum(tally.keys, toFingerprintItem(key)),
     versions: tally.versions + versions.length,
-    bytes: versions.reduce((sum, { problem, size }) => sum + (problem === null ? size : 0), tally.bytes),
+    bytes: tally.bytes + sumReadableBytes(key),
     hasVersionIds: tally.hasVersionIds || versions.some(({ versionId }) => versionId !== 'null'),
     hasLocks: tally.hasLocks || versions.some(({ retention, legalHold }) => retention !== null || legalHold === 'ON'),
   };

@@ -5,7 +5,7 @@ import { sumCheckpoints } from '../copy-tracker.ts';
 import type { MinioHost } from '../minio-host.ts';
 import { DELETE_COMMAND } from '../state-files.ts';
 import type { UncarriedEntry } from '../uncarried-list.ts';
-import type { VolumeScan } from '../volume-scan.ts';
+import { sumReadableBytes, type VolumeScan } from '../volume-scan.ts';
 import { Demand } from './capacity-check.ts';
 import { checkKey } from './key-check.ts';
 import { getInitialCode, measureDrives, type SpaceNeeds } from './preflight.ts';
@@ -62,7 +62,7 @@ export async function surveyVolume(
     const readable = versions.filter(({ problem }) => problem === null);
     demand.addKey(readable.map(({ parts }) => parts.map(({ size }) => size)));
     total.versions += versions.length;
-    for (const { size } of readable) total.bytes += size;
+    total.bytes += sumReadableBytes(entry);
     await check(bucket, entry);
     onKey?.(entry, bucket);
     progress.add(versions.length, 0);

@@ -441,7 +441,7 @@ describe('space', () => {
       ).findShortages(),
     ).toEqual([]));
 
-  test("files on another file system than dht's make no room", () =>
+  test("files on another file system than dht's free no space", () =>
     expect(plan(100, [[50], [50], [50]], 2).findShortages()).toEqual([
       expect.stringContaining('100.0 GiB for growth'),
     ]));
