@@ -8,6 +8,7 @@ import { runAgingBench } from './aging/aging-bench.ts';
 import { runCodeCostsBench } from './code-costs-bench.ts';
 import { runCodecBench } from './codec-bench.ts';
 import { runCompareBench } from './compare/compare-bench.ts';
+import { FOLDER_KEYS, PAGE_KEYS } from './compare/stored-objects.ts';
 import { listSystems } from './compare/systems.ts';
 import { runExpiryBench } from './expiry-bench.ts';
 import { DISK_BENCH } from './hardware/disk-bench.ts';
@@ -69,7 +70,7 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   compare: () => {
     build();
     const systems = SYSTEMS.filter(({ id }) => systemIds.includes(id));
-    return runCompareBench({ systems, rounds, seconds, shouldWrite: values.write });
+    return runCompareBench({ systems, rounds, seconds, coldObjects, shouldWrite: values.write });
   },
   aging: () => {
     if (values.baseline === undefined) build();
@@ -121,7 +122,9 @@ index and disks need root.
   --rounds 3        compare, coding, regression: number of rounds; medians are reported
   --systems LIST    compare: a subset of ${SYSTEM_IDS.join(',')}
   --seconds 2       compare: duration of each measurement
-  --write           compare: update the results and the chart in docs/reference/performance.*
+  --cold N          compare: fill each store with N objects, and drop the page cache before each row; needs root
+                    one round by default; with --write, runs of different --systems add up to one table
+  --write           compare: update the results in docs/reference/performance.* and README.md
                     aging: update the chart in docs/operations/sizing.md
                     disks, network: update docs/reference/hardware.*`;
 
@@ -142,13 +145,18 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
     drives: { type: 'string', default: '1,4' },
     short: { type: 'boolean', default: false },
     day: { type: 'string', default: '1.5' },
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string' },
     systems: { type: 'string', default: SYSTEM_IDS.join(',') },
     seconds: { type: 'string', default: '2' },
+    cold: { type: 'string' },
     write: { type: 'boolean', default: false },
   },
 });
-const [rounds, seconds, idleSeconds] = [Number(values.rounds), Number(values.seconds), Number(values.idle)];
+const coldObjects = values.cold === undefined ? undefined : Number(values.cold);
+if (coldObjects !== undefined && !(coldObjects >= FOLDER_KEYS && coldObjects % PAGE_KEYS === 0))
+  exitWithUsage(USAGE, `--cold must be a multiple of ${PAGE_KEYS}, and at least ${FOLDER_KEYS}`);
+const rounds = Number(values.rounds ?? (coldObjects === undefined ? 3 : 1));
+const [seconds, idleSeconds] = [Number(values.seconds), Number(values.idle)];
 if (!Number.isInteger(rounds) || rounds < 1) exitWithUsage(USAGE, '--rounds must be a positive integer');
 if (!Number.isFinite(seconds) || seconds <= 0) exitWithUsage(USAGE, '--seconds must be positive');
 const nodeCounts = values.nodes.split(',').map(Number);

@@ -2,12 +2,14 @@
 import {
   describeRun,
   formatValue,
+  ONE_DRIVE,
   summarize,
   type ResultRow,
   type Results,
   type Summary,
   type SystemDescription,
 } from './results.ts';
+import { formatFailures } from './tables.ts';
 
 export const MARGIN = 16;
 export const HEADER_HEIGHT = 62;
@@ -17,7 +19,10 @@ const PANEL_PADDING = 40;
 const LINE_HEIGHT = 17;
 const GROUP_GAP = 8;
 const LABEL_WIDTH = 96;
-const PLOT_WIDTH = 230;
+const PLOT_WIDTH = 150;
+/** The right edges of a panel's columns. */
+const CPU_TIME_X = 342;
+const CORES_X = 384;
 
 // The chart has its own background, so it stays readable if the page's theme differs from the system's.
 const STYLE = `
@@ -53,14 +58,26 @@ interface Line {
 export function renderChart(results: Results): string {
   const lines = layOutLines(results.systems);
   const panelHeight = PANEL_PADDING + (lines.at(-1)?.y ?? 0) + LINE_HEIGHT;
-  const height = HEADER_HEIGHT + Math.ceil(results.rows.length / COLUMNS) * panelHeight;
+  const notes = describeCpu(results).map(
+    (note, i) => `<text x="${MARGIN}" y="${HEADER_HEIGHT + i * LINE_HEIGHT}">${note}</text>`,
+  );
+  const top = HEADER_HEIGHT + notes.length * LINE_HEIGHT;
+  const height = top + Math.ceil(results.rows.length / COLUMNS) * panelHeight;
   const panels = results.rows.map((row, i) => {
     const x = MARGIN + (i % COLUMNS) * PANEL_WIDTH;
-    const y = HEADER_HEIGHT + Math.floor(i / COLUMNS) * panelHeight;
+    const y = top + Math.floor(i / COLUMNS) * panelHeight;
     return `<g transform="translate(${x} ${y})">\n${renderPanel(row, lines)}\n</g>`;
   });
   const title = 'Signed S3 requests on one machine. Bars are medians; whiskers span the rounds.';
-  return renderSvg({ title, subtitle: describeRun(results), height, elements: panels });
+  return renderSvg({ title, subtitle: describeRun(results), height, elements: [...notes, ...panels] });
+}
+
+function describeCpu({ rows }: Results): string[] {
+  const legend = "Beside each bar are the servers' CPU time per operation, and the cores that they used.";
+  const cores = rows.flatMap((row) => summarize(row, ONE_DRIVE.dht)?.cpu?.cores ?? []);
+  if (cores.length === 0) return [legend];
+  const used = `One drive's dht node used at most ${Math.max(...cores).toFixed(1)} cores`;
+  return [legend, `${used}, and gains little from a larger machine, whereas MinIO can use all of its cores.`];
 }
 
 /** Returns an SVG document with a header, and the width of two panels. `style` adds CSS rules. */
@@ -101,15 +118,26 @@ function renderPanel(row: ResultRow, lines: readonly Line[]): string {
       summary === null
         ? `<text class="muted" x="${LABEL_WIDTH}" y="4">not measured</text>`
         : renderBar(summary, scale, isBaseline ? 'baseline' : 'other');
-    return `<g transform="translate(0 ${30 + y})">${label}${bar}</g>`;
+    const cpu = summary?.cpu ? renderCpuColumns(formatValue(summary.cpu.ms), summary.cpu.cores.toFixed(1), 4) : '';
+    return `<g transform="translate(0 ${30 + y})">${label}${bar}${cpu}</g>`;
   });
-  const unit = `<tspan class="muted" dx="8">${escapeXml(row.unit)}</tspan>`;
-  return [`<text class="title" y="12">${escapeXml(row.label)}${unit}</text>`, ...bars].join('\n');
+  const { label, concurrency } = row;
+  const clients = concurrency === 1 ? 'client' : 'clients';
+  const unit =
+    concurrency === undefined ? 'MiB in all processes (lower is better)' : `ops/s, ${concurrency} ${clients}`;
+  const title = `<text class="title" y="12">${escapeXml(label)}<tspan class="muted" dx="8">${unit}</tspan></text>`;
+  return [title + (concurrency === undefined ? '' : renderCpuColumns('CPU ms', 'cores', 12)), ...bars].join('\n');
+}
+
+function renderCpuColumns(time: string, cores: string, y: number): string {
+  const renderCell = (text: string, x: number): string =>
+    `<text class="muted" text-anchor="end" x="${x}" y="${y}">${text}</text>`;
+  return renderCell(time, CPU_TIME_X) + renderCell(cores, CORES_X);
 }
 
 function renderBar({ median, min, max, failures }: Summary, scale: number, className: string): string {
   const toX = (value: number, gap = 0): string => (LABEL_WIDTH + value * scale + gap).toFixed(1);
-  const text = formatValue(median) + (failures > 0 ? `, ${failures} failed` : '');
+  const text = formatValue(median) + formatFailures(failures);
   return [
     `<rect class="${className}" x="${LABEL_WIDTH}" y="-7" width="${(median * scale).toFixed(1)}" height="14"/>`,
     min === max ? '' : `<path class="whisker" d="M${toX(min)} -4v8m0 -4H${toX(max)}m0 -4v8"/>`,

@@ -5,17 +5,22 @@ import os from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readPeakRssMiB } from '../../support/process-memory.ts';
 import { readCpuSeconds } from '../../support/process-time.ts';
-import { renderDocuments } from './documents.ts';
+import { dropPageCache } from '../page-cache.ts';
+import { readPublishedResults, renderDocuments } from './documents.ts';
 import { runClosedLoop } from './load.ts';
-import { formatValue, type ResultRow, type Results, type Sample } from './results.ts';
+import { formatValue, mergeResults, type ResultRow, type Results, type Sample } from './results.ts';
 import { S3Client } from './s3-client.ts';
 import { Sandbox } from './sandbox.ts';
+import { FOLDER_KEYS, StoredObjects } from './stored-objects.ts';
 import type { System } from './systems.ts';
-import { renderCpuTables, renderSystems, renderTables } from './tables.ts';
+import { renderClientShares, renderSystems, renderTables } from './tables.ts';
 import { createWorkloads, type Session, type Workload } from './workloads.ts';
 
 /** Three replicas of the most that the workloads can write, plus overhead. */
 const REQUIRED_FREE_GIB = 20;
+/** MinIO stores an object as a directory and a file on each of four drives, in blocks of 4 KiB. */
+const INODES_PER_OBJECT = 8;
+const BYTES_PER_OBJECT = INODES_PER_OBJECT * 4096;
 const TMPFS_MAGIC = 0x01021994;
 const READY_TIMEOUT_MS = 60_000;
 
@@ -24,25 +29,24 @@ export interface CompareOptions {
   readonly rounds: number;
   /** Duration of each measurement. */
   readonly seconds: number;
+  /** Fills each store with this many objects, and drops the page cache before each measurement. */
+  readonly coldObjects: number | undefined;
   /** Whether to update the results in the documentation. */
   readonly shouldWrite: boolean;
 }
 
 /** Prints progress to stderr and the results to stdout. */
 export async function runCompareBench(options: CompareOptions): Promise<void> {
-  const { rounds, seconds, shouldWrite } = options;
-  checkMachine();
+  const { rounds, seconds, coldObjects, shouldWrite } = options;
+  checkMachine(coldObjects);
+  // Without the permission, fail before the fill.
+  if (coldObjects !== undefined) dropPageCache();
   const systems = options.systems.map((system) => ({ ...system, version: system.readVersion() }));
   console.error(renderSystems(systems));
-  const workloads = createWorkloads();
+  const workloads = createWorkloads(coldObjects);
   const rows: ResultRow[] = [
-    ...workloads.map(({ label, concurrency, readKeys }) => ({
-      label,
-      unit: `ops/s at concurrency ${concurrency}`,
-      readKeys,
-      samples: {},
-    })),
-    { label: 'Peak memory', unit: 'MiB in all processes (lower is better)', samples: {} },
+    ...workloads.map(({ label, concurrency, distinctReads }) => ({ label, concurrency, distinctReads, samples: {} })),
+    { label: 'Peak memory', samples: {} },
   ];
   const installed = systems.filter(({ version }) => version !== null);
   for (let round = 0; round < rounds; round++) {
@@ -50,7 +54,7 @@ export async function runCompareBench(options: CompareOptions): Promise<void> {
     const first = round % installed.length;
     for (const system of [...installed.slice(first), ...installed.slice(0, first)]) {
       console.error(`Round ${round + 1} of ${rounds}: ${system.name}`);
-      const samples = await measureSystem(system, workloads, seconds);
+      const samples = await measureSystem(system, workloads, options);
       for (const [i, row] of rows.entries()) (row.samples[system.name] ??= []).push(samples[i] as Sample);
     }
   }
@@ -59,6 +63,7 @@ export async function runCompareBench(options: CompareOptions): Promise<void> {
     machine: describeMachine(),
     rounds,
     seconds,
+    coldObjects,
     systems: systems.map(({ name, version, configuration, comparedWith }) => ({
       name,
       version,
@@ -67,16 +72,29 @@ export async function runCompareBench(options: CompareOptions): Promise<void> {
     })),
     rows,
   };
-  console.log(`${renderTables(results)}\n\n${renderCpuTables(results)}`);
-  if (shouldWrite) for (const [file, text] of Object.entries(renderDocuments(results))) writeFileSync(file, text);
+  console.log(`${renderTables(results)}\n\n${renderClientShares(results)}`);
+  if (shouldWrite) publish(results);
 }
 
-export function checkMachine(): void {
+/** A large fill takes long, so cold runs add up system by system. */
+function publish(results: Results): void {
+  const { warm, cold } = readPublishedResults();
+  const next =
+    results.coldObjects === undefined ? { warm: results, cold } : { warm, cold: mergeResults(cold, results) };
+  for (const [file, text] of Object.entries(renderDocuments(next))) writeFileSync(file, text);
+}
+
+/** @param objectCount - Small objects that need room in addition to the workloads. */
+export function checkMachine(objectCount = 0): void {
   if (process.platform !== 'linux') throw new Error('The comparison needs Linux: it reads CPU and memory from /proc');
-  const { type, bavail, bsize } = statfsSync(os.tmpdir());
+  const { type, bavail, bsize, files, ffree } = statfsSync(os.tmpdir());
   if (type === TMPFS_MAGIC) throw new Error(`${os.tmpdir()} is a tmpfs, where fsync does nothing; set TMPDIR`);
-  if (bavail * bsize < REQUIRED_FREE_GIB * 2 ** 30)
-    throw new Error(`${os.tmpdir()} needs ${REQUIRED_FREE_GIB} GiB of free space; set TMPDIR`);
+  const requiredGiB = REQUIRED_FREE_GIB + Math.ceil((objectCount * BYTES_PER_OBJECT) / 2 ** 30);
+  if (bavail * bsize < requiredGiB * 2 ** 30)
+    throw new Error(`${os.tmpdir()} needs ${requiredGiB} GiB of free space; set TMPDIR`);
+  // A file system without a fixed number of inodes reports none.
+  if (files > 0 && ffree < objectCount * INODES_PER_OBJECT)
+    throw new Error(`${os.tmpdir()} needs ${objectCount * INODES_PER_OBJECT} free inodes; set TMPDIR`);
 }
 
 export function describeMachine(): string {
@@ -84,8 +102,12 @@ export function describeMachine(): string {
   return `${os.availableParallelism()} cores (${model}) and ${Math.round(os.totalmem() / 2 ** 30)} GiB of memory`;
 }
 
-/** Starts the system with no data. Returns one sample per workload, followed by the peak memory. */
-async function measureSystem(system: System, workloads: readonly Workload[], seconds: number): Promise<Sample[]> {
+/** Starts and fills a new store. Returns one sample per workload, followed by the peak memory. */
+async function measureSystem(
+  system: System,
+  workloads: readonly Workload[],
+  options: CompareOptions,
+): Promise<Sample[]> {
   const sandbox = new Sandbox();
   // Garage accepts only this format.
   const key = { id: `GK${randomBytes(12).toString('hex')}`, secret: randomBytes(32).toString('hex') };
@@ -94,10 +116,14 @@ async function measureSystem(system: System, workloads: readonly Workload[], sec
     const endpoints = await system.start(sandbox, key);
     client = new S3Client(endpoints, key);
     await waitUntilWritable(client, endpoints.length, sandbox);
-    const session: Session = { client, written: new Map() };
+    const stored = new StoredObjects(client, options.coldObjects ?? FOLDER_KEYS);
+    await stored.fill((line) => {
+      console.error(`  ${line}`);
+    });
+    const session: Session = { client, stored, written: new Map() };
     const samples: Sample[] = [];
     for (const workload of workloads) {
-      samples.push(await measureWorkload(workload, session, sandbox.pids, seconds));
+      samples.push(await measureWorkload(workload, session, sandbox.pids, options));
       sandbox.assertRunning();
     }
     return [...samples, { value: Math.round(await sumOver(sandbox.pids, readPeakRssMiB)) }];
@@ -132,13 +158,14 @@ async function measureWorkload(
   workload: Workload,
   session: Session,
   pids: readonly number[],
-  seconds: number,
+  { seconds, coldObjects }: CompareOptions,
 ): Promise<Sample> {
-  const { label, concurrency, warmUp, maxOperations } = workload;
+  const { label, concurrency, warmUp, warmUpConcurrency = concurrency, maxOperations } = workload;
   let n = 0;
   const operate = (): Promise<unknown> => workload.operate(session, n++);
   const warmUpLimits = { seconds: warmUp.timeFactor * seconds, minOperations: warmUp.min, maxOperations: warmUp.max };
-  const warm = await runClosedLoop(operate, { concurrency, ...warmUpLimits });
+  const warm = await runClosedLoop(operate, { concurrency: warmUpConcurrency, ...warmUpLimits });
+  if (coldObjects !== undefined) dropPageCache();
   const readCpu = (): Promise<[number, number]> =>
     Promise.all([readCpuSeconds(process.pid), sumOver(pids, readCpuSeconds)]);
   const before = await readCpu();

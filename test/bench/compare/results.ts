@@ -1,12 +1,17 @@
 /** The saved form of a comparison, and its statistics. */
 import { median } from '../median.ts';
 
+/** The names of the systems whose CPU use the README and the chart describe. */
+export const ONE_DRIVE = { dht: 'dht, 1 node', minio: 'MinIO, 1 node' } as const;
+
 export interface Results {
   /** YYYY-MM-DD. */
   readonly date: string;
   readonly machine: string;
   readonly rounds: number;
   readonly seconds: number;
+  /** The number of objects in each store, if the page cache was dropped before each row. */
+  readonly coldObjects?: number | undefined;
   readonly systems: readonly SystemDescription[];
   readonly rows: readonly ResultRow[];
 }
@@ -16,15 +21,16 @@ export interface SystemDescription {
   /** Null if the system was not measured. */
   readonly version: string | null;
   readonly configuration: string;
-  /** Makes this system a baseline, whose table has its ratios to the named systems. */
+  /** Makes this system a baseline, whose results include its ratios to the named systems. */
   readonly comparedWith?: readonly string[] | undefined;
 }
 
 export interface ResultRow {
   readonly label: string;
-  readonly unit: string;
-  /** The number of objects that the row's GETs cycle through. */
-  readonly readKeys?: number | undefined;
+  /** Absent in the row of memory, whose values are MiB instead of operations per second. */
+  readonly concurrency?: number;
+  /** The number of objects or listing pages that the row cycles through. */
+  readonly distinctReads?: number | undefined;
   /** One sample per round, by system name. */
   readonly samples: Record<string, Sample[]>;
 }
@@ -35,7 +41,7 @@ export interface Sample {
   readonly failures?: number;
   /** The client's fraction of the CPU time of client and servers. */
   readonly clientCpuShare?: number;
-  /** Per successful operation, in all processes of the system. */
+  /** Per successful operation, in all processes of the system. It excludes the kernel's own threads. */
   readonly serverCpuMs?: number;
 }
 
@@ -45,6 +51,8 @@ export interface Summary {
   readonly max: number;
   readonly failures: number;
   readonly clientCpuShare: number | null;
+  /** The servers' CPU time per operation, and per second. */
+  readonly cpu: { readonly ms: number; readonly cores: number } | null;
 }
 
 /** Returns null if the system was not measured. */
@@ -53,13 +61,29 @@ export function summarize(row: ResultRow, system: string): Summary | null {
   if (samples.length === 0) return null;
   const values = samples.map(({ value }) => value);
   const shares = samples.flatMap(({ clientCpuShare }) => clientCpuShare ?? []);
+  const times = samples.flatMap(({ serverCpuMs }) => serverCpuMs ?? []);
+  const cores = samples.flatMap(({ value, serverCpuMs }) =>
+    serverCpuMs === undefined ? [] : (value * serverCpuMs) / 1000,
+  );
   return {
     median: median(values),
     min: Math.min(...values),
     max: Math.max(...values),
     failures: samples.reduce((sum, { failures = 0 }) => sum + failures, 0),
     clientCpuShare: shares.length === 0 ? null : median(shares),
+    cpu: times.length === 0 ? null : { ms: median(times), cores: median(cores) },
   };
+}
+
+/** Adds the systems of an earlier run that `results` lacks, if both runs had the same conditions and rows. */
+export function mergeResults(earlier: Results | null, results: Results): Results {
+  const describeConditions = ({ machine, rounds, seconds, coldObjects, rows }: Results): string =>
+    JSON.stringify([machine, rounds, seconds, coldObjects, rows.map(({ label, concurrency }) => [label, concurrency])]);
+  if (earlier === null || describeConditions(earlier) !== describeConditions(results)) return results;
+  const measured = results.systems.filter(({ version }) => version !== null);
+  const systems = new Map([...earlier.systems, ...measured].map((system) => [system.name, system]));
+  const rows = results.rows.map((row, i) => ({ ...row, samples: { ...earlier.rows[i]?.samples, ...row.samples } }));
+  return { ...results, systems: [...systems.values()], rows };
 }
 
 export function formatValue(value: number): string {

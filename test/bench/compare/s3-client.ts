@@ -10,7 +10,7 @@ const TIMEOUT_MS = 60_000;
 export class WrongBodyError extends Error {}
 
 export interface S3Request {
-  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';
+  readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
   /** Defaults to `BUCKET`. */
   readonly bucket?: string;
   /** The empty key addresses the bucket. */
@@ -28,6 +28,8 @@ export interface S3Response {
   readonly etag: string;
   /** "null" if the response names no version. */
   readonly versionId: string;
+  /** NaN if the response has none. */
+  readonly contentLength: number;
   readonly text: string;
 }
 
@@ -58,6 +60,7 @@ export class S3Client {
       let status = 0;
       let etag = '';
       let versionId = '';
+      let contentLength = NaN;
       let text = '';
       let offset = 0;
       let isEqual = true;
@@ -68,6 +71,7 @@ export class S3Client {
           status = statusCode;
           etag = String(headers['etag']);
           versionId = String(headers['x-amz-version-id'] ?? 'null');
+          contentLength = Number(headers['content-length']);
         },
         onResponseData: (_, chunk) => {
           if (expected === undefined || status > 299) text += chunk.toString();
@@ -75,10 +79,10 @@ export class S3Client {
           offset += chunk.length;
         },
         onResponseEnd: () => {
-          // CompleteMultipartUpload can report an error with status 200.
+          // CompleteMultipartUpload and DeleteObjects can report an error with status 200.
           if (status > 299 || text.includes('<Error>')) reject(new Error(`Status ${status}: ${text.slice(0, 300)}`));
           else if (expected === undefined || (isEqual && offset === expected.length))
-            resolve({ etag, versionId, text });
+            resolve({ etag, versionId, contentLength, text });
           else reject(new WrongBodyError(`GET ${request.key} returned the wrong content`));
         },
         onResponseError: (_, error) => {

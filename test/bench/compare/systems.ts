@@ -7,7 +7,7 @@ import path from 'node:path';
 import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
 import { RealCluster, reservePortRange, reservePorts, waitUntil } from '../../support/real-cluster.ts';
 import type { SigningKey } from '../../support/sign-request.ts';
-import type { SystemDescription } from './results.ts';
+import { ONE_DRIVE, type SystemDescription } from './results.ts';
 import { BUCKET } from './s3-client.ts';
 import type { Sandbox } from './sandbox.ts';
 
@@ -50,15 +50,15 @@ export function listSystems(): System[] {
   return [
     {
       id: 'dht-single',
-      name: 'dht, 1 node',
-      comparedWith: ['MinIO, 1 node'],
+      name: ONE_DRIVE.dht,
+      comparedWith: [ONE_DRIVE.minio],
       configuration: '`dht server DIR`; fsync',
       readVersion: readDhtVersion,
       start: startHost('dht', ['drive']),
     },
     {
       id: 'minio-single',
-      name: 'MinIO, 1 node',
+      name: ONE_DRIVE.minio,
       configuration: '`minio server DIR`; fsync',
       readVersion: readMinioVersion,
       start: startHost('minio', ['drive']),

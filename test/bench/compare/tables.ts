@@ -1,46 +1,47 @@
 /** Renders results as Markdown that is also readable in a terminal. */
-import { median } from '../median.ts';
-import { describeRun, formatValue, summarize, type ResultRow, type Results } from './results.ts';
+import { describeRun, formatValue, summarize, type ResultRow, type Results, type Summary } from './results.ts';
+
+interface Column {
+  readonly title: string;
+  /** Returns null if the row has no value in this column. */
+  readonly format: (row: ResultRow) => string | null;
+}
 
 export function renderTables(results: Results): string {
-  const { systems, rows } = results;
-  const names = systems.map(({ name }) => name);
-  const comparisons = systems.flatMap(({ name, comparedWith }) =>
-    comparedWith === undefined ? [] : [[name, ...names.filter((other) => comparedWith.includes(other))]],
+  const reads = results.rows.flatMap(({ label, distinctReads }) =>
+    distinctReads === undefined ? [] : `${distinctReads} for ${label}`,
   );
-  const uncompared = names.filter((name) => !comparisons.flat().includes(name)).map((name) => [name]);
-  const reads = rows.flatMap(({ label, readKeys }) => (readKeys === undefined ? [] : [`${readKeys} for ${label}`]));
+  const clients = { title: 'Clients', format: ({ concurrency }: ResultRow) => concurrency?.toString() ?? null };
   return [
     `${describeRun(results)}.`,
-    'Each cell is the median (minimum to maximum), then the ratio of the first column to that system.',
-    ...[...comparisons, ...uncompared].map((columns) => renderComparison(rows, columns)),
-    renderSystems(systems),
-    `Objects read: ${reads.join(', ')}.`,
+    renderRatios(results),
+    "Each cell has the median operations per second (or MiB) and the largest deviation. Below are the servers' CPU " +
+      'time per operation in ms / the cores that they used.',
+    renderColumns(results, [clients, ...listSystemColumns(results, formatSummary)]),
+    renderSystems(results.systems),
+    `Distinct reads: ${reads.join(', ')}.`,
   ].join('\n\n');
 }
 
-/** Renders the CPU time of each system's processes, which excludes the kernel's own threads. */
-export function renderCpuTables({ systems, rows }: Results): string {
-  const names = systems.map(({ name }) => name);
-  const renderSection = (title: string, format: (row: ResultRow, system: string) => string): string[] => {
-    const filled = rows
-      .map((row) => [row.label, ...names.map((name) => format(row, name))])
-      .filter(([, ...cells]) => cells.some((cell) => cell !== '-'));
-    return filled.length === 0 ? [] : [title, renderTable(['', ...names], filled)];
-  };
-  return [
-    ...renderSection("The servers' CPU time per request, in ms:", formatCpuTime),
-    ...renderSection("The client's share of the CPU time of client and servers:", formatShare),
-  ].join('\n\n');
+export function renderClientShares(results: Results): string {
+  const format = ({ clientCpuShare: share }: Summary): string | null => (share === null ? null : formatPercent(share));
+  const table = renderColumns(results, listSystemColumns(results, format));
+  return `The client's share of the CPU time of client and servers:\n\n${table}`;
 }
 
-function renderComparison(rows: readonly ResultRow[], names: readonly string[]): string {
-  const [baseline = ''] = names;
-  const cells = rows.map((row) => [
-    `${row.label}, ${row.unit}`,
-    ...names.map((name) => formatCell(row, name, baseline)),
-  ]);
-  return renderTable(['', ...names], cells);
+/** Has a column for each pair of a baseline and a measured system that it is compared with. */
+export function renderRatios(results: Results): string {
+  const measured = results.systems.filter(({ version }) => version !== null);
+  const columns = measured.flatMap(({ name, comparedWith = [] }) =>
+    measured
+      .filter((other) => comparedWith.includes(other.name))
+      .map((other) => ({
+        title: `${name} / ${other.name}`,
+        format: (row: ResultRow) => formatRatio(summarize(row, name), summarize(row, other.name)),
+      })),
+  );
+  if (columns.length === 0) return 'No pair of systems was measured.';
+  return `Ratios, where more is better except for memory:\n\n${renderColumns(results, columns)}`;
 }
 
 export function renderSystems(systems: Results['systems']): string {
@@ -50,23 +51,42 @@ export function renderSystems(systems: Results['systems']): string {
   return renderTable(['System', 'Version', 'Configuration'], rows);
 }
 
-function formatCell(row: ResultRow, system: string, baseline: string): string {
-  const summary = summarize(row, system);
-  if (summary === null) return 'not measured';
-  const cell = [`${formatValue(summary.median)} (${formatValue(summary.min)} to ${formatValue(summary.max)})`];
-  if (system !== baseline) cell.push(`${formatValue((summarize(row, baseline)?.median ?? NaN) / summary.median)}×`);
-  if (summary.failures > 0) cell.push(`${summary.failures} failed`);
-  return cell.join(', ');
+function listSystemColumns({ systems }: Results, format: (summary: Summary) => string | null): Column[] {
+  return systems.map(({ name }) => ({
+    title: name,
+    format: (row) => {
+      const summary = summarize(row, name);
+      return summary === null ? null : format(summary);
+    },
+  }));
 }
 
-function formatCpuTime(row: ResultRow, system: string): string {
-  const times = (row.samples[system] ?? []).flatMap(({ serverCpuMs }) => serverCpuMs ?? []);
-  return times.length === 0 ? '-' : formatValue(median(times));
+/** Omits the rows that have no values. */
+function renderColumns({ rows }: Results, columns: readonly Column[]): string {
+  const cells = rows.flatMap((row) => {
+    const values = columns.map(({ format }) => format(row));
+    return values.every((value) => value === null) ? [] : [[row.label, ...values.map((value) => value ?? '-')]];
+  });
+  return renderTable(['', ...columns.map(({ title }) => title)], cells);
 }
 
-function formatShare(row: ResultRow, system: string): string {
-  const share = summarize(row, system)?.clientCpuShare ?? null;
-  return share === null ? '-' : `${Math.round(100 * share)}%`;
+function formatRatio(baseline: Summary | null, other: Summary | null): string | null {
+  if (baseline === null || other === null) return null;
+  return formatValue(baseline.median / other.median) + formatFailures(baseline.failures + other.failures);
+}
+
+function formatSummary({ median, min, max, failures, cpu }: Summary): string {
+  const deviation = min === max ? '' : `±${formatPercent(Math.max(median - min, max - median) / median)}`;
+  const cpuLine = cpu === null ? '' : `<br>${formatValue(cpu.ms)}/${cpu.cores.toFixed(1)}`;
+  return formatValue(median) + deviation + formatFailures(failures) + cpuLine;
+}
+
+function formatPercent(fraction: number): string {
+  return `${Math.round(100 * fraction)}%`;
+}
+
+export function formatFailures(count: number): string {
+  return count === 0 ? '' : `, ${count} failed`;
 }
 
 export function renderTable(header: readonly string[], rows: readonly (readonly string[])[]): string {

@@ -1,9 +1,10 @@
-/** The rows of the comparison. Every write creates a new key, and reads use the keys of the preceding writes. */
+/** The rows of the comparison. Every write creates a new key, and reads use the keys of earlier writes. */
 import { hash, randomBytes } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import pMap from 'p-map';
 import { MAX_BODY_HANDLES } from '../../../src/platform/runtime/network/connection-limits.ts';
 import type { S3Client } from './s3-client.ts';
+import { DELETE_KEYS, FOLDER_KEYS, PAGE_KEYS, scatter, STORED_BYTES, type StoredObjects } from './stored-objects.ts';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -19,24 +20,28 @@ const MAX_WRITES = 50_000;
  * round-robin requests would send each node the same third of the objects.
  */
 const UNCACHED_KEYS = 1.25 * MAX_BODY_HANDLES;
+const SMALL_GET_WARM_UP = { min: 200, max: 20_000, timeFactor: 1.5 };
 
 export interface Workload {
   readonly label: string;
   readonly concurrency: number;
   /** The warm-up ends after `max` operations, or after `min` operations and `timeFactor` times the measuring time. */
   readonly warmUp: { readonly min: number; readonly max: number; readonly timeFactor: number };
+  /** Defaults to `concurrency`. */
+  readonly warmUpConcurrency?: number;
   readonly maxOperations: number;
-  /** The number of objects that a GET row cycles through. */
-  readonly readKeys?: number;
+  /** The number of objects or listing pages that the row cycles through. */
+  readonly distinctReads?: number;
   /** @param n - Counts from 0 through the warm-up and the measurement. */
   readonly operate: (session: Session, n: number) => Promise<unknown>;
-  /** Runs after the measurement, for writes that no other row reads. */
+  /** Runs after the measurement, for changes that no other row reads. */
   readonly verify?: (session: Session) => Promise<unknown>;
 }
 
 /** The state of one system in one round. */
 export interface Session {
   readonly client: S3Client;
+  readonly stored: StoredObjects;
   /** The numbers of the successfully written objects. */
   readonly written: Map<ObjectSet, number[]>;
 }
@@ -88,10 +93,23 @@ class ObjectSet {
   }
 }
 
-/** Generates all bodies and checksums, which takes a few seconds. */
-export function createWorkloads(): Workload[] {
-  const [small, medium, large, huge, multipart] = [
+/**
+ * Generates all bodies and checksums, which takes a few seconds.
+ *
+ * @param coldObjects - The number of stored objects, if the page cache is dropped before each measurement. Small GETs
+ *   then read those, and a measurement ends before it would read an object or a page again.
+ */
+export function createWorkloads(coldObjects?: number): Workload[] {
+  const storedCount = coldObjects ?? FOLDER_KEYS;
+  const [small, single, medium, large, huge, multipart] = [
     new ObjectSet({ label: '4 KiB', bytes: 4 * KIB, concurrency: 64, readKeys: 200, warmUpWrites: 12_000 }),
+    new ObjectSet({
+      label: '64 KiB',
+      bytes: 64 * KIB,
+      concurrency: 1,
+      readKeys: UNCACHED_KEYS,
+      warmUpWrites: UNCACHED_KEYS,
+    }),
     new ObjectSet({
       label: '256 KiB',
       bytes: 256 * KIB,
@@ -103,10 +121,13 @@ export function createWorkloads(): Workload[] {
     new ObjectSet({ label: '64 MiB', bytes: 64 * MIB, concurrency: 4, readKeys: 4, warmUpWrites: 4 }),
     new ObjectSet({ label: 'Multipart 64 MiB', bytes: 64 * MIB, concurrency: 1, readKeys: 1, warmUpWrites: 2 }),
   ];
-  return [
+  const workloads = [
     // The first rows also warm up the request path that all rows share, so they get more time.
-    createPut(small, { isSigned: true, timeFactor: 3 }),
-    createGet(small, { min: 200, max: 20_000, timeFactor: 1.5 }),
+    createPut(small, { isSigned: true, timeFactor: 2 }),
+    coldObjects === undefined ? createGet(small, SMALL_GET_WARM_UP) : createStoredGet(storedCount),
+    // One client would take up to half a minute to write the objects that the next row reads.
+    { ...createPut(single, { isSigned: true, timeFactor: 0 }), warmUpConcurrency: 16 },
+    createGet(single, { min: 200, max: 2000, timeFactor: 0.5 }),
     createPut(medium, { isSigned: true, timeFactor: 1 }),
     createGet(medium, { min: 200, max: 2000, timeFactor: 0.75 }),
     createPut(large, { isSigned: false, timeFactor: 0.5 }),
@@ -115,7 +136,61 @@ export function createWorkloads(): Workload[] {
     createGet(huge, { min: 4, max: 4, timeFactor: 0 }),
     createMultipartUpload(multipart),
     createRangeGet(huge),
+    createHead(storedCount),
+    createListing(storedCount),
+    // This comes last, because servers free the space in the background.
+    createDeleteObjects(storedCount),
   ];
+  if (coldObjects === undefined) return workloads;
+  return workloads.map((workload) => ({
+    ...workload,
+    maxOperations: workload.distinctReads ?? workload.maxOperations,
+  }));
+}
+
+function createStoredGet(storedCount: number): Workload {
+  return {
+    label: `GET ${STORED_BYTES / KIB} KiB`,
+    concurrency: 64,
+    warmUp: SMALL_GET_WARM_UP,
+    maxOperations: Infinity,
+    distinctReads: storedCount - 1,
+    operate: ({ stored }, n) => stored.get(n),
+  };
+}
+
+function createHead(storedCount: number): Workload {
+  return {
+    label: 'HEAD',
+    concurrency: 64,
+    warmUp: { min: 200, max: 5000, timeFactor: 0.5 },
+    maxOperations: Infinity,
+    distinctReads: storedCount - 1,
+    operate: ({ stored }, n) => stored.head(n),
+  };
+}
+
+function createListing(storedCount: number): Workload {
+  return {
+    label: `List ${PAGE_KEYS.toLocaleString('en-US')} keys`,
+    concurrency: 4,
+    warmUp: { min: 12, max: 100, timeFactor: 0.5 },
+    maxOperations: Infinity,
+    distinctReads: storedCount / PAGE_KEYS,
+    operate: ({ stored }) => stored.listPage(),
+  };
+}
+
+function createDeleteObjects(storedCount: number): Workload {
+  const warmUpBatches = 6;
+  return {
+    label: `Delete ${DELETE_KEYS} keys`,
+    concurrency: 4,
+    warmUp: { min: warmUpBatches, max: warmUpBatches, timeFactor: 0 },
+    maxOperations: storedCount / DELETE_KEYS - warmUpBatches,
+    operate: ({ stored }, n) => stored.deleteBatch(n),
+    verify: ({ stored }) => stored.verifyDeletions(),
+  };
 }
 
 function describeWrites(objects: ObjectSet, timeFactor: number): Omit<Workload, 'label' | 'operate'> {
@@ -140,7 +215,7 @@ function createPut(objects: ObjectSet, options: { readonly isSigned: boolean; re
 function createGet(objects: ObjectSet, warmUp: Workload['warmUp']): Workload {
   const { label, concurrency, readKeys } = objects.options;
   const operate = (session: Session, n: number): Promise<unknown> => getObject(session, objects, n);
-  return { label: `GET ${label}`, concurrency, warmUp, maxOperations: Infinity, readKeys, operate };
+  return { label: `GET ${label}`, concurrency, warmUp, maxOperations: Infinity, distinctReads: readKeys, operate };
 }
 
 function getObject(session: Session, objects: ObjectSet, n: number): Promise<unknown> {
@@ -157,8 +232,7 @@ function createRangeGet(objects: ObjectSet): Workload {
     maxOperations: Infinity,
     operate: (session, n) => {
       const number = objects.pickWritten(session, n);
-      // A prime step scatters the offsets, in the same order for every system.
-      const start = (n * 7919 * rangeBytes) % objects.options.bytes;
+      const start = rangeBytes * scatter(n, objects.options.bytes / rangeBytes);
       return session.client.send({
         method: 'GET',
         key: objects.getKey(number),

@@ -1,15 +1,22 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from '@jest/globals';
 import { renderChart } from '../../bench/compare/chart.ts';
-import { renderDocuments, RESULTS_PATH } from '../../bench/compare/documents.ts';
-import { formatValue, summarize, type ResultRow, type Results } from '../../bench/compare/results.ts';
-import { renderCpuTables, renderTables } from '../../bench/compare/tables.ts';
+import { readPublishedResults, renderDocuments } from '../../bench/compare/documents.ts';
+import {
+  formatValue,
+  mergeResults,
+  ONE_DRIVE,
+  summarize,
+  type ResultRow,
+  type Results,
+} from '../../bench/compare/results.ts';
+import { renderClientShares, renderRatios, renderTables } from '../../bench/compare/tables.ts';
 import { median } from '../../bench/median.ts';
 
 const ROW: ResultRow = {
   label: 'PUT',
-  unit: 'ops/s',
-  readKeys: 640,
+  concurrency: 8,
+  distinctReads: 640,
   samples: {
     dht: [
       { value: 100, failures: 1, clientCpuShare: 0.3, serverCpuMs: 4 },
@@ -32,12 +39,31 @@ const RESULTS: Results = {
   rows: [ROW],
 };
 
+/** Describes a run in which each system has one sample, which took 4 ms of CPU time per operation. */
+function createRun(systems: readonly (readonly [name: string, value: number, comparedWith?: string[]])[]): Results {
+  const samples = Object.fromEntries(systems.map(([name, value]) => [name, [{ value, serverCpuMs: 4 }]]));
+  return {
+    ...RESULTS,
+    systems: systems.map(([name, , comparedWith]) => ({ name, comparedWith, version: '1.0', configuration: '' })),
+    rows: [{ ...ROW, label: 'PUT 4 KiB', samples }],
+  };
+}
+
+const splitLines = (text: string): string[] => text.replace(/ +/g, ' ').split('\n');
+
 test('the median of an even count is the mean of the middle values', () => {
   expect([median([9, 100, 20]), median([100, 9, 20, 30]), median([7]), median([])]).toEqual([20, 25, 7, NaN]);
 });
 
-test('a summary has the median, the range and all failures', () => {
-  expect(summarize(ROW, 'dht')).toEqual({ median: 50, min: 20, max: 100, failures: 3, clientCpuShare: 0.2 });
+test('a summary has the median, the range, all failures and the CPU use', () => {
+  expect(summarize(ROW, 'dht')).toEqual({
+    median: 50,
+    min: 20,
+    max: 100,
+    failures: 3,
+    clientCpuShare: 0.2,
+    cpu: { ms: 3, cores: 0.22 },
+  });
   expect(summarize(ROW, 'Missing')).toBeNull();
 });
 
@@ -45,31 +71,27 @@ test('values keep about three digits', () => {
   expect([0.567, 9.999, 18.64, 99.99, 7389.4].map(formatValue)).toEqual(['0.57', '10.0', '18.6', '100', '7,389']);
 });
 
-test('the tables show spread, ratio, failures, configuration and missing systems', () => {
-  const lines = `${renderTables(RESULTS)}\n${renderCpuTables(RESULTS)}`.replace(/ +/g, ' ').split('\n');
-  expect(lines).toContain('| PUT, ops/s | 50.0 (20.0 to 100), 3 failed | 200 (190 to 230), 0.25× | not measured |');
+test('the tables show spread, ratio, CPU use, failures, configuration and missing systems', () => {
+  const lines = splitLines(`${renderTables(RESULTS)}\n${renderClientShares(RESULTS)}`);
+  expect(lines).toContain('| PUT | 0.25, 3 failed |');
+  expect(lines).toContain('| PUT | 8 | 50.0±100%, 3 failed<br>3.00/0.2 | 200±15% | - |');
   expect(lines).toContain('| Faster | 2.0 | no fsync |');
   expect(lines).toContain('| Missing | - | not measured: not on the PATH |');
-  expect(lines).toContain('| PUT | 3.00 | - | - |');
   expect(lines).toContain('| PUT | 20% | - | - |');
-  expect(lines).toContain('Objects read: 640 for PUT.');
+  expect(lines).toContain('Distinct reads: 640 for PUT.');
 });
 
-test('each baseline has its own table and highlighted bars, and no system of a partial run is left out', () => {
-  const systems = [
-    { name: 'Single', comparedWith: ['Rival', 'Not selected'] },
-    { name: 'Rival' },
-    { name: 'Coded', comparedWith: ['Rival'] },
-    { name: 'Alone' },
-  ].map((system) => ({ ...system, version: '1.0', configuration: '' }));
-  const samples = Object.fromEntries(systems.map(({ name }, i) => [name, [{ value: 100 * (i + 1) }]]));
-  const results = { ...RESULTS, systems, rows: [{ ...ROW, samples }] };
-  const lines = renderTables(results).replace(/ +/g, ' ').split('\n');
-  expect(lines.filter((line) => line.startsWith('| PUT, ops/s'))).toEqual([
-    '| PUT, ops/s | 100 (100 to 100) | 200 (200 to 200), 0.50× |',
-    '| PUT, ops/s | 300 (300 to 300) | 200 (200 to 200), 1.50× |',
-    '| PUT, ops/s | 400 (400 to 400) |',
+test('each baseline has its ratios and highlighted bars, and no system of a partial run is left out', () => {
+  const results = createRun([
+    ['Single', 100, ['Rival', 'Not selected']],
+    ['Rival', 200],
+    ['Coded', 300, ['Rival']],
+    ['Alone', 400],
   ]);
+  const lines = splitLines(renderTables(results));
+  expect(lines).toContain('| | Single / Rival | Coded / Rival |');
+  expect(lines).toContain('| PUT 4 KiB | 0.50 | 1.50 |');
+  expect(lines).toContain('| PUT 4 KiB | 8 | 100<br>4.00/0.4 | 200<br>4.00/0.8 | 300<br>4.00/1.2 | 400<br>4.00/1.6 |');
   const classes = [...renderChart(results).matchAll(/<rect class="(\w+)" x=/g)].map(([, name]) => name);
   expect(classes).toEqual(['baseline', 'other', 'baseline', 'other']);
 });
@@ -78,12 +100,12 @@ test('bars and whiskers share a scale that starts at zero', () => {
   const svg = renderChart(RESULTS);
   const findNumbers = (pattern: RegExp): number[][] => [...svg.matchAll(pattern)].map((m) => m.slice(1).map(Number));
   expect(findNumbers(/<rect class="\w+" x="(\d+)" y="-7" width="([\d.]+)"/g)).toEqual([
-    [96, 50],
-    [96, 200],
+    [96, 32.6],
+    [96, 130.4],
   ]);
   expect(findNumbers(/d="M([\d.]+) [^H]+H([\d.]+)/g)).toEqual([
-    [96 + 20, 96 + 100],
-    [96 + 190, 96 + 230],
+    [96 + 13, 96 + 65.2],
+    [96 + 123.9, 96 + 150],
   ]);
 });
 
@@ -92,7 +114,27 @@ test('the chart names failures and missing systems, and escapes text', () => {
   for (const text of ['>50.0, 3 failed<', '>not measured<', '&#60;R&#38;D&#62;']) expect(svg).toContain(text);
 });
 
-test('the published page and chart match the published results', () => {
-  const results = JSON.parse(readFileSync(RESULTS_PATH, 'utf8')) as Results;
-  for (const [file, text] of Object.entries(renderDocuments(results))) expect(readFileSync(file, 'utf8')).toBe(text);
+test('the chart and the README give the CPU use of one drive', () => {
+  const warm = createRun([
+    [ONE_DRIVE.dht, 300, [ONE_DRIVE.minio]],
+    [ONE_DRIVE.minio, 450],
+  ]);
+  const documents = Object.values(renderDocuments({ warm, cold: null })).join('');
+  for (const text of ['at most 1.2 cores', '>4.00<', '>1.8<', '4.00 against 4.00 ms for PUT 4 KiB.'])
+    expect(documents).toContain(text);
+});
+
+test('runs add up to one table, unless their conditions differ', () => {
+  const earlier = createRun([
+    ['dht', 100, ['Rival']],
+    ['Rival', 400],
+  ]);
+  const later = createRun([['Rival', 200]]);
+  expect(splitLines(renderRatios(mergeResults(earlier, later)))).toContain('| PUT 4 KiB | 0.50 |');
+  expect(mergeResults({ ...earlier, coldObjects: 3000 }, later)).toEqual(later);
+});
+
+test('the published documents match the published results', () => {
+  const documents = renderDocuments(readPublishedResults());
+  for (const [file, text] of Object.entries(documents)) expect(readFileSync(file, 'utf8')).toBe(text);
 });
