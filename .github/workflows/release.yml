@@ -1,4 +1,4 @@
-# Pushing a tag such as v0.2.0 publishes the images, the OCI Helm chart, the archives, the npm package and the release notes.
+# Pushing a tag such as v0.2.0 publishes the images, the OCI Helm chart, and a GitHub release with the archives and the npm package.
 name: Release
 on:
   push:
@@ -63,6 +63,7 @@ jobs:
       - name: Publish the chart with the released image as its default
         run: |
           sed -i "s|^  registry: \"\"$|  registry: $REGISTRY|; s|^  repository: dht$|  repository: $OWNER/dht|" charts/dht/values.yaml
+          grep -qx "  registry: $REGISTRY" charts/dht/values.yaml
           grep -qx "  repository: $OWNER/dht" charts/dht/values.yaml
           helm package charts/dht --destination "$RUNNER_TEMP"
           echo "$TOKEN" | helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin

@@ -275,8 +275,9 @@ test('the chart defaults to the local image tag used in the documentation', () =
   const packageJson = JSON.parse(readText(path.join(ROOT, 'package.json'))) as { readonly version: string };
   expect([version, appVersion]).toEqual([packageJson.version, packageJson.version]);
   expect([container.image, container.imagePullPolicy]).toEqual([`dht:${appVersion}`, 'IfNotPresent']);
-  for (const file of ['README.md', 'docs/operations/kubernetes.md', 'charts/dht/README.md', 'CONTRIBUTING.md']) {
-    const tags = [...readText(path.join(ROOT, file)).matchAll(/\bdht:(\d[\w.-]*)/g)].map(([, tag]) => tag);
+  const guides = ['docs/operations/kubernetes.md', 'docs/guides/minio-helm.md', 'docs/guides/install.md'];
+  for (const file of ['README.md', 'charts/dht/README.md', 'compose.yaml', ...guides]) {
+    const tags = [...readText(path.join(ROOT, file)).matchAll(/\bdht[:-](\d+\.\d+\.\d+)/g)].map(([, tag]) => tag);
     expect([file, [...new Set(tags)]]).toEqual([file, [appVersion]]);
   }
 });
