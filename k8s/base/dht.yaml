@@ -8,10 +8,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -33,10 +33,10 @@ metadata:
   name: dht-blocked
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 0
@@ -55,10 +55,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 
@@ -72,10 +72,10 @@ metadata:
   name: dht-cluster
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -99,10 +99,10 @@ metadata:
   name: dht-declaration
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 
 ---
@@ -113,10 +113,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # Nodes read the desired replica count with get. They never list or watch StatefulSets.
@@ -174,10 +174,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -196,10 +196,10 @@ metadata:
   name: dht-console
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: console
 spec:
@@ -222,10 +222,10 @@ metadata:
   name: dht-headless
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: peer
 spec:
@@ -254,10 +254,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: gateway
 spec:
@@ -284,10 +284,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.5.0
+    helm.sh/chart: dht-0.6.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: node
   annotations:
@@ -366,7 +366,7 @@ spec:
               app.kubernetes.io/component: node
       containers:
         - name: dht
-          image: dht:0.5.0
+          image: dht:0.6.0
           imagePullPolicy: IfNotPresent
           # Run Node.js directly, because a shell or npm wrapper would swallow SIGTERM.
           command: ["node", "/opt/dht/bin/dht.js", "node"]
