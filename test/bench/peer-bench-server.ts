@@ -33,7 +33,7 @@ function buildReply(request: PeerRequest): PeerReply {
       isStaged: true,
       isContended: false,
     };
-  if (request.kind === 'stage') return { kind: 'stage-reply', state: 'ok', length: request.body.length };
+  if (request.kind === 'stage') return { kind: 'stage-reply', state: 'ok', length: request.offset };
   if (request.kind === 'chunk-fetch')
     return { ...ABSENT_REPLY, state: 'intact', size: request.length, body: largeBody.subarray(0, request.length) };
   return { kind: 'read-reply', epoch: 1, promised: ZERO_BALLOT, accepted: null, watermark: ZERO_BALLOT, body };

@@ -82,7 +82,15 @@ export async function runPeerBench(report: Report): Promise<void> {
       const body = Buffer.alloc(bytes, 6);
       const bodyId = '1'.repeat(32) as BodyId;
       for (const [label, call] of [
-        ['stage', () => client.call(target, { kind: 'stage', name: 'bench/12345', bodyId, offset: 0, body }, 5000)],
+        [
+          'stage',
+          () =>
+            client.call(
+              target,
+              { kind: 'stage', name: 'bench/12345', bodyId, freesSpace: false, offset: 0, end: null, chunks: [body] },
+              5000,
+            ),
+        ],
         [
           'chunk-fetch',
           () =>

@@ -2,6 +2,7 @@
  * Scripted scenarios on an erasure-coded cluster of complete simulated nodes. Bodies of a few kilobytes are coded, and
  * the sweepers run within seconds. The shard invariants (I33, I34) are checked throughout.
  */
+import type { PeerMessage, StageRequest } from '../../src/rpc/protocol/message.ts';
 import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
 import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import { getCodeWidth, parseCode, type ErasureCode } from '../../src/common/domain/bodies/erasure-code.ts';
@@ -115,4 +116,14 @@ export class CodedScenario extends Scenario {
     if (!(await this.sim.waitUntil(() => listGarbage().length === 0, 60_000, 100)))
       throw new Error(`Timed out waiting for the sweepers: ${listGarbage().join(', ')}`);
   }
+}
+
+/** Whether the message ends the upload of a shard. */
+export function isShardEnd(message: PeerMessage): message is StageRequest {
+  return message.kind === 'stage' && message.end !== null && message.end.shard !== null;
+}
+
+/** Whether the message ends the upload of a full copy. */
+export function isCopyEnd(message: PeerMessage): message is StageRequest {
+  return message.kind === 'stage' && message.end?.shard === null;
 }

@@ -394,11 +394,7 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
     case 'inspect':
       return node.replica.inspect(request, 2_000);
     case 'stage':
-    case 'stage-freeing':
       return node.staging.stage(request);
-    case 'stage-end':
-    case 'shard-end':
-      return node.staging.stageEnd(request);
     case 'stage-abort':
       return node.staging.stageAbort(request);
     case 'list':

@@ -60,3 +60,9 @@ export function copyToPooledBuffer(bytes: Uint8Array): Buffer {
   copy.set(bytes);
   return copy;
 }
+
+export function sumLengths(parts: readonly Uint8Array[]): number {
+  let length = 0;
+  for (const part of parts) length += part.length;
+  return length;
+}

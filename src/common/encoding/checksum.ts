@@ -45,11 +45,14 @@ export function getRunningChecksums(bytes: Uint8Array): readonly number[] {
   return sums;
 }
 
-/** Returns the CRC32 of `head` followed by `body`. */
-export function combineChecksum(head: Uint8Array, body: Uint8Array): number {
-  const headCrc = crc32(head);
-  if (body.length < MIN_CACHED_BYTES) return body.length === 0 ? headCrc : crc32(body, headCrc);
-  return concatenate(headCrc, checksum(body), body.length);
+/** Returns the CRC32 of `head` followed by the parts of `body`. */
+export function combineChecksum(head: Uint8Array, body: readonly Uint8Array[]): number {
+  let sum = crc32(head);
+  for (const part of body) {
+    if (part.length >= MIN_CACHED_BYTES) sum = concatenate(sum, checksum(part), part.length);
+    else if (part.length > 0) sum = crc32(part, sum);
+  }
+  return sum;
 }
 
 /** Returns the CRC32 of each consecutive part. The same pass yields `checksum(bytes)`, which is cached. */

@@ -26,6 +26,11 @@ export interface ByteStream {
    * @returns False above the high-water mark. The caller should then wait for onDrain.
    */
   write(chunks: readonly Uint8Array[]): boolean;
+  /**
+   * Offers memory for the next bytes. Call it only from `onBytes`. If the stream can, it fills all of `target` and then
+   * passes that same Buffer to `onBytes`. Otherwise it delivers the bytes as usual, and does not write to `target`.
+   */
+  readInto?(target: Buffer): void;
   /** Returns the bytes not yet handed to the operating system. */
   queuedBytes(): number;
   /** Suspends onBytes until `resume` is called. Pausing applies backpressure to the sender. */

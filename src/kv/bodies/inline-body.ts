@@ -36,6 +36,7 @@ export async function readInline(source: BodySource, inlineBytesMax: number): Pr
         return chunk === undefined ? source.next() : Promise.resolve(chunk);
       },
       free: (chunk) => source.free?.(chunk),
+      size: source.size ?? null,
       ...(source.getDigest && { getDigest: source.getDigest }),
     },
   };

@@ -16,6 +16,8 @@ import { createShardQuorum } from '../register/shard-count.ts';
 import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from './rejection.ts';
 import type { UploadFanOutDeps } from './upload-fan-out.ts';
 
+type LinkFanOutDeps = Pick<UploadFanOutDeps, 'caller' | 'sleeper' | 'rules'>;
+
 export interface LinkFanOutOptions {
   readonly callTimeoutMs: number;
   /** How long to wait for a quorum after the first link, or for a link after a quorum has made none. */
@@ -29,7 +31,7 @@ export interface LinkFanOutOptions {
 export class LinkFanOut {
   /** The replicas that store the link. Grows as slower replicas reply. */
   readonly holders: NodeId[] = [];
-  readonly #deps: UploadFanOutDeps;
+  readonly #deps: LinkFanOutDeps;
   readonly #options: LinkFanOutOptions;
   readonly #layout: Layout;
   readonly #sets: ReplicaSets;
@@ -43,7 +45,7 @@ export class LinkFanOut {
   #outOfSpace: WriteRejection | null = null;
 
   constructor(
-    deps: UploadFanOutDeps,
+    deps: LinkFanOutDeps,
     options: LinkFanOutOptions,
     layout: Layout,
     sets: ReplicaSets,

@@ -30,18 +30,14 @@ import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { createShardQuorum } from '../register/shard-count.ts';
 import { findMember, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
-import { UploadSender, type UploadSenderOptions } from './upload-sender.ts';
+import { UploadSender, type UploadSenderDeps, type UploadSenderOptions } from './upload-sender.ts';
 import { StripeSplitter } from './stripe-splitter.ts';
 import { buildOutOfSpaceRejection, type WriteRejection } from './rejection.ts';
 
-export interface UploadFanOutDeps {
-  readonly caller: PeerCaller;
-  readonly sleeper: Sleeper;
+export interface UploadFanOutDeps extends Omit<UploadSenderDeps, 'onChange'> {
   readonly rules: Rules;
 }
 
@@ -170,6 +166,9 @@ export class UploadFanOut {
       size += buffer.length;
       for (const stripe of splitter.split(buffer)) {
         if (!this.#push(stripe)) return this.#reject(PARITY_MISMATCH);
+        // The last stripe travels with the end.
+        if (this.#pushedBytes * dataShards === source.size) continue;
+        for (const { sender } of this.#replicas) sender.sendFullBatches();
         if (!(await this.#waitForWindow())) return this.#rejectWithoutQuorum();
       }
       source.free?.(buffer);
@@ -193,17 +192,16 @@ export class UploadFanOut {
     for (const { sender } of this.#replicas) sender.abort();
   }
 
-  /** Sends each shard its cell of a stripe. Returns false if a recode's parity does not decode to the data. */
+  /** Queues each shard's cell of a stripe. Returns false if a recode's parity does not decode to the data. */
   #push(stripe: readonly Buffer[]): boolean {
     const data = stripe.map((bytes, index) => ({ index, bytes }));
-    const offset = this.#pushedBytes;
     const cellBytes = (stripe[0] as Buffer).length;
     this.#pushedBytes += cellBytes;
     for (const { index, senders, cells } of this.#shards) {
       if (senders.every(({ state }) => state !== 'sending')) continue;
       const bytes = stripe[index] ?? computeCell(data, index, allocateChunk(cellBytes));
       if (this.#task.isRecode && index >= data.length && !isParityValid(data, { index, bytes })) return false;
-      for (const sender of senders) sender.push(offset, bytes);
+      for (const sender of senders) sender.push(bytes);
       if (!senders.some(({ hasFailed }) => hasFailed)) cells.push({ bytes, endBytes: this.#pushedBytes });
     }
     return true;

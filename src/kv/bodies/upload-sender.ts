@@ -2,29 +2,40 @@
  * Streams a large body from the coordinator to one replica. Chunks are pipelined and retained until acknowledged, so
  * the stream can resume after a lost message or connection.
  *
+ * A message costs about as much CPU time as copying a chunk, so it carries a batch of chunks, and the last one also
+ * the end of the upload. A slow client's chunks wait only briefly for their batch. A slow replica gets one chunk per
+ * message, because the fan-out sees its progress only in replies.
+ *
  * After a failure the sender drains its in-flight requests, waits `retryMs`, and probes with the first unacknowledged
- * chunk. If the probe succeeds, it resends the rest. The replica is dropped from the upload, and repaired later, if it
+ * batch. If the probe succeeds, it resends the rest. The replica is dropped from the upload, and repaired later, if it
  * rejects the body, is out of space, lags too far, or makes no progress before the retry timeout.
  *
  * Chunk buffers are shared by all senders of the same bytes and must not be modified. Source: protocol#large-bodies.
  */
 import { getShardSize, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
-import type { BodyId } from '../../common/domain/ids.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
+import { sumLengths } from '../../common/encoding/bytes.ts';
+import type { Timer } from '../../common/ports/clock.ts';
 import { getReply, type CallOutcome, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
-import type { RequestOf, StageReply } from '../../rpc/protocol/message.ts';
+import type { StageReply, StageRequest } from '../../rpc/protocol/message.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { callStage } from './legacy-stage.ts';
 import { parseOutOfSpace, type WriteRejection } from './rejection.ts';
 
 export interface UploadSenderDeps {
   readonly caller: PeerCaller;
   readonly sleeper: Sleeper;
+  /** The replicas whose latest write was fast enough for batches. Shared by all uploads of the node. */
+  readonly fastReplicas: Set<NodeId | null>;
   /** Called when the replica acknowledges more bytes or becomes unreachable, or the sender reaches a final state. */
   readonly onChange: () => void;
 }
 
 export interface UploadSenderOptions {
+  /** Maximum chunks per message. The fan-out's window must hold them. */
+  readonly batchChunks: number;
   /** Timeout per RPC. Must allow for a full window of earlier chunks to be written first. */
   readonly callTimeoutMs: number;
   /** The replica is dropped after failing for this long without progress. */
@@ -41,18 +52,10 @@ export interface UploadSenderTask {
   readonly freesSpace: boolean;
 }
 
-type ChunkKind = 'stage' | 'stage-freeing';
-type EndKind = 'stage-end' | 'shard-end';
-
-interface Chunk {
-  readonly offset: number;
-  readonly bytes: Buffer;
-}
-
-interface Trailer {
-  readonly size: number;
-  readonly digest: string;
-}
+/** How long a chunk waits for the rest of its batch. */
+const MAX_BATCH_DELAY_MS = 200;
+/** At this rate, a batch takes half as long as the fan-out waits for a reply (`SHARD_GRACE`). */
+const MAX_FAST_MS_PER_CHUNK = 250;
 
 export class UploadSender {
   readonly #deps: UploadSenderDeps;
@@ -60,11 +63,15 @@ export class UploadSender {
   readonly #task: UploadSenderTask;
   #state: 'sending' | 'stored' | 'dropped' = 'sending';
   #flowState: 'open' | 'draining' | 'probing' = 'open';
-  /** In offset order, including chunks not yet sent. */
-  #unackedChunks: Chunk[] = [];
+  /** Consecutive from `#ackedBytes`, including chunks not yet sent. */
+  #unackedChunks: Buffer[] = [];
+  /** How many of them have been sent in this attempt. */
+  #sentCount = 0;
   #ackedBytes = 0;
   #inFlight = 0;
-  #trailer: Trailer | null = null;
+  #end: StageRequest['end'] = null;
+  #isEndSent = false;
+  #batchTimer: Timer | null = null;
   /** Time of the first failure since the last progress, or null while healthy. */
   #failingSince: MonotonicMs | null = null;
   #outOfSpaceRejection: WriteRejection | null = null;
@@ -104,17 +111,24 @@ export class UploadSender {
     return this.#isUnreachable;
   }
 
-  push(offset: number, bytes: Buffer): void {
+  /** Queues the next chunk. It is sent with its batch, with the end, or after a short delay. */
+  push(chunk: Buffer): void {
     if (this.#state !== 'sending') return;
-    const chunk = { offset, bytes };
     this.#unackedChunks.push(chunk);
-    if (this.#flowState === 'open') this.#send(chunk);
+    this.#batchTimer ??= this.#deps.sleeper.clock.after(MAX_BATCH_DELAY_MS, () => {
+      this.#batchTimer = null;
+      this.#sendQueued(1);
+    });
+  }
+
+  sendFullBatches(): void {
+    this.#sendQueued(this.#getBatchChunks());
   }
 
   /** Marks the body complete, so that the replica verifies it and makes it durable. */
   end(size: number, digest: string): void {
-    this.#trailer = { size, digest };
-    if (this.#state === 'sending' && this.#flowState === 'open') this.#sendEnd(this.#trailer);
+    this.#end = { size, digest, shard: this.#task.shard };
+    this.#sendQueued(1);
   }
 
   /**
@@ -125,6 +139,7 @@ export class UploadSender {
     this.#state = 'dropped';
     this.#hasFailed = true;
     this.#unackedChunks = [];
+    this.#cancelBatchTimer();
     this.#deps.onChange();
   }
 
@@ -136,19 +151,60 @@ export class UploadSender {
     void this.#deps.caller.call<'stage-abort'>(target, request, this.#options.callTimeoutMs);
   }
 
-  #send({ offset, bytes }: Chunk): void {
-    this.#inFlight++;
+  #getBatchChunks(): number {
+    return this.#deps.fastReplicas.has(this.#task.target.nodeId) ? this.#options.batchChunks : 1;
+  }
+
+  #cancelBatchTimer(): void {
+    this.#batchTimer?.cancel();
+    this.#batchTimer = null;
+  }
+
+  /** Sends batches while at least `minChunks` are queued, and the end if it is known. */
+  #sendQueued(minChunks: number): void {
+    if (this.#state !== 'sending' || this.#flowState !== 'open') return;
+    while (this.#unackedChunks.length - this.#sentCount >= minChunks || (this.#end !== null && !this.#isEndSent))
+      this.#sendBatch();
+    if (this.#sentCount === this.#unackedChunks.length) this.#cancelBatchTimer();
+  }
+
+  #sendBatch(): void {
+    const { caller, sleeper, fastReplicas } = this.#deps;
     const { target, name, bodyId, freesSpace } = this.#task;
-    const request = { kind: freesSpace ? 'stage-freeing' : 'stage', name, bodyId, offset, body: bytes } as const;
-    void this.#deps.caller.call<ChunkKind>(target, request, this.#options.callTimeoutMs).then((outcome) => {
+    const offset = this.#ackedBytes + sumLengths(this.#unackedChunks.slice(0, this.#sentCount));
+    const chunks = this.#unackedChunks.slice(this.#sentCount, this.#sentCount + this.#getBatchChunks());
+    const chunksInFlight = (this.#sentCount += chunks.length);
+    const end = chunksInFlight === this.#unackedChunks.length ? this.#end : null;
+    this.#isEndSent = end !== null;
+    this.#inFlight++;
+    const request = { kind: 'stage', name, bodyId, freesSpace, offset, end, chunks } as const;
+    const sentAt = sleeper.clock.monotonicNow();
+    void callStage(caller, target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
+      const msPerChunk = elapsedMs(sentAt, sleeper.clock.monotonicNow()) / Math.max(1, chunksInFlight);
+      const reply = getReply(outcome, 'stage-reply');
+      const state = (reply ?? getReply(outcome, 'stage-end-reply'))?.state;
+      // Other replies are fast because nothing was written.
+      const isWritten = state === 'ok' || (state === 'stored' && chunks.length > 0);
+      if (msPerChunk > MAX_FAST_MS_PER_CHUNK) fastReplicas.delete(target.nodeId);
+      else if (isWritten) fastReplicas.add(target.nodeId);
       if (!this.#recordOutcome(outcome)) return;
-      this.#handleReply(getReply(outcome, 'stage-reply'));
+      if (state === 'stored' && end !== null) this.#markStored(end.size);
+      else if (state === 'mismatch') this.drop();
+      else this.#handleReply(reply);
     });
   }
 
+  #markStored(size: number): void {
+    this.#state = 'stored';
+    this.#ackedBytes = getShardSize(size, this.#task.shard?.dataShards);
+    this.#unackedChunks = [];
+    this.#cancelBatchTimer();
+    this.#deps.onChange();
+  }
+
   /** Drops a replica that is out of space, because retrying cannot help. Returns whether the sender continues. */
-  #recordOutcome(outcome: CallOutcome<ChunkKind | EndKind>): boolean {
+  #recordOutcome(outcome: CallOutcome<'stage'>): boolean {
     if (this.#state !== 'sending') return false;
     this.#isUnreachable = this.#task.shard !== null && outcome.kind === 'not-sent';
     if (this.#isUnreachable) this.#deps.onChange();
@@ -165,19 +221,14 @@ export class UploadSender {
     const isAcknowledged = reply !== null && this.#acknowledge(reply.length);
     if (this.#state !== 'sending') return;
     if (reply?.state === 'ok' && this.#flowState === 'probing') {
-      this.#sendUnacked();
+      this.#flowState = 'open';
+      this.#sendQueued(1);
     } else if (reply?.state !== 'ok') {
       this.#fail();
     } else if (this.#flowState === 'draining') {
       this.#recover();
     }
     if (isAcknowledged) this.#deps.onChange();
-  }
-
-  #sendUnacked(): void {
-    this.#flowState = 'open';
-    for (const chunk of this.#unackedChunks) this.#send(chunk);
-    if (this.#trailer !== null) this.#sendEnd(this.#trailer);
   }
 
   /** Records that the replica has written `length` bytes. Returns whether that is progress. */
@@ -188,37 +239,15 @@ export class UploadSender {
       return false;
     }
     let count = 0;
-    for (const { offset, bytes } of this.#unackedChunks) {
-      if (offset + bytes.length > length) break;
-      this.#ackedBytes = offset + bytes.length;
+    for (const chunk of this.#unackedChunks) {
+      if (this.#ackedBytes + chunk.length > length) break;
+      this.#ackedBytes += chunk.length;
       count++;
     }
     this.#unackedChunks.splice(0, count);
+    this.#sentCount = Math.max(0, this.#sentCount - count);
     this.#failingSince = null;
     return true;
-  }
-
-  #sendEnd({ size, digest }: Trailer): void {
-    this.#inFlight++;
-    const { target, name, bodyId, shard } = this.#task;
-    const fields = { name, bodyId, size, digest };
-    const request: RequestOf<EndKind> =
-      shard === null ? { kind: 'stage-end', ...fields } : { kind: 'shard-end', ...fields, shard };
-    void this.#deps.caller.call<EndKind>(target, request, this.#options.callTimeoutMs).then((outcome) => {
-      this.#inFlight--;
-      if (!this.#recordOutcome(outcome)) return;
-      const reply = getReply(outcome, 'stage-end-reply');
-      if (reply?.state === 'stored') {
-        this.#state = 'stored';
-        this.#ackedBytes = getShardSize(size, shard?.dataShards);
-        this.#unackedChunks = [];
-        this.#deps.onChange();
-      } else if (reply?.state === 'mismatch') {
-        this.drop();
-      } else {
-        this.#fail();
-      }
-    });
   }
 
   #fail(): void {
@@ -227,7 +256,7 @@ export class UploadSender {
     this.#recover();
   }
 
-  /** Once nothing is in flight, retries with the first unacknowledged chunk. */
+  /** Once nothing is in flight, retries with the first unacknowledged batch. */
   #recover(): void {
     if (this.#inFlight > 0) return;
     const { sleeper } = this.#deps;
@@ -239,10 +268,10 @@ export class UploadSender {
     }
     void sleeper.wait(this.#options.retryMs).then(() => {
       if (this.#state !== 'sending') return;
-      const first = this.#unackedChunks[0];
-      this.#flowState = first === undefined ? 'open' : 'probing';
-      if (first !== undefined) this.#send(first);
-      else if (this.#trailer !== null) this.#sendEnd(this.#trailer);
+      const isIdle = this.#unackedChunks.length === 0 && this.#end === null;
+      this.#flowState = isIdle ? 'open' : 'probing';
+      this.#sentCount = 0;
+      if (!isIdle) this.#sendBatch();
     });
   }
 }

@@ -12,16 +12,17 @@ import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { sumLengths } from '../../common/encoding/bytes.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type {
   FaultReply,
   LinkReply,
   LinkRequest,
+  ReplyOf,
   RequestOf,
   StageAbortReply,
   StageAbortRequest,
   StageEndReply,
-  StageEndRequest,
   StageReply,
   StageRequest,
 } from '../../rpc/protocol/message.ts';
@@ -59,6 +60,8 @@ export interface UploadSessionsOptions {
 const IDLE_CHECK_INTERVAL_MS = 500;
 /** Limits how many file operations the log's next write may have to wait for. */
 const MAX_SMALL_COMMITS = 32;
+
+const REJECTED: StageReply = { kind: 'stage-reply', state: 'rejected', length: 0 };
 
 interface Session {
   readonly key: ObjectKey;
@@ -100,22 +103,36 @@ export class UploadSessions {
     return this.#singleSteps.size > 0;
   }
 
-  /** Appends a chunk. Resolves once it is written. */
-  stage(request: StageRequest): Promise<StageReply | FaultReply> {
-    const { bodyId, offset, body } = request;
+  /**
+   * Appends chunks, and replies once they are written. With `end`, it also verifies the body, and replies `stored` only
+   * after the file and its directories are durable. Its log record becomes durable with its pin (C1) or accept (R6),
+   * before which the body does not count.
+   */
+  stage(request: StageRequest): Promise<ReplyOf<'stage'>> {
+    const { bodyId, offset, end } = request;
     const { chunkBytes } = this.#options;
-    const rejection: StageReply | FaultReply = { kind: 'stage-reply', state: 'rejected', length: 0 };
-    return this.#enqueue(request, rejection, 'overlap', async (session) => {
+    const length = offset + sumLengths(request.chunks);
+    return this.#enqueue(request, async (session) => {
       const { writer } = session;
-      if (writer === 'stored') return { kind: 'stage-reply', state: 'out-of-order', length: offset + body.length };
+      if (writer === 'stored') {
+        if (end === null) return { kind: 'stage-reply', state: 'out-of-order', length };
+        await this.#deps.store.whenDurable(session.key);
+        return { kind: 'stage-end-reply', state: 'stored' };
+      }
       if (writer instanceof DhtError) return toFaultReply(writer);
-      if (writer === 'busy' || body.length > chunkBytes || session.length % chunkBytes !== 0) return rejection;
+      if (writer === 'busy') return REJECTED;
       if (offset !== session.length) return { kind: 'stage-reply', state: 'out-of-order', length: session.length };
-      const append = writer.append(body);
-      session.length += body.length;
-      const { length } = session;
+      if (length > offset && offset % chunkBytes !== 0) return REJECTED;
+      if (end !== null && length !== getShardSize(end.size, end.shard?.dataShards)) return REJECTED;
+      const appending = Promise.all(splitChunks(request.chunks, chunkBytes).map((chunk) => writer.append(chunk)));
+      session.length = length;
+      if (end !== null) {
+        // The trailer joins the same write, and `finish` reports its failure.
+        appending.catch(() => undefined);
+        return await this.#finish(bodyId, session, writer, end);
+      }
       try {
-        await append;
+        await appending;
       } catch (error) {
         // A retry resumes from the end of the valid data.
         this.#close(bodyId, session, 'keep');
@@ -125,28 +142,17 @@ export class UploadSessions {
     });
   }
 
-  /**
-   * Verifies the body. Replies `stored` only after the file and its directories are durable. Its log record becomes
-   * durable with its pin (C1) or accept (R6), before which the body does not count.
-   */
-  stageEnd(request: StageEndRequest): Promise<StageEndReply | FaultReply> {
-    const { bodyId, size, digest } = request;
-    const shard = request.kind === 'shard-end' ? request.shard : undefined;
-    const rejection: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'rejected' };
-    return this.#enqueue(request, rejection, 'exclusive', async (session) => {
-      const { writer } = session;
-      if (writer === 'stored') {
-        await this.#deps.store.whenDurable(session.key);
-        return { kind: 'stage-end-reply', state: 'stored' };
-      }
-      if (writer instanceof DhtError) return toFaultReply(writer);
-      if (writer === 'busy' || session.length !== getShardSize(size, shard?.dataShards)) return rejection;
-      session.writer = 'busy';
-      const finish = (): ReturnType<BodyWriter['finish']> => writer.finish({ size, digest, ...(shard && { shard }) });
-      const state = await (size <= this.#options.chunkBytes ? this.#smallCommits.run('', 1, finish) : finish());
-      this.#removeSession(bodyId, session);
-      return { kind: 'stage-end-reply', state };
-    });
+  async #finish(
+    bodyId: BodyId,
+    session: Session,
+    writer: BodyWriter,
+    { size, digest, shard }: NonNullable<StageRequest['end']>,
+  ): Promise<StageEndReply> {
+    session.writer = 'busy';
+    const finish = (): ReturnType<BodyWriter['finish']> => writer.finish({ size, digest, ...(shard && { shard }) });
+    const state = await (size <= this.#options.chunkBytes ? this.#smallCommits.run('', 1, finish) : finish());
+    this.#removeSession(bodyId, session);
+    return { kind: 'stage-end-reply', state };
   }
 
   /**
@@ -244,32 +250,27 @@ export class UploadSessions {
   }
 
   /**
-   * Runs `step` after the session's earlier steps. Resolves to `rejection` if no session can be opened. In `overlap`
-   * mode, the next step may start before this one completes.
+   * Runs `step` after the session's earlier steps, or rejects the request if no session can be opened. Unless it ends
+   * the upload, the next step may start before this one completes.
    */
-  #enqueue<R>(
-    request: StageRequest | StageEndRequest,
-    rejection: R,
-    mode: 'overlap' | 'exclusive',
-    step: (session: Session) => Promise<R>,
-  ): Promise<R> {
-    const { kind, name, bodyId } = request;
+  #enqueue(request: StageRequest, step: (session: Session) => Promise<ReplyOf<'stage'>>): Promise<ReplyOf<'stage'>> {
+    const { name, bodyId, freesSpace, end } = request;
     const layout = this.#deps.views.current()?.layout;
-    if (layout === undefined || this.#deps.sleeper.isStopped) return Promise.resolve(rejection);
-    const origin = kind === 'stage-freeing' ? 'frees-space' : 'client';
+    if (layout === undefined || this.#deps.sleeper.isStopped) return Promise.resolve(REJECTED);
+    const origin = freesSpace ? 'frees-space' : 'client';
     const session = this.#sessions.get(bodyId) ?? this.#createSession(objectKey(name, layout.keyBits), bodyId, origin);
-    if (session === null) return Promise.resolve(rejection);
+    if (session === null) return Promise.resolve(REJECTED);
     // A rejection would drop this replica from the upload. The next session resumes the partial file instead.
-    if (session.isSuspended) return session.whenClosed.then(() => this.#enqueue(request, rejection, mode, step));
+    if (session.isSuspended) return session.whenClosed.then(() => this.#enqueue(request, step));
     session.pendingCount++;
     const completion = session.tail
-      .then(() => (session.isClosed ? rejection : step(session)))
+      .then(() => (session.isClosed ? REJECTED : step(session)))
       .finally(() => {
         session.pendingCount--;
         session.lastActiveAt = this.#deps.sleeper.clock.monotonicNow();
       });
     // Steps that wait for the same promise start in order and back to back, so the writer batches their chunks.
-    if (mode === 'exclusive')
+    if (end !== null)
       session.tail = completion.then(
         () => undefined,
         () => undefined,
@@ -357,6 +358,17 @@ export class UploadSessions {
             this.#closeIdleSessions();
           });
   }
+}
+
+/** A frame's chunks have the production size, which is a multiple of the size in simulations. */
+function splitChunks(chunks: readonly Buffer[], chunkBytes: number): readonly Buffer[] {
+  return chunks.flatMap((chunk) =>
+    chunk.length <= chunkBytes
+      ? chunk
+      : Array.from({ length: Math.ceil(chunk.length / chunkBytes) }, (_, i) =>
+          chunk.subarray(i * chunkBytes, (i + 1) * chunkBytes),
+        ),
+  );
 }
 
 function isOpen(writer: Session['writer']): writer is BodyWriter {

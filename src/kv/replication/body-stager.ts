@@ -12,6 +12,7 @@ import { getDataShardsFor } from '../../common/domain/cluster/domain-survival.ts
 import { getNamePosition } from '../../common/domain/cluster/hasher.ts';
 import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { CHUNK_BYTES, MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { BodySource } from '../../common/domain/registers/object-operation.ts';
 import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
 import type {
@@ -63,6 +64,7 @@ export type StagedLocation =
 
 /** A coded upload buffers at least one chunk per replica, and an upload of copies about this many in total. */
 const MIN_CHUNKS_PER_UPLOAD = 3;
+const MAX_BATCH_CHUNKS = MAX_FRAME_BODY_BYTES / CHUNK_BYTES;
 
 /**
  * Shards of small bodies that one coordinator writes at a time. If every node does so, each replica has about as many
@@ -110,6 +112,7 @@ export class BodyStager {
   readonly #isKeyBusy: (name: string) => boolean;
   readonly #fileDeps: StagedFileDeps;
   readonly #smallUploads: FairSemaphore;
+  readonly #fastReplicas = new Set<NodeId | null>();
   /** An upload with a wide code counts as several. */
   #uploadCount = 0;
   #stripeShardWrites = 0;
@@ -359,7 +362,7 @@ export class BodyStager {
     this.#uploadCount += weight;
     const bodyId = createFileBodyId(largeBodies.sleeper.clock.wallNow(), random.hex(16));
     const fanOut = new UploadFanOut(
-      { caller, sleeper: largeBodies.sleeper, rules },
+      { caller, sleeper: largeBodies.sleeper, rules, fastReplicas: this.#fastReplicas },
       this.#getUploadOptions(dataShards, weight),
       { layout, sets, name, bodyId, ...shards, freesSpace, isRecode },
     );
@@ -380,10 +383,13 @@ export class BodyStager {
     const { fanOutBytesMax, senderRetryTimeoutMs, senderRetryMs } = this.#options;
     const budgetBytes = Math.min(lagBytesMax, (weight * fanOutBytesMax) / Math.max(1, this.#uploadCount));
     const lagBytes = Math.max(2 * chunkBytes, Math.floor(budgetBytes / dataShards));
+    const windowBytes = lagBytes / 2;
     return {
       chunkBytes,
       lagBytes,
-      windowBytes: Math.max(chunkBytes, lagBytes / 2),
+      windowBytes,
+      // One batch fills while another is in flight.
+      batchChunks: Math.max(1, Math.min(MAX_BATCH_CHUNKS, Math.floor(windowBytes / chunkBytes / 2))),
       callTimeoutMs: progressTimeoutMs,
       retryTimeoutMs: senderRetryTimeoutMs,
       retryMs: senderRetryMs,
@@ -479,7 +485,7 @@ function isAvailable({ layout, unreachable, overload }: ClusterView, nodeId: Nod
 
 function toSource(bytes: Buffer): BodySource {
   const chunks = [bytes];
-  return { next: () => Promise.resolve(chunks.shift() ?? null) };
+  return { next: () => Promise.resolve(chunks.shift() ?? null), size: bytes.length };
 }
 
 /** @param bytes - All that the source has returned. They are hashed only if the source has not done so. */

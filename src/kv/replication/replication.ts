@@ -6,6 +6,7 @@ import { DIRECT_READ_RESULTS, DirectReads } from '../bodies/direct-reads.ts';
 import type { Transfers } from '../bodies/transfers.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
+import { handleLegacyStage, type LegacyStageKind } from '../bodies/legacy-stage.ts';
 import { UploadSessions, type UploadSessionsOptions } from '../bodies/upload-sessions.ts';
 import { assertNever } from '../../common/domain/errors/assert.ts';
 import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
@@ -68,9 +69,7 @@ export type ReplicationRequest = RequestOf<
   | 'shard-read'
   | 'body-states'
   | 'stage'
-  | 'stage-freeing'
-  | 'stage-end'
-  | 'shard-end'
+  | LegacyStageKind
   | 'stage-abort'
   | 'link'
   | 'turn'
@@ -219,11 +218,12 @@ export class Replication {
       case 'inspect':
         return this.#replica.inspect(request, remainingMs);
       case 'stage':
-      case 'stage-freeing':
         return this.#uploadSessions.stage(request);
+      case 'stage-chunk':
+      case 'stage-freeing':
       case 'stage-end':
       case 'shard-end':
-        return this.#uploadSessions.stageEnd(request);
+        return handleLegacyStage(this.#uploadSessions, request);
       case 'stage-abort':
         return this.#uploadSessions.stageAbort(request);
       case 'link':

@@ -154,6 +154,7 @@ export class RequestRouter implements RequestHandler {
       case 'shard-read':
       case 'body-states':
       case 'stage':
+      case 'stage-chunk':
       case 'stage-freeing':
       case 'stage-end':
       case 'shard-end':

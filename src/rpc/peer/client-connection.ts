@@ -191,7 +191,7 @@ export class ClientConnection {
     const outcome = frames.send(call.request, id, deadlines.remainingMs(call));
     if (outcome.kind === 'not-sent') {
       this.#calls.delete(id);
-      deadlines.fail(call, outcome.detail);
+      deadlines.complete(call, outcome);
       return;
     }
     this.#lastUsedAt = clock.monotonicNow();

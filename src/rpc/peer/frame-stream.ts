@@ -81,7 +81,8 @@ export interface FrameStreamOptions {
   readonly isStale?: boolean;
 }
 
-export type SendOutcome = { readonly kind: 'sent' } | { readonly kind: 'not-sent'; readonly detail: string };
+export type SendOutcome =
+  { readonly kind: 'sent' } | { readonly kind: 'not-sent'; readonly detail: string; readonly isUnsupported?: true };
 const SENT: SendOutcome = { kind: 'sent' };
 
 export class FrameStream {
@@ -196,6 +197,7 @@ export class FrameStream {
       return {
         kind: 'not-sent',
         detail: `${message.kind} is not supported by negotiated protocol version ${this.#version}`,
+        isUnsupported: true,
       };
     const { local, meters } = this.#deps;
     const envelope: Envelope = { reqId, epoch: local.epoch(), timeoutMs: remainingMs };
@@ -282,6 +284,8 @@ export class FrameStream {
     this.#decoder.push(bytes);
     this.#processFrames();
     this.#decoder.detach();
+    const missingBytes = this.#decoder.getMissingBytes();
+    if (missingBytes !== null) this.#deps.stream.readInto?.(missingBytes);
   }
 
   #processFrames(): void {

@@ -11,6 +11,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { freeBody } from '../../common/domain/bodies/body-memory.ts';
+import { sumLengths } from '../../common/encoding/bytes.ts';
 import { decodeMessage } from '../protocol/codec.ts';
 import type { Frame } from '../protocol/frame.ts';
 import {
@@ -166,18 +167,20 @@ export class ServerConnection {
 
   async #processRequest(
     request: PeerRequest,
-    { reqId, epoch, metadata, body }: Frame,
+    { reqId, epoch, metadata, body, chunks }: Frame,
     remainingMs: number,
   ): Promise<void> {
     const peer = this.#frames.peer;
     if (peer === null) return;
-    const bytes = metadata.length + body.length;
-    this.#requestsInFlight++;
+    const bytes = metadata.length + body.length + sumLengths(chunks);
+    // Otherwise, messages with several chunks would multiply the memory that a slow disk can occupy.
+    const weight = Math.max(1, chunks.length);
+    this.#requestsInFlight += weight;
     this.#bytesInFlight += bytes;
     const reply: PeerReply = await this.#deps.handler.handle<RequestKind>(peer, request, remainingMs, epoch);
-    this.#requestsInFlight--;
+    this.#requestsInFlight -= weight;
     this.#bytesInFlight -= bytes;
-    if (canFreeBody(request.kind) && reply.kind !== 'fault') freeBody(body);
+    if (canFreeBody(request.kind) && reply.kind !== 'fault') [body, ...chunks].forEach(freeBody);
     this.#reply(reqId, reply);
     this.#resumeIfBelowLimits();
   }

@@ -8,6 +8,7 @@
  */
 import { DecodeError, BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { sumLengths } from '../../common/encoding/bytes.ts';
 import { FRAME_HEADER_BYTES, writeFrameHeader, type Envelope, type Frame, type FrameLimits } from './frame.ts';
 import { HELLO_LIMITS, isHandshakeType } from './hello.ts';
 import type { MessageEntry } from './message-entry.ts';
@@ -38,7 +39,7 @@ function indexCodecsByType(): (MessageEntry<PeerMessage> | undefined)[] {
 }
 
 export type EncodeOutcome =
-  /** Write the chunks in order. The body, if any, is the last chunk and is not copied. */
+  /** Write the chunks in order. The body, if any, follows the first chunk and is not copied. */
   | { readonly kind: 'encoded'; readonly chunks: readonly Uint8Array[]; readonly bytes: number }
   /** The message exceeds the frame size limits. */
   | { readonly kind: 'too-large'; readonly detail: string };
@@ -48,21 +49,19 @@ export function encodeMessage(message: PeerMessage, envelope: Envelope): EncodeO
   const codec = MESSAGES[message.kind] as unknown as MessageEntry<PeerMessage>;
   const writer = new BinaryWriter(INITIAL_BUFFER_BYTES);
   writer.zeros(FRAME_HEADER_BYTES);
-  const body = codec.write(writer, message);
+  const written = codec.write(writer, message);
+  const body = ArrayBuffer.isView(written) ? (written.length === 0 ? [] : [written]) : written;
+  const bodyBytes = sumLengths(body);
   const headerAndMetadata = writer.finish();
   const metadataBytes = headerAndMetadata.length - FRAME_HEADER_BYTES;
-  if (metadataBytes > codec.metadataBytesMax || body.length > codec.bodyBytesMax) {
+  if (metadataBytes > codec.metadataBytesMax || bodyBytes > codec.bodyBytesMax) {
     return {
       kind: 'too-large',
-      detail: `${message.kind} is too large (metadata ${metadataBytes} bytes, body ${body.length} bytes)`,
+      detail: `${message.kind} is too large (metadata ${metadataBytes} bytes, body ${bodyBytes} bytes)`,
     };
   }
   writeFrameHeader(headerAndMetadata, body, codec.type, envelope);
-  return {
-    kind: 'encoded',
-    chunks: body.length === 0 ? [headerAndMetadata] : [headerAndMetadata, body],
-    bytes: headerAndMetadata.length + body.length,
-  };
+  return { kind: 'encoded', chunks: [headerAndMetadata, ...body], bytes: headerAndMetadata.length + bodyBytes };
 }
 
 export type DecodeOutcome =
@@ -73,7 +72,7 @@ export function decodeMessage(frame: Frame): DecodeOutcome {
   const codec = CODECS_BY_TYPE[frame.type];
   if (codec === undefined) return { kind: 'malformed', detail: `frame type ${frame.type} is not a message` };
   try {
-    return { kind: 'message', message: codec.read(new BinaryReader(frame.metadata), frame.body) };
+    return { kind: 'message', message: codec.read(new BinaryReader(frame.metadata), frame.body, frame.chunks) };
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
     return { kind: 'malformed', detail: `frame type ${frame.type}: ${error.message}` };

@@ -11,7 +11,7 @@
  * The decoder accepts input split at any offset and never throws. It validates the lengths before allocating. After an
  * invalid frame it rejects all further input, because it cannot safely resynchronize. Source: protocol#frames, I24.
  */
-import { copyToPooledBuffer, getU32, getU64, setU32, setU64 } from '../../common/encoding/bytes.ts';
+import { copyToPooledBuffer, getU32, getU64, setU32, setU64, sumLengths } from '../../common/encoding/bytes.ts';
 import { checksumWhole, combineChecksum } from '../../common/encoding/checksum.ts';
 import { allocateBuffer, allocateChunk, MIN_UNSHARED_BUFFER_BYTES } from '../../common/domain/bodies/body-memory.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
@@ -24,6 +24,7 @@ const METADATA_LENGTH_OFFSET = 28;
 const BODY_LENGTH_OFFSET = 32;
 const CRC_OFFSET = 36;
 const EMPTY = Buffer.alloc(0);
+const NO_CHUNKS: readonly Buffer[] = [];
 
 export interface FrameLimits {
   readonly metadataBytesMax: number;
@@ -32,6 +33,8 @@ export interface FrameLimits {
   readonly freesBody?: true;
   /** Set if the receiver is unlikely to store the body, and so needs no checksums of its blocks. */
   readonly isTransient?: true;
+  /** Set if the body is received as `chunks` from the pool, which are aligned for direct I/O. */
+  readonly isChunked?: true;
 }
 
 /** Indexed by frame type. A type without an entry is invalid. */
@@ -54,6 +57,8 @@ export interface Frame extends Envelope {
   readonly metadata: Buffer;
   /** Owned by the receiver; empty if absent. A large body has its own backing buffer, which the receiver may free. */
   readonly body: Buffer;
+  /** Replaces `body` for a type with `isChunked`. Each but the last has `CHUNK_BYTES`. */
+  readonly chunks: readonly Buffer[];
 }
 
 export type InvalidReason = 'magic' | 'version' | 'type' | 'number' | 'metadata-length' | 'body-length' | 'crc';
@@ -70,8 +75,14 @@ const NEED_MORE: FrameResult = { kind: 'need-more' };
  * Writes the frame header, including the CRC. The caller must have checked the size limits.
  *
  * @param headerAndMetadata - `FRAME_HEADER_BYTES` of space for the header, followed by the encoded metadata.
+ * @param body - The consecutive parts of the body.
  */
-export function writeFrameHeader(headerAndMetadata: Buffer, body: Uint8Array, type: number, envelope: Envelope): void {
+export function writeFrameHeader(
+  headerAndMetadata: Buffer,
+  body: readonly Uint8Array[],
+  type: number,
+  envelope: Envelope,
+): void {
   headerAndMetadata.writeUInt16BE(MAGIC, 0);
   headerAndMetadata[2] = FRAME_VERSION;
   headerAndMetadata[3] = type;
@@ -80,15 +91,17 @@ export function writeFrameHeader(headerAndMetadata: Buffer, body: Uint8Array, ty
   setU64(headerAndMetadata, 16, envelope.epoch);
   setU32(headerAndMetadata, 24, envelope.timeoutMs);
   setU32(headerAndMetadata, METADATA_LENGTH_OFFSET, headerAndMetadata.length - FRAME_HEADER_BYTES);
-  setU32(headerAndMetadata, BODY_LENGTH_OFFSET, body.length);
+  setU32(headerAndMetadata, BODY_LENGTH_OFFSET, sumLengths(body));
   setU32(headerAndMetadata, CRC_OFFSET, 0);
   setU32(headerAndMetadata, CRC_OFFSET, combineChecksum(headerAndMetadata, body));
 }
 
 interface PartialFrame {
   readonly headerAndMetadata: Buffer;
-  readonly body: Buffer;
-  /** Bytes received so far, including the header. */
+  readonly body: readonly Buffer[];
+  /** The part of `body` that is being received, or -1 for `headerAndMetadata`. */
+  index: number;
+  /** Bytes of that part received so far. */
   filled: number;
 }
 
@@ -106,6 +119,8 @@ export class FrameDecoder {
   /** A frame with a validated header that is still being assembled. */
   #partial: PartialFrame | null = null;
   #failure: FrameResult | null = null;
+  /** The last result of `getMissingBytes`. */
+  #missingBytes: Buffer | null = null;
 
   constructor(limits: FrameLimitTable) {
     this.#limits = limits;
@@ -130,6 +145,17 @@ export class FrameDecoder {
     this.#isBorrowed = false;
   }
 
+  /**
+   * Returns the memory that the next input belongs in, if that is a large part of a body. A caller that fills all of it
+   * and passes it to `push` saves the copy.
+   */
+  getMissingBytes(): Buffer | null {
+    const frame = this.#bufferedBytes === 0 ? this.#partial : null;
+    const part = frame?.body[frame.index];
+    if (frame === null || part === undefined || part.length - frame.filled < MIN_UNSHARED_BUFFER_BYTES) return null;
+    return (this.#missingBytes = part.subarray(frame.filled));
+  }
+
   next(): FrameResult {
     if (this.#failure !== null) return this.#failure;
     for (;;) {
@@ -138,8 +164,7 @@ export class FrameDecoder {
       const available = chunk.length - this.#offset;
       if (this.#partial !== null) {
         const frame = this.#partial;
-        this.#fill(frame, chunk);
-        if (frame.filled < frame.headerAndMetadata.length + frame.body.length) continue;
+        if (!this.#fill(frame, chunk)) continue;
         this.#partial = null;
         return this.#finishFrame(frame.headerAndMetadata, frame.body);
       }
@@ -151,7 +176,7 @@ export class FrameDecoder {
         this.#headerFilled = 0;
         const frame = this.#allocatePartial(this.#header, 0);
         frame.filled = this.#header.copy(frame.headerAndMetadata);
-        if (frame.headerAndMetadata.length + frame.body.length === FRAME_HEADER_BYTES)
+        if (frame.headerAndMetadata.length === FRAME_HEADER_BYTES && frame.body.length === 0)
           return this.#finishFrame(frame.headerAndMetadata, frame.body);
         this.#partial = frame;
         continue;
@@ -165,7 +190,7 @@ export class FrameDecoder {
       }
       const end = this.#offset + bytes;
       const headerAndMetadata = chunk.subarray(this.#offset, end - bodyBytes);
-      const body = bodyBytes === 0 ? EMPTY : copyToPooledBuffer(chunk.subarray(end - bodyBytes, end));
+      const body = bodyBytes === 0 ? NO_CHUNKS : [copyToPooledBuffer(chunk.subarray(end - bodyBytes, end))];
       this.#advance(chunk, bytes);
       return this.#finishFrame(headerAndMetadata, body);
     }
@@ -176,31 +201,22 @@ export class FrameDecoder {
   #allocatePartial(buffer: Buffer, offset: number): PartialFrame {
     const headerAndMetadataBytes = FRAME_HEADER_BYTES + getU32(buffer, offset + METADATA_LENGTH_OFFSET);
     const bodyBytes = getU32(buffer, offset + BODY_LENGTH_OFFSET);
-    if (bodyBytes < MIN_UNSHARED_BUFFER_BYTES) {
-      const frameBuffer = Buffer.allocUnsafe(headerAndMetadataBytes + bodyBytes);
-      return {
-        headerAndMetadata: frameBuffer.subarray(0, headerAndMetadataBytes),
-        body: frameBuffer.subarray(headerAndMetadataBytes),
-        filled: 0,
-      };
-    }
-    const isPooled = this.#limits[buffer[offset + 3] ?? 0]?.freesBody === true;
-    const allocate = bodyBytes > CHUNK_BYTES ? allocateBuffer : allocateChunk;
-    const body = isPooled ? allocate(bodyBytes) : Buffer.allocUnsafeSlow(bodyBytes);
-    return { headerAndMetadata: Buffer.allocUnsafe(headerAndMetadataBytes), body, filled: 0 };
+    const body = allocateBody(bodyBytes, this.#limits[buffer[offset + 3] ?? 0]);
+    return { headerAndMetadata: Buffer.allocUnsafe(headerAndMetadataBytes), body, index: -1, filled: 0 };
   }
 
-  #fill(frame: PartialFrame, chunk: Buffer): void {
-    const { headerAndMetadata, body } = frame;
-    frame.filled +=
-      frame.filled < headerAndMetadata.length
-        ? this.#copy(chunk, headerAndMetadata, frame.filled, headerAndMetadata.length - frame.filled)
-        : this.#copy(
-            chunk,
-            body,
-            frame.filled - headerAndMetadata.length,
-            body.length - (frame.filled - headerAndMetadata.length),
-          );
+  /** Returns whether the frame is complete. */
+  #fill(frame: PartialFrame, chunk: Buffer): boolean {
+    const part = frame.index < 0 ? frame.headerAndMetadata : (frame.body[frame.index] as Buffer);
+    if (chunk === this.#missingBytes) {
+      this.#missingBytes = null;
+      this.#advance(chunk, chunk.length);
+    } else {
+      frame.filled += this.#copy(chunk, part, frame.filled, part.length - frame.filled);
+      if (frame.filled < part.length) return false;
+    }
+    frame.filled = 0;
+    return ++frame.index === frame.body.length;
   }
 
   /** Copies up to `maxBytes` from the rest of the chunk and returns the number of bytes copied. */
@@ -243,13 +259,15 @@ export class FrameDecoder {
     return FRAME_HEADER_BYTES + metadataBytes + bodyBytes;
   }
 
-  #finishFrame(headerAndMetadata: Buffer, body: Buffer): FrameResult {
+  #finishFrame(headerAndMetadata: Buffer, parts: readonly Buffer[]): FrameResult {
+    const limits = this.#limits[headerAndMetadata[3] ?? 0];
+    const isChunked = limits?.isChunked === true;
+    const body = isChunked ? EMPTY : (parts[0] ?? EMPTY);
     const crc = getU32(headerAndMetadata, CRC_OFFSET);
     setU32(headerAndMetadata, CRC_OFFSET, 0);
     // Caches the checksum for `combineChecksum`.
-    if (body.length >= MIN_UNSHARED_BUFFER_BYTES && this.#limits[headerAndMetadata[3] ?? 0]?.isTransient)
-      checksumWhole(body);
-    if (combineChecksum(headerAndMetadata, body) !== crc) {
+    if (body.length >= MIN_UNSHARED_BUFFER_BYTES && limits?.isTransient) checksumWhole(body);
+    if (combineChecksum(headerAndMetadata, parts) !== crc) {
       this.#fail('crc', 'frame checksum mismatch');
       return this.#failure ?? NEED_MORE;
     }
@@ -261,6 +279,7 @@ export class FrameDecoder {
       timeoutMs: getU32(headerAndMetadata, 24),
       metadata: headerAndMetadata.subarray(FRAME_HEADER_BYTES),
       body,
+      chunks: isChunked ? parts : NO_CHUNKS,
     };
   }
 
@@ -271,4 +290,16 @@ export class FrameDecoder {
     this.#partial = null;
     return null;
   }
+}
+
+function allocateBody(bytes: number, limits: FrameLimits | undefined): readonly Buffer[] {
+  if (bytes === 0) return NO_CHUNKS;
+  if (bytes < MIN_UNSHARED_BUFFER_BYTES) return [Buffer.allocUnsafe(bytes)];
+  if (limits?.isChunked === true) {
+    const chunks = [];
+    for (let rest = bytes; rest > 0; rest -= CHUNK_BYTES) chunks.push(allocateChunk(Math.min(rest, CHUNK_BYTES)));
+    return chunks;
+  }
+  if (limits?.freesBody !== true) return [Buffer.allocUnsafeSlow(bytes)];
+  return [bytes > CHUNK_BYTES ? allocateBuffer(bytes) : allocateChunk(bytes)];
 }

@@ -99,7 +99,7 @@ export function encodeDialBack(token: string): Buffer {
 
 function finishFrame(writer: BinaryWriter, type: number, envelope: Envelope): Buffer {
   const frame = writer.finish();
-  writeFrameHeader(frame, field.NO_BODY, type, envelope);
+  writeFrameHeader(frame, [], type, envelope);
   return frame;
 }
 

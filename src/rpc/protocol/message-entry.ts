@@ -6,13 +6,23 @@ import { MAX_FRAME_BODY_BYTES, MAX_FRAME_METADATA_BYTES } from '../../common/dom
 import { PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
 import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { NO_BODY, type BodyCodec, type Codec, type FieldCodecs, type FieldValues } from './message-fields.ts';
+import {
+  NO_BODY,
+  type BodyCodec,
+  type ChunksCodec,
+  type Codec,
+  type FieldCodecs,
+  type FieldValues,
+} from './message-fields.ts';
 
 /**
  * The class of connection that carries a request. Separate connections keep membership messages from queuing behind
  * data, and small operations from queuing behind large bodies.
  */
 export type Channel = 'control' | 'data' | 'body';
+
+/** The bytes of a frame's body, whole or in consecutive parts. */
+type FrameBody = Uint8Array | readonly Uint8Array[];
 
 export interface MessageEntry<In, Out = In> {
   /** Frame type on the wire. Never reuse a number. */
@@ -30,14 +40,15 @@ export interface MessageEntry<In, Out = In> {
   readonly freesBody?: true;
   /** See `FrameLimits`. */
   readonly isTransient?: true;
+  readonly isChunked?: true;
   /** Writes the message's fields to the frame metadata and returns its bulk data as the frame body. */
-  readonly write: (metadata: BinaryWriter, message: In) => Uint8Array;
+  readonly write: (metadata: BinaryWriter, message: In) => FrameBody;
   /**
-   * Decodes the message, which may retain `body`.
+   * Decodes the message, which may retain `body` and `chunks`.
    *
    * @throws DecodeError if the input is malformed.
    */
-  readonly read: (metadata: BinaryReader, body: Buffer) => Out;
+  readonly read: (metadata: BinaryReader, body: Buffer, chunks?: readonly Buffer[]) => Out;
 }
 
 export interface RequestOptions<Kind = string> {
@@ -90,25 +101,25 @@ function buildEntry(
   kind: string,
   { fields = {}, appended = {}, appendedFlag, validate, ...overrides }: MessageDefinition,
 ): MessageEntry<never, unknown> {
-  const codecs = Object.entries(fields) as [string, Codec<unknown> | BodyCodec<unknown>][];
+  const codecs = Object.entries(fields) as [string, Codec<unknown> | BodyCodec<unknown> | ChunksCodec][];
   const appendedCodecs = Object.entries(appended) as [string, Codec<unknown>][];
   return {
     minVersion: PROTOCOL_VERSIONS.min,
     metadataBytesMax: MAX_FRAME_METADATA_BYTES,
     bodyBytesMax: codecs.some(([, codec]) => codec.isBody) ? MAX_FRAME_BODY_BYTES : 0,
     write: (metadata, message: Record<string, unknown>) => {
-      let body = NO_BODY;
+      let body: FrameBody = NO_BODY;
       for (const [name, codec] of codecs) {
-        if (codec.isBody) body = codec.write(metadata, message[name]);
+        if (codec.isBody) body = codec.write(metadata, message[name] as never);
         else codec.write(metadata, message[name]);
       }
       if (appendedFlag !== undefined && message[appendedFlag] === true) metadata.bool(true);
       for (const [name, codec] of appendedCodecs) if (message[name] !== undefined) codec.write(metadata, message[name]);
       return body;
     },
-    read: (metadata, body) => {
+    read: (metadata, body, chunks) => {
       const message: Record<string, unknown> = { kind };
-      for (const [name, codec] of codecs) message[name] = codec.read(metadata, body);
+      for (const [name, codec] of codecs) message[name] = codec.read(metadata, body, chunks);
       if (appendedFlag !== undefined && metadata.remaining > 0) message[appendedFlag] = metadata.bool();
       for (const [name, codec] of appendedCodecs) if (metadata.remaining > 0) message[name] = codec.read(metadata);
       validate?.(message as never);

@@ -27,7 +27,14 @@ export interface BodyCodec<In, Out = In> {
   readonly read: (metadata: BinaryReader, body: Buffer) => Out;
 }
 
-export type FieldCodecs = Readonly<Record<string, Codec<never, unknown> | BodyCodec<never, unknown>>>;
+/** Like `BodyCodec`, for a body in consecutive parts. */
+export interface ChunksCodec {
+  readonly isBody: true;
+  readonly write: (metadata: BinaryWriter, chunks: readonly Buffer[]) => readonly Uint8Array[];
+  readonly read: (metadata: BinaryReader, body: Buffer, chunks?: readonly Buffer[]) => readonly Buffer[];
+}
+
+export type FieldCodecs = Readonly<Record<string, Codec<never, unknown> | BodyCodec<never, unknown> | ChunksCodec>>;
 
 export const NO_BODY: Uint8Array = new Uint8Array(0);
 
@@ -95,6 +102,13 @@ export const accepted: Codec<{ readonly ballot: Ballot; readonly record: ObjectR
 
 /** The frame body itself, which is not copied. */
 export const rawBody: BodyCodec<Buffer> = { isBody: true, write: (_, body) => body, read: (_, body) => body };
+
+/** Like `rawBody`, for a message with `isChunked`. The receiver gets the same bytes, split as `Frame.chunks` is. */
+export const chunkedBody: ChunksCodec = {
+  isBody: true,
+  write: (_, chunks) => chunks,
+  read: (_metadata, _body, chunks = []) => chunks,
+};
 
 /** Like `rawBody`, with a flag in the metadata that distinguishes an absent body from an empty body. */
 export const optionalBody: BodyCodec<Buffer | null> = {

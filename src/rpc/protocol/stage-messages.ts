@@ -1,5 +1,6 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
 import { MAX_CODE_WIDTH } from '../../common/domain/bodies/erasure-code.ts';
+import { CHUNK_BATCH_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { bodyDigest } from '../../common/encoding/body-digest.ts';
 import { defineMessages } from './message-entry.ts';
@@ -9,7 +10,7 @@ import { writeOrigin } from './register-messages.ts';
 /** All messages of one body share a connection, so they arrive in order. */
 const ORDERED_BY_BODY = { channel: 'body', orderingKey: ({ bodyId }: { bodyId: string }) => bodyId } as const;
 
-const CHUNK = {
+const LEGACY_CHUNK = {
   ...ORDERED_BY_BODY,
   replies: ['stage-reply'],
   freesBody: true,
@@ -38,10 +39,28 @@ const CLAIMS = {
 } as const;
 
 export const STAGE_MESSAGES = defineMessages({
-  /** One chunk of a large body. An upload starts at offset 0 or resumes where an earlier attempt ended. */
-  stage: { type: 0x60, ...CHUNK },
-  /** Like `stage`, for a body that a delete must restage. It may use the replica's reserved capacity. */
-  'stage-freeing': { type: 0x6d, ...CHUNK },
+  /**
+   * Consecutive chunks of a large body, or of one shard. An upload starts at offset 0 or resumes where an earlier
+   * attempt ended. The reply is a `stage-end-reply` only if `end` was processed.
+   */
+  stage: {
+    type: 0x5e,
+    minVersion: CHUNK_BATCH_VERSION,
+    ...ORDERED_BY_BODY,
+    replies: ['stage-reply', 'stage-end-reply'],
+    freesBody: true,
+    isChunked: true,
+    fields: {
+      name: field.name,
+      bodyId: field.bodyId,
+      /** Set for a body that a delete must restage. It may use the replica's reserved capacity. */
+      freesSpace: field.bool,
+      offset: field.u64,
+      /** Completes the upload. `size` and `digest` are those of the whole body, also if the chunks are a shard. */
+      end: field.optional(field.struct({ size: field.u64, digest: bodyDigest, shard: field.optional(shard) })),
+      chunks: field.chunkedBody,
+    },
+  },
   'stage-reply': {
     type: 0x61,
     fields: {
@@ -54,21 +73,12 @@ export const STAGE_MESSAGES = defineMessages({
       length: field.u64,
     },
   },
-  /** Completes an upload with the total size and digest. Success is reported only once the file is durable. */
-  'stage-end': {
-    type: 0x62,
-    ...ORDERED_BY_BODY,
-    replies: ['stage-end-reply'],
-    fields: END_FIELDS,
-  },
-  /** Like `stage-end`, if the chunks were one shard. `size` and `digest` are those of the whole body. */
-  'shard-end': {
-    type: 0x6c,
-    ...ORDERED_BY_BODY,
-    replies: ['stage-end-reply'],
-    fields: { ...END_FIELDS, shard },
-  },
-  /** `stage`, `shard-end` and `prepare` in one message, for a shard of at most one chunk. */
+  /** The forms of `stage` in release 0.5.0: one chunk, or the end (bodies/legacy-stage.ts). */
+  'stage-chunk': { type: 0x60, ...LEGACY_CHUNK },
+  'stage-freeing': { type: 0x6d, ...LEGACY_CHUNK },
+  'stage-end': { type: 0x62, ...ORDERED_BY_BODY, replies: ['stage-end-reply'], fields: END_FIELDS },
+  'shard-end': { type: 0x6c, ...ORDERED_BY_BODY, replies: ['stage-end-reply'], fields: { ...END_FIELDS, shard } },
+  /** `stage` and `prepare` in one message, for a shard of at most one chunk. */
   'prepare-shard': {
     type: 0x7e,
     channel: 'data',
@@ -77,6 +87,7 @@ export const STAGE_MESSAGES = defineMessages({
     freesBody: true,
     fields: { epoch: field.u64, ballot: field.ballot, origin: writeOrigin, ...END_FIELDS, shard, body: field.rawBody },
   },
+  /** `stored` is reported only once the file is durable. */
   'stage-end-reply': { type: 0x63, fields: { state: field.oneOf(['stored', 'mismatch', 'rejected']) } },
   /** Discards a body that will not be committed, whether it is partial, complete, inline or a link. */
   'stage-abort': {

@@ -105,7 +105,29 @@ describe.each<readonly [string, HarnessRunner]>([
   ['NodeNetwork, plain', createNodeNetworkRunner({ secret: null })],
   ['NodeNetwork, TLS', createNodeNetworkRunner({ secret })],
   ['NodeNetwork, Unix socket', createNodeNetworkRunner({ secret, ...siblings })],
-])('%s', (_name, run) => {
+])('%s', (name, run) => {
+  test.each(SIDES)('fills memory that the %s offers, or leaves it alone', (side) =>
+    run(async (harness) => {
+      const pair = await connectPair(harness);
+      const [receiver, sender] = side === 'client' ? [pair.client, pair.server] : [pair.server, pair.client];
+      const pattern = createPattern(8 * CHUNK_BYTES);
+      const targets = [CHUNK_BYTES, 1, 3 * CHUNK_BYTES].map((length) => Buffer.alloc(length));
+      let filledCount = 0;
+      receiver.onBytes = (bytes) => {
+        if (bytes === targets[filledCount]) filledCount++;
+        const target = targets[filledCount];
+        if (target !== undefined) receiver.stream.readInto?.(target);
+      };
+      sender.stream.write([pattern]);
+      await waitUntil(harness, () => receiver.bytes.length === pattern.length);
+      expect(sha256(receiver.bytes)).toBe(sha256(pattern));
+      const isSupported = side === 'client' && name !== 'SimNetwork';
+      expect([filledCount, targets[0]?.some(Boolean)]).toEqual(isSupported ? [3, true] : [0, false]);
+      sender.stream.destroy();
+      await pair.close();
+    }),
+  );
+
   test('transfers bytes in both directions, in order', () =>
     run(async (harness) => {
       const { client, server, close } = await connectPair(harness);

@@ -130,7 +130,7 @@ describe('frame with a valid checksum', () => {
           if (shouldMutateHead) metadata = mutations.reduce(applyMutation, metadata);
           else body = mutations.reduce(applyMutation, body);
           const framePrefix = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), metadata]);
-          writeFrameHeader(framePrefix, body, type, ENVELOPE);
+          writeFrameHeader(framePrefix, [body], type, ENVELOPE);
           const { messages, frames, isInvalid } = decodeStream([Buffer.concat([framePrefix, body])]);
           expect(frames + Number(isInvalid)).toBe(1);
           for (const decoded of messages)
@@ -152,7 +152,7 @@ describe('frame with a valid checksum', () => {
         const body = Buffer.alloc(limits?.bodyBytesMax ?? 0, fill);
         const startMs = performance.now();
         const before = process.memoryUsage();
-        const outcome = decodeMessage({ kind: 'frame', ...ENVELOPE, type, metadata, body });
+        const outcome = decodeMessage({ kind: 'frame', ...ENVELOPE, type, metadata, body, chunks: [body] });
         const after = process.memoryUsage();
         expect(['message', 'malformed']).toContain(outcome.kind);
         // A list item takes at least one byte on the wire and a few hundred bytes in memory.

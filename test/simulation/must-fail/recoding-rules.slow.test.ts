@@ -2,7 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
-import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { CodedScenario, generateText, isCopyEnd } from '../../support/coded-scenario.ts';
 import { commitBody, readRegister, stageText } from '../../support/staged-writes.ts';
 import { FAST_RECODER } from '../harness/sim-tuning.ts';
 
@@ -14,7 +14,7 @@ async function overwriteDuringRecode(rules: Partial<Rules>): Promise<string | nu
     const [owner, other] = scenario.findReplicas('file', assertDefined(node, 'a node')).map((n) => scenario.getNode(n));
     const client = assertDefined(other, 'a replica');
     await scenario.put(client, 'file', generateText('old'));
-    const hold = scenario.hold(({ kind }, from) => kind === 'stage-end' && from === owner?.name);
+    const hold = scenario.hold((message, from) => isCopyEnd(message) && from === owner?.name);
     await scenario.getInstance(client).service.changeTopology({ code: 'none' });
     await scenario.waitUntil(() => hold.messages.length > 0, 'the recode has sent its data');
     await scenario.put(client, 'file', generateText('new'));

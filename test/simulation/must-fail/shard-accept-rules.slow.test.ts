@@ -9,7 +9,7 @@ function missUpload(rules: Partial<Rules>): Promise<readonly string[]> {
   const scenario = new CodedScenario('2+2', { rules });
   return scenario.runOnCluster(async (nodes) => {
     const [coordinator, replica] = [assertDefined(nodes[0], 'a node'), assertDefined(nodes[3], 'a node')];
-    scenario.hold(({ kind }, _, to) => to === replica.name && ['stage', 'shard-end'].includes(kind));
+    scenario.hold(({ kind }, _, to) => to === replica.name && kind === 'stage');
     expect(await scenario.put(coordinator, 'x', generateText('x'))).toBe('stored');
     await scenario.waitUntil(() => scenario.getSummary(replica, 'x')?.kind === 'object', 'the replica has accepted');
     await scenario.checkBodies(replica);
@@ -29,7 +29,7 @@ function missWrite(rules: Partial<Rules>): Promise<readonly string[]> {
   const scenario = new CodedScenario('2+2', { rules });
   return scenario.runOnCluster(async (nodes) => {
     const [coordinator, replica] = [assertDefined(nodes[0], 'a node'), assertDefined(nodes[3], 'a node')];
-    scenario.hold(({ kind }, _, to) => to === replica.name && ['stage', 'shard-end', 'accept'].includes(kind));
+    scenario.hold(({ kind }, _, to) => to === replica.name && ['stage', 'accept'].includes(kind));
     expect(await scenario.put(coordinator, 'x', generateText('x'))).toBe('stored');
     await scenario.waitUntil(() => scenario.getSummary(replica, 'x')?.kind === 'object', 'the replica has copied');
     await scenario.checkBodies(replica);

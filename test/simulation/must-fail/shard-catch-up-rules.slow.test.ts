@@ -6,7 +6,7 @@ import { getNamePosition } from '../../../src/common/domain/cluster/hasher.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { buildPut } from '../../support/builders.ts';
-import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { CodedScenario, generateText, isShardEnd } from '../../support/coded-scenario.ts';
 import { commitPut, remove } from '../../support/conditional-writes.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
@@ -150,7 +150,7 @@ test('a removal waits while a body of the previous code needs the removed member
     const { service } = scenario.getInstance(node);
     await scenario.put(node, 'x', BODY);
     await scenario.waitUntilComplete('x');
-    const recoding = scenario.hold(({ kind }) => kind === 'shard-end');
+    const recoding = scenario.hold(isShardEnd);
     // The new code may have two replicas down, but the body keeps k = 4.
     await service.changeTopology({ code: '3+2' });
     await scenario.waitUntilQuiescent();

@@ -25,6 +25,9 @@ export const KEY_PROTECTION_VERSION = 12;
 /** The first version whose replicas can omit deleted keys from a listing. */
 export const LIST_WINDOW_VERSION = 12;
 
+/** The first version whose nodes accept several chunks of an upload, and its end, in one message. */
+export const CHUNK_BATCH_VERSION = 12;
+
 /** The first version whose nodes let their drives spin down. */
 export const STANDBY_VERSION = 12;
 

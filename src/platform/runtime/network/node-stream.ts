@@ -7,8 +7,8 @@
  * copied, and shares a vectored write with its frame header. At most one write is in flight. Benchmarked in
  * test/bench/peer-bench.ts.
  *
- * A dialed socket reads into one shared buffer. Node offers that (`onread`) for no accepted socket, which therefore
- * allocates memory for all that it reads.
+ * A dialed socket reads into one shared buffer, or a large body into its final place. Node offers that (`onread`) for
+ * no accepted socket, which therefore allocates memory for all that it reads.
  */
 import type { OnReadOpts, Socket } from 'node:net';
 import type { ByteStream, ByteStreamHandlers } from '../../../common/ports/byte-network.ts';
@@ -38,6 +38,10 @@ export class NodeStream implements ByteStream {
   #handlers: ByteStreamHandlers | null = null;
   /** Each has at most MAX_WRITE_BYTES. */
   #pendingChunks: Uint8Array[] = [];
+  /** The memory of `readInto`, and how much of it has been filled. */
+  #target: Buffer | null = null;
+  #targetFilled = 0;
+  #isInOnRead = false;
   #isWriting = false;
   #scheduledFlush: NodeJS.Immediate | null = null;
   /** Bytes that are pending, or passed to the socket but not yet accepted by the kernel. */
@@ -70,21 +74,37 @@ export class NodeStream implements ByteStream {
    */
   static createReader(getStream: () => NodeStream | null): OnReadOpts {
     return {
-      buffer: readBuffer,
+      buffer: () => {
+        const stream = getStream();
+        return (stream && stream.#target?.subarray(stream.#targetFilled)) ?? readBuffer;
+      },
       callback: (length) => {
         const stream = getStream();
-        return stream !== null && stream.#onRead(readBuffer.subarray(0, length));
+        return stream !== null && stream.#onRead(length);
       },
     };
   }
 
   /** Returns whether to continue reading. */
-  #onRead(bytes: Buffer): boolean {
+  #onRead(length: number): boolean {
+    const target = this.#target;
+    if (target !== null && (this.#targetFilled += length) < target.length) return true;
+    this.#target = null;
+    const bytes = target ?? readBuffer.subarray(0, length);
     const socket = this.#socket;
     // TLS delivers the records that it has already read even after a pause. They wait in the socket's own queue.
     if (socket.readableFlowing !== true || socket.readableLength > 0) return socket.push(Buffer.from(bytes));
+    this.#isInOnRead = true;
     if (!this.#isDestroyed) this.#handlers?.onBytes(bytes);
+    this.#isInOnRead = false;
     return true;
+  }
+
+  readInto(target: Buffer): void {
+    // Node asks for the next buffer only after a read.
+    if (!this.#isInOnRead) return;
+    this.#target = target;
+    this.#targetFilled = 0;
   }
 
   start(handlers: ByteStreamHandlers): void {

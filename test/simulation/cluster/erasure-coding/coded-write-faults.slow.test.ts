@@ -9,7 +9,8 @@ import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import { readAllBytes } from '../../../../src/model/uploads/upload-data.ts';
 import { formatManifestName } from '../../../../src/model/uploads/upload-records.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
-import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';
+import type { PeerMessage } from '../../../../src/rpc/protocol/message.ts';
+import { CodedScenario, generateText, isCopyEnd, isShardEnd } from '../../../support/coded-scenario.ts';
 import { IS_LONG_RUN } from '../../../support/long-run.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { NETWORK_LATENCY_MS } from '../../../support/scenario.ts';
@@ -147,9 +148,9 @@ describe.each(SETUPS)('on $code with $nodeCount nodes, of which $victimCount fai
 
 describe('restaging that outlasts the shard sweeper, which leaves a tombstone on the register,', () => {
   test.each([
-    ['a versioned overwrite', 'link'],
-    ['a multipart upload', 'shard-end'],
-  ])('neither loses nor repeats %s', async (name, stagingKind) => {
+    ['a versioned overwrite', ({ kind }: PeerMessage) => kind === 'link'],
+    ['a multipart upload', isShardEnd],
+  ])('neither loses nor repeats %s', async (name, completesStaging) => {
     const { versioning, prepare } = assertDefined(OPERATIONS[name], 'the operation');
     const scenario = new CodedScenario('2+1');
     const violations = await scenario.runOnCluster(async (nodes) => {
@@ -159,7 +160,7 @@ describe('restaging that outlasts the shard sweeper, which leaves a tombstone on
       const write = await prepare(model);
       const seen = { isStaged: false, hasTombstone: false, restagingCount: 0 };
       const reads = scenario.hold((message, from) => {
-        seen.isStaged ||= message.kind === stagingKind;
+        seen.isStaged ||= completesStaging(message);
         if (seen.isStaged && message.kind === 'prepare') victim.crash();
         seen.hasTombstone ||= message.kind === 'accept' && message.record.kind === 'tombstone';
         return message.kind === 'chunk-fetch' && from === coordinator.name;
@@ -169,7 +170,7 @@ describe('restaging that outlasts the shard sweeper, which leaves a tombstone on
       await scenario.sleep(100);
       reads.release();
       scenario.hold((message, _, to) => {
-        if (message.kind === 'stage-end' && to === other.name) seen.restagingCount++;
+        if (isCopyEnd(message) && to === other.name) seen.restagingCount++;
         return false;
       });
       await expectVersions(model, await written);

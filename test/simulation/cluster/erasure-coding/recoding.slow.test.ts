@@ -13,7 +13,7 @@ import { formatRowName } from '../../../../src/model/records/row-names.ts';
 import { KeyRegisters } from '../../../../src/model/transaction/key-registers.ts';
 import { readAllBytes } from '../../../../src/model/uploads/upload-data.ts';
 import type { NodeService } from '../../../../src/node/status/node-service.ts';
-import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';
+import { CodedScenario, generateText, isShardEnd } from '../../../support/coded-scenario.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
 import { KEY_BITS, Scenario } from '../../../support/scenario.ts';
@@ -247,7 +247,7 @@ test('a body that the narrowing has overlooked is recoded while a dead replica i
     const commit = scenario.hold((message) => message.kind === 'prepare' && message.name === 'file');
     const put = scenario.put(node, 'file', generateText('file'));
     await scenario.waitUntil(() => commit.messages.length > 0, 'the body is uploaded');
-    const uploads = scenario.hold(({ kind }) => kind === 'shard-end');
+    const uploads = scenario.hold(isShardEnd);
     const narrowing = scenario.hold((message) => message.kind === 'layout-accept' && message.value.replicas === 3);
     await service.changeTopology({ code: '2+1', acceptFewerReplicas: true });
     await scenario.waitUntil(() => narrowing.messages.length > 0, 'no member reports a wide body');
@@ -273,7 +273,7 @@ test('an intact version is not linked to one that was lost since its recoding', 
       .map((id) => formatRowName('file', { table: 'version', id }))
       .sort((a, b) => objectKey(a, KEY_BITS).localeCompare(objectKey(b, KEY_BITS)));
     for (const name of [lost, slow, intact]) await scenario.put(node, name, generateText(String(name === slow)));
-    const upload = scenario.hold((message) => message.kind === 'shard-end' && message.name === slow);
+    const upload = scenario.hold((message) => isShardEnd(message) && message.name === slow);
     await service.changeTopology({ code: '3+1', acceptFewerReplicas: true });
     await scenario.waitUntil(() => upload.messages.length > 0, 'the first version is recoded');
     for (const each of nodes) each.expectLostBodies();

@@ -76,7 +76,7 @@ test('a replica gets a small shard with PREPARE', async () => {
   const violations = await scenario.runOnCluster(async ([coordinator]) => {
     const received: string[] = [];
     scenario.hold(({ kind }, _, to) => {
-      if (['prepare-shard', 'stage', 'shard-end', 'prepare'].includes(kind)) received.push(`${to} ${kind}`);
+      if (['prepare-shard', 'stage', 'prepare'].includes(kind)) received.push(`${to} ${kind}`);
       return false;
     });
     await write(scenario.getInstance(coordinator as SimNode).service.objects, 'x', TEXT);

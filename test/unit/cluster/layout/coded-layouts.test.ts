@@ -186,7 +186,7 @@ describe('rebalance', () => {
     const next = start(layout, { leaves: toIds(0) });
     const { write, read } = LAYOUT_MESSAGES['layout-delta'];
     const delta = assertDefined(computeLayoutDelta(layout, next), 'a delta');
-    const body = Buffer.from(write(new BinaryWriter(), { kind: 'layout-delta', delta }));
+    const body = Buffer.from(write(new BinaryWriter(), { kind: 'layout-delta', delta }) as Uint8Array);
     expect(applyLayoutDelta(layout, read(new BinaryReader(Buffer.alloc(0)), body).delta)).toEqual(next);
   });
 });

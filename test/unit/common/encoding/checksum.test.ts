@@ -8,7 +8,7 @@ test.each([0, 1, 100, 32_767, 32_768, 32_769, 100_003, 262_144, 1_048_576])(
   (length) => {
     for (const headerBytes of [0, 1, 97]) {
       const [header, body] = [Buffer.alloc(headerBytes, 7), randomFillSync(Buffer.alloc(length))];
-      expect(combineChecksum(header, body)).toBe(crc32(Buffer.concat([header, body])));
+      expect(combineChecksum(header, [body, header, body])).toBe(crc32(Buffer.concat([header, body, header, body])));
       expect(checksum(body)).toBe(crc32(body));
     }
   },

@@ -98,11 +98,10 @@ test('a small shard is written again', async () => {
 
 test('a retried upload is written again', async () => {
   const { store, uploadSessions } = await restartNode();
-  for (let offset = 0; offset < SHARD_BYTES; offset += OPTIONS.chunkBytes) {
-    const body = getShard().subarray(offset, offset + OPTIONS.chunkBytes);
-    await uploadSessions.stage({ kind: 'stage', name: NAME, bodyId: ID, offset, body });
-  }
-  expect(await uploadSessions.stageEnd({ kind: 'shard-end', ...SHARD })).toMatchObject({ state: 'stored' });
+  const request = { kind: 'stage', name: NAME, bodyId: ID, freesSpace: false, offset: 0 } as const;
+  expect(await uploadSessions.stage({ ...request, chunks: [getShard()], end: SHARD })).toMatchObject({
+    state: 'stored',
+  });
   expect((await store.readBody(KEY, ID, 0, SHARD_BYTES))?.bytes).toEqual(getShard());
 });
 

@@ -6,7 +6,7 @@ import { UploadSessions } from '../../../../src/kv/bodies/upload-sessions.ts';
 import { createSingleRangeLayout, flushMicrotasks, ReplicaCluster } from '../../../support/replica-cluster.ts';
 
 const BODY = Buffer.from('thumbnail');
-const TRAILER = { size: BODY.length, digest: hash('sha256', BODY, 'hex') };
+const END = { size: BODY.length, digest: hash('sha256', BODY, 'hex'), shard: null };
 const UPLOAD_COUNT = 100;
 
 test('a burst of small uploads waits for a slow disk instead of queuing an fsync each', async () => {
@@ -19,8 +19,7 @@ test('a burst of small uploads waits for a slow disk instead of queuing an fsync
   store.pauseSyncs();
   const replies = Array.from({ length: UPLOAD_COUNT }, (_, i) => {
     const upload = { name: `${i}`, bodyId: `${i}`.padStart(32, '0') as BodyId };
-    void sessions.stage({ kind: 'stage', ...upload, offset: 0, body: BODY });
-    return sessions.stageEnd({ kind: 'stage-end', ...upload, ...TRAILER });
+    return sessions.stage({ kind: 'stage', ...upload, freesSpace: false, offset: 0, chunks: [BODY], end: END });
   });
   await flushMicrotasks();
   const commitsInFlight = UPLOAD_COUNT - store.writerCount;

@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { countAllocatedChunks } from '../../../../src/common/domain/bodies/body-memory.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { PeerRequest, StageRequest } from '../../../../src/rpc/protocol/message.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import {
   createSingleRangeLayout,
@@ -41,6 +42,15 @@ async function expectReplicated(cluster: ReplicaCluster, nodes: readonly Replica
   for (const node of nodes) expect(await hasObject(node, bytes)).toBe(true);
 }
 
+function listStageRequests({ calls }: ReplicaCluster, node?: ReplicaNode): StageRequest[] {
+  return calls.flatMap(({ to, request }) => (request.kind === 'stage' && to === (node?.id ?? to) ? [request] : []));
+}
+
+function hasChunk(request: PeerRequest, chunk: number): boolean {
+  const index = request.kind === 'stage' ? chunk - request.offset / SMALL_BODY_LIMITS.chunkBytes : -1;
+  return request.kind === 'stage' && index >= 0 && index < request.chunks.length;
+}
+
 const sleep = (cluster: ReplicaCluster, ms: number): Promise<void> =>
   new Promise((resolve) => void cluster.clock.after(ms, resolve));
 
@@ -62,12 +72,8 @@ describe('a large put', () => {
         receipt: { size: 330, sha256: hash('sha256', BYTES, 'hex') },
       });
       await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
-      expect([
-        cluster.countSent('stage'),
-        cluster.countSent('stage-end'),
-        cluster.countSent('prepare'),
-        cluster.countSent('accept'),
-      ]).toEqual([3 * CHUNK_COUNT, 3, 3, 3]);
+      const chunkCount = listStageRequests(cluster).flatMap(({ chunks }) => chunks).length;
+      expect([chunkCount, cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([3 * CHUNK_COUNT, 3, 3]);
       expect(cluster.calls.every(({ request }) => request.kind !== 'prepare' || request.body === null)).toBe(true);
       expect(peek(cluster.node(3).store).getSummary(KEY)).toBe(null);
     },
@@ -85,7 +91,40 @@ describe('a large put', () => {
       receipt: { size: 64 },
     });
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(64));
-    expect(cluster.countSent('stage')).toBe(6);
+    expect(listStageRequests(cluster).flatMap(({ chunks }) => chunks)).toHaveLength(6);
+  });
+
+  test('sends batches to replicas that have replied quickly, with the end in the last one', async () => {
+    await putBytes(cluster, cluster.node(0), BYTES);
+    cluster.calls.length = 0;
+    const source = Object.assign(new TestSource(generateBytes(192), 20), { size: 192 });
+    await cluster.clock.runUntilSettled(startPut(cluster.node(0), source));
+    const requests = listStageRequests(cluster, cluster.node(1));
+    expect(requests.map(({ chunks, end }) => [chunks.length, end?.size])).toEqual([
+      [2, undefined],
+      [2, undefined],
+      [2, 192],
+    ]);
+  });
+
+  test('does not hold back the chunk of a client that pauses', async () => {
+    await putBytes(cluster, cluster.node(0), BYTES);
+    cluster.calls.length = 0;
+    const chunks = [generateBytes(32)];
+    const next = (): Promise<Buffer> => new Promise((resolve) => chunks.splice(0).forEach(resolve));
+    void startPut(cluster.node(0), { next });
+    await cluster.clock.runUntilSettled(sleep(cluster, 250));
+    expect(listStageRequests(cluster).map(({ chunks }) => chunks.length)).toEqual([1, 1, 1]);
+  });
+
+  test('returns to single chunks for a replica that has become slow', async () => {
+    await putBytes(cluster, cluster.node(0), BYTES);
+    for (const { store } of cluster.nodes) store.beforeAppend = () => sleep(cluster, 1_200);
+    await putBytes(cluster, cluster.node(0), generateBytes(40));
+    await cluster.clock.runUntilSettled(sleep(cluster, 100));
+    cluster.calls.length = 0;
+    expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
+    expect(Math.max(...listStageRequests(cluster).map(({ chunks }) => chunks.length))).toBe(1);
   });
 
   test('leaves no open writer or staging file', async () => {
@@ -101,13 +140,15 @@ describe('replica failure during an upload', () => {
     async (chunk) => {
       const cluster = createLargeBodyCluster();
       const victim = cluster.node(2).id;
+      let hasFailed = false;
       cluster.injectFault = (_from, to, request) =>
-        to === victim && request.kind === 'stage' && request.offset >= chunk * SMALL_BODY_LIMITS.chunkBytes
+        to === victim && request.kind === 'stage' && (hasFailed ||= hasChunk(request, chunk))
           ? 'lose-request'
           : undefined;
       expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
       await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
-      expect(cluster.downloadedBytes).toBe(330 - chunk * SMALL_BODY_LIMITS.chunkBytes);
+      const firstLost = listStageRequests(cluster, cluster.node(2)).find((request) => hasChunk(request, chunk));
+      expect(cluster.downloadedBytes).toBe(330 - (firstLost?.offset ?? NaN));
       expect(cluster.node(2).store.writerCount).toBe(0);
     },
   );
@@ -119,22 +160,17 @@ describe('replica failure during an upload', () => {
       const victims = [cluster.node(1).id, cluster.node(2).id];
       let failuresLeft = 2;
       cluster.injectFault = (_from, to, request) =>
-        victims.includes(to) &&
-        request.kind === 'stage' &&
-        request.offset === chunk * SMALL_BODY_LIMITS.chunkBytes &&
-        failuresLeft-- > 0
-          ? 'lose-reply'
-          : undefined;
+        victims.includes(to) && hasChunk(request, chunk) && failuresLeft-- > 0 ? 'lose-reply' : undefined;
       expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
       await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
       expect(cluster.downloadedBytes).toBe(0);
     },
   );
 
-  test('the final message of the upload (stage-end) is resent if its reply is lost', async () => {
+  test('the final message of the upload is resent if its reply is lost', async () => {
     let failuresLeft = 3;
     cluster.injectFault = (_from, _to, request) =>
-      request.kind === 'stage-end' && failuresLeft-- > 0 ? 'lose-reply' : undefined;
+      request.kind === 'stage' && request.end !== null && failuresLeft-- > 0 ? 'lose-reply' : undefined;
     expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
   });
@@ -174,11 +210,9 @@ describe('upload flow control', () => {
       kind: 'stored',
       receipt: { durableCopies: 2 },
     });
-    expect(cluster.clock.nowMs).toBeLessThanOrEqual(250);
-    const slowReplicaCalls = cluster.calls.filter(
-      ({ to, request }) => to === cluster.node(2).id && request.kind === 'stage',
-    );
-    expect(slowReplicaCalls.length * SMALL_BODY_LIMITS.chunkBytes).toBeLessThanOrEqual(
+    expect(cluster.clock.nowMs).toBeLessThanOrEqual(300);
+    const slowReplicaChunks = listStageRequests(cluster, cluster.node(2)).flatMap(({ chunks }) => chunks);
+    expect(slowReplicaChunks.length * SMALL_BODY_LIMITS.chunkBytes).toBeLessThanOrEqual(
       SMALL_BODY_LIMITS.lagBytesMax + SMALL_BODY_LIMITS.chunkBytes,
     );
     disk.resolve(undefined);

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
-import { countAllocatedChunks, freeBody } from '../../../../src/common/domain/bodies/body-memory.ts';
+import { countAllocatedChunks, freeBody, isPageAligned } from '../../../../src/common/domain/bodies/body-memory.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
@@ -25,8 +25,10 @@ const stageRequest = (body: number, offset: number, bytes = 64): StageRequest =>
   kind: 'stage',
   name: 'x',
   bodyId: bodyId(body),
+  freesSpace: false,
   offset,
-  body: Buffer.alloc(bytes, offset),
+  end: null,
+  chunks: [Buffer.alloc(bytes, offset)],
 });
 const stageReply = (length: number): PeerReply => ({ kind: 'stage-reply', state: 'ok', length });
 const fetchRequest = (offset: number, length: number) =>
@@ -45,27 +47,20 @@ describe('large body transfer', () => {
   test('delivers chunks of any size intact and in order across concurrent uploads', async () => {
     await runPeerSimulation(1, { splitProbability: 0.4, lossProbability: 0.1 }, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
+      const sizes = [1, 5000, CHUNK_BYTES, MAX_FRAME_BODY_BYTES, 0, 70_000, 2 * CHUNK_BYTES + 1];
       const offsetsByBody = new Map<BodyId, number[]>();
       b.handle = (_from, request) => {
-        if (request.kind === 'stage-end') return Promise.resolve({ kind: 'stage-end-reply', state: 'stored' });
         if (request.kind !== 'stage') throw new Error(request.kind);
-        expect(request.body.every((byte) => byte === request.offset % 256)).toBe(true);
+        expect(Buffer.concat(request.chunks).equals(Buffer.alloc(sizes[request.offset] ?? 0, request.offset))).toBe(
+          true,
+        );
         offsetsByBody.set(request.bodyId, [...(offsetsByBody.get(request.bodyId) ?? []), request.offset]);
-        return Promise.resolve(stageReply(request.body.length));
+        return Promise.resolve(stageReply(1));
       };
-      const sizes = [1, 5000, CHUNK_BYTES, MAX_FRAME_BODY_BYTES, 0, 70_000];
-      const calls: Promise<CallOutcome<'stage' | 'stage-end'>>[] = [];
+      const calls: Promise<CallOutcome<'stage'>>[] = [];
       for (const [offset, bytes] of sizes.entries()) {
         for (let body = 0; body < 12; body++) calls.push(a.client.call(B, stageRequest(body, offset, bytes), 60_000));
       }
-      for (let body = 0; body < 12; body++)
-        calls.push(
-          a.client.call(
-            B,
-            { kind: 'stage-end', name: 'x', bodyId: bodyId(body), size: 9, digest: '2'.repeat(64) },
-            60_000,
-          ),
-        );
       for (const outcome of await Promise.all(calls)) expect(outcome).toMatchObject({ kind: 'reply' });
       expect([...offsetsByBody.values()]).toEqual(Array.from({ length: 12 }, () => sizes.map((_, offset) => offset)));
     });
@@ -104,6 +99,24 @@ describe('large body transfer', () => {
     expect(countAllocatedChunks()).toBe(before);
   });
 
+  test('receives the chunks of a message in aligned buffers, and counts each toward the limit', async () => {
+    const before = countAllocatedChunks();
+    await runPeerSimulation(7, {}, async ({ startNode: node, sleep }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 8 })];
+      const received: Buffer[] = [];
+      b.handle = async (_from, request) => {
+        if (request.kind === 'stage') received.push(...request.chunks);
+        await sleep(2000);
+        return stageReply(1);
+      };
+      const calls = [0, 1, 2].map((offset) => a.client.call(B, stageRequest(1, offset, MAX_FRAME_BODY_BYTES), 60_000));
+      await sleep(1000);
+      expect(received.map(isPageAligned)).toEqual(Array<boolean>(8).fill(true));
+      await Promise.all(calls);
+    });
+    expect(countAllocatedChunks()).toBeLessThanOrEqual(before);
+  });
+
   test('applies backpressure without failing calls or blocking other channels', async () => {
     await runPeerSimulation(3, {}, async ({ startNode: node, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 4 })];
@@ -116,7 +129,7 @@ describe('large body transfer', () => {
         maxInFlight = Math.max(maxInFlight, ++inFlight);
         while (!isUnblocked) await sleep(10);
         inFlight--;
-        return stageReply(request.body.length);
+        return stageReply(1);
       };
       const outcomes: CallOutcome<'stage'>[] = [];
       // Far more than the send queue limit of the other channels.

@@ -21,7 +21,15 @@ async function runPair(main: (pair: Pair) => Promise<void>): Promise<void> {
     const [sender, receiver] = [await simulation.startNode('a:1', '1'), await simulation.startNode('b:1', '2')];
     receiver.handle = () => Promise.resolve({ kind: 'stage-reply', state: 'ok', length: 1 });
     const dials = [sender, receiver].map(({ endpoint }) => jest.spyOn(endpoint, 'dial'));
-    const chunk = { kind: 'stage', name: 'x', bodyId: TOKEN as BodyId, offset: 0, body: Buffer.alloc(1) } as const;
+    const chunk = {
+      kind: 'stage',
+      name: 'x',
+      bodyId: TOKEN as BodyId,
+      freesSpace: false,
+      offset: 0,
+      end: null,
+      chunks: [Buffer.alloc(1)],
+    } as const;
     await main({
       ...simulation,
       sender,

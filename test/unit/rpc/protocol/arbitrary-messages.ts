@@ -268,6 +268,9 @@ const listedEntries = list(
   }),
 );
 
+const shardId = fc.record({ dataShards: fc.integer({ min: 2, max: 8 }), index: fc.nat(8) });
+const uploadEnd = fc.record({ size: u64, digest, shard: orNull(shardId) });
+
 export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<PeerMessage> } = {
   ping: fc.record({ kind: literal('ping'), from: node, bootPosition, health, gossip }),
   'ping-reply': fc.record({
@@ -493,7 +496,16 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     sha256: orNull(sha256),
     isDurable: fc.boolean(),
   }),
-  stage: fc.record({ kind: literal('stage'), name, bodyId, offset: u64, body }),
+  stage: fc.record({
+    kind: literal('stage'),
+    name,
+    bodyId,
+    freesSpace: fc.boolean(),
+    offset: u64,
+    end: orNull(uploadEnd),
+    chunks: body.map((bytes) => (bytes.length === 0 ? [] : [bytes])),
+  }),
+  'stage-chunk': fc.record({ kind: literal('stage-chunk'), name, bodyId, offset: u64, body }),
   'stage-reply': fc.record({
     kind: literal('stage-reply'),
     state: fc.constantFrom('ok' as const, 'out-of-order' as const, 'rejected' as const, 'full' as const),
@@ -509,7 +521,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     bodyId,
     size: u64,
     digest,
-    shard: fc.record({ dataShards: fc.integer({ min: 2, max: 8 }), index: fc.nat(8) }),
+    shard: shardId,
     body,
   }),
   'shard-end': fc.record({
@@ -518,7 +530,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     bodyId,
     size: u64,
     digest,
-    shard: fc.record({ dataShards: fc.integer({ min: 2, max: 8 }), index: fc.nat(8) }),
+    shard: shardId,
   }),
   'stage-end': fc.record({ kind: literal('stage-end'), name, bodyId, size: u64, digest }),
   'stage-end-reply': fc.record({

@@ -67,22 +67,21 @@ describe('message codec', () => {
   test('ignores header fields appended by a newer version', () => {
     fc.assert(
       fc.property(anyMessage, fc.uint8Array({ minLength: 1, maxLength: 20 }), (message, extra) => {
-        const { metadata, body, type } = parseFrame(encode(message));
+        const { metadata, body, chunks, type } = parseFrame(encode(message));
         const longer = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), metadata, extra]);
-        writeFrameHeader(longer, body, type, ENVELOPE);
-        expect(decodeMessage(parseFrame(Buffer.concat([longer, body])))).toEqual({ kind: 'message', message });
+        writeFrameHeader(longer, [body, ...chunks], type, ENVELOPE);
+        expect(decodeMessage(parseFrame(Buffer.concat([longer, body, ...chunks])))).toEqual({
+          kind: 'message',
+          message,
+        });
       }),
       { numRuns: 200 },
     );
   });
 
   test('reports truncated header fields as malformed', () => {
-    const { metadata, body, type } = parseFrame(encode({ kind: 'read', epoch: 1, name: 'a', wantBody: true }));
-    expect(decodeMessage({ kind: 'frame', ...ENVELOPE, type, metadata: metadata.subarray(0, -1), body })).toMatchObject(
-      {
-        kind: 'malformed',
-      },
-    );
+    const frame = parseFrame(encode({ kind: 'read', epoch: 1, name: 'a', wantBody: true }));
+    expect(decodeMessage({ ...frame, metadata: frame.metadata.subarray(0, -1) })).toMatchObject({ kind: 'malformed' });
   });
 
   test('never throws on random input', () => {
@@ -99,6 +98,7 @@ describe('message codec', () => {
             type,
             metadata: Buffer.from(metadata),
             body: Buffer.from(body),
+            chunks: [],
           });
           expect(['message', 'malformed']).toContain(outcome.kind);
         },
@@ -119,6 +119,7 @@ describe('message codec', () => {
           type,
           metadata: changed.subarray(0, metadata.length),
           body: changed.subarray(metadata.length),
+          chunks: [],
         });
         expect(['message', 'malformed']).toContain(outcome.kind);
       }),
@@ -177,23 +178,17 @@ describe('message codec', () => {
 
   test('encodes a maximum-size body without copying it', () => {
     const body = Buffer.alloc(MAX_FRAME_BODY_BYTES, 9);
-    const outcome = encodeMessage(
-      { kind: 'stage', name: 'a', bodyId: '1'.repeat(32) as BodyId, offset: 0, body },
-      ENVELOPE,
-    );
+    const stage = {
+      kind: 'stage',
+      name: 'a',
+      bodyId: '1'.repeat(32) as BodyId,
+      freesSpace: false,
+      offset: 0,
+      end: null,
+    } as const;
+    const outcome = encodeMessage({ ...stage, chunks: [body] }, ENVELOPE);
     expect(outcome.kind === 'encoded' && outcome.chunks[1] === body).toBe(true);
-    expect(
-      encodeMessage(
-        {
-          kind: 'stage',
-          name: 'a',
-          bodyId: '1'.repeat(32) as BodyId,
-          offset: 0,
-          body: Buffer.alloc(MAX_FRAME_BODY_BYTES + 1),
-        },
-        ENVELOPE,
-      ).kind,
-    ).toBe('too-large');
+    expect(encodeMessage({ ...stage, chunks: [body, Buffer.alloc(1)] }, ENVELOPE).kind).toBe('too-large');
     expect(encodeMessage({ ...ABSENT_REPLY, state: 'intact', size: 5, body }, ENVELOPE).kind).toBe('encoded');
   });
 

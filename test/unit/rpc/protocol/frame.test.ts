@@ -1,7 +1,9 @@
+import { randomBytes } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import { freeBody } from '../../../../src/common/domain/bodies/body-memory.ts';
-import { MAX_FRAME_METADATA_BYTES } from '../../../../src/common/domain/limits.ts';
+import type { BodyId } from '../../../../src/common/domain/ids.ts';
+import { CHUNK_BYTES, MAX_FRAME_METADATA_BYTES } from '../../../../src/common/domain/limits.ts';
 import { ABSENT_REPLY } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { encodeMessage, FRAME_LIMITS, decodeMessage } from '../../../../src/rpc/protocol/codec.ts';
 import {
@@ -46,12 +48,44 @@ function decodeChunks(chunks: readonly Buffer[]): {
 
 function buildHeader(mutate: (header: Buffer) => void, type = PING_TYPE): Buffer {
   const bytes = Buffer.alloc(FRAME_HEADER_BYTES);
-  writeFrameHeader(bytes, new Uint8Array(0), type, { reqId: 1, epoch: 2, timeoutMs: 3 });
+  writeFrameHeader(bytes, [], type, { reqId: 1, epoch: 2, timeoutMs: 3 });
   mutate(bytes);
   return bytes;
 }
 
 describe('FrameDecoder', () => {
+  test.each([100, 200_000, CHUNK_BYTES + 50_000])(
+    'lets its caller fill a large body after reads of %i bytes',
+    (readBytes) => {
+      const chunks = [CHUNK_BYTES, CHUNK_BYTES, 40_000].map((length) => randomBytes(length));
+      const stage = {
+        kind: 'stage',
+        name: 'a',
+        bodyId: '1'.repeat(32) as BodyId,
+        freesSpace: false,
+        offset: 0,
+        end: null,
+        chunks,
+      } as const;
+      const input = encodeAll([stage, stage]);
+      const decoder = new FrameDecoder(FRAME_LIMITS);
+      const bodies: Buffer[] = [];
+      let copiedBytes = 0;
+      for (let offset = 0; offset < input.length;) {
+        const target = decoder.getMissingBytes();
+        const bytes = target ?? Buffer.alloc(Math.min(readBytes, input.length - offset));
+        offset += input.copy(bytes, 0, offset);
+        if (target === null) copiedBytes += bytes.length;
+        decoder.push(bytes);
+        for (let frame = decoder.next(); frame.kind === 'frame'; frame = decoder.next())
+          bodies.push(Buffer.concat(frame.chunks));
+        decoder.detach();
+      }
+      expect(bodies.map((body) => body.equals(Buffer.concat(chunks)))).toEqual([true, true]);
+      expect(copiedBytes).toBeLessThanOrEqual(2 * readBytes + 100);
+    },
+  );
+
   test('decodes the same messages wherever the input is split', () => {
     const messages: PeerMessage[] = [
       { kind: 'probe-reply', isReachable: true },
