@@ -774,6 +774,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.displaced.drop(bodyId, indexes);
   }
 
+  expectBodyRead(bodyId: BodyId): void {
+    this.#bodies.expectRead(bodyId);
+  }
+
   invalidateBodyHandle(key: ObjectKey, bodyId: BodyId): void {
     this.#bodies.invalidateHandle(key, bodyId);
   }

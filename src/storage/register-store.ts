@@ -452,6 +452,8 @@ export interface RegisterStore {
    * @param size - The file's size. With it, a file that no record references yet is read too, as after a rebuilt log.
    */
   readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number, size?: number): Promise<BodyBytes | null>;
+  /** Keeps a body's file readable for a read that has to wait, even if the body is replaced meanwhile. Does no I/O. */
+  expectBodyRead(bodyId: BodyId): void;
   /** Makes the next read of a stored body reopen its file. */
   invalidateBodyHandle(key: ObjectKey, bodyId: BodyId): void;
   /** Marks a shard file whose CRCs match, but whose bytes are wrong. It is unreadable until it is replaced. */

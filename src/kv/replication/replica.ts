@@ -460,19 +460,18 @@ export class Replica {
   }
 
   /**
-   * Reads part of a body. Only the data waits: an empty read opens the file at once, so that an overwrite cannot remove
-   * it meanwhile. A transient read error is a fault, because callers conclude from `absent` that the data is lost.
+   * Reads part of a body. A probe never waits, and an overwrite does not remove the file of a read that does. A
+   * transient read error is a fault, because callers conclude from `absent` that the data is lost.
    */
   readChunks(request: ChunkFetchRequest, remainingMs: number): Promise<ChunkFetchReply | FaultReply> {
     return this.#indexLoads.hold(request.key, () => this.#readChunks(request, remainingMs));
   }
 
   #readChunks(request: ChunkFetchRequest, remainingMs: number): Promise<ChunkFetchReply | FaultReply> {
-    const { key, bodyId, shardBytes, offset, length } = request;
+    const { key, bodyId, shardBytes, length } = request;
     const isSmall = shardBytes !== null && shardBytes <= length && this.#hasSmallBody(this.#deps.store.getSummary(key));
     const queue = length === 0 ? this.#probes : isSmall ? this.#smallReads : this.#fetches;
-    if (offset === 0 && queue === this.#fetches && queue.isFull)
-      void this.#readChunks({ ...request, length: 0 }, remainingMs);
+    if (queue === this.#fetches && queue.isFull) this.#deps.store.expectBodyRead(bodyId);
     const read = (): Promise<ChunkFetchReply | FaultReply> =>
       serveChunkFetch(this.#deps, request).catch(() => buildReadFault('read-failed'));
     return queue.run(bodyId, remainingMs, read).then((reply) => reply ?? BUSY_DISK_FAULT);

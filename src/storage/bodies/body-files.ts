@@ -375,6 +375,11 @@ export class BodyFiles {
     return this.#handles.readMetadata(bodyId);
   }
 
+  /** See `BodyHandles.expectRead`. */
+  expectRead(bodyId: BodyId): void {
+    this.#handles.expectRead(bodyId);
+  }
+
   /** Makes the next read reopen the file. See `BodyHandles.distrust`. */
   invalidateHandle(bodyId: BodyId): void {
     this.#handles.distrust(bodyId);

@@ -7,9 +7,9 @@
  * unlinked. So only downloads of replaced bodies pin a file descriptor.
  *
  * A file is opened without asking for its length, which follows from the size in the log. If the first read is of the
- * whole body, it fetches the trailer too.
+ * whole body, it fetches the trailer too. A file of one chunk is then read in a single call, and gets no handle.
  *
- * Cost: one CRC per chunk read, and 4 bytes of memory per chunk of each open file.
+ * Cost: one CRC per chunk read, and for each open file 4 bytes of memory per chunk, plus 16 KiB after a range read.
  *
  * Source: protocol#reads, R7.
  */
@@ -84,8 +84,8 @@ export class BodyHandles {
   readonly #handles = new Map<BodyId, Handle>();
   /** Handles of files that are, or are about to be, unlinked. Least recently used first. */
   readonly #unlinkedHandles = new Map<BodyId, Handle>();
-  /** The time of each body's last read that stopped before the end, so that more reads may follow. Oldest first. */
-  readonly #partialReads = new Map<BodyId, MonotonicMs>();
+  /** The time of each body's last `expectRead`, as after a read that stopped before the end. Oldest first. */
+  readonly #expectedReads = new Map<BodyId, MonotonicMs>();
   readonly #closing = new Set<Promise<unknown>>();
   /** The body whose next open is `checked`. */
   #suspectId: BodyId | null = null;
@@ -110,7 +110,7 @@ export class BodyHandles {
   async read(bodyId: BodyId, offset: number, length: number, expectedSize?: number): Promise<BodyRead> {
     const size = expectedSize ?? Infinity;
     const isWholeRead = offset === 0 && length >= size;
-    const isSmallRead = isWholeRead && size <= this.#options.inlineBytesMax;
+    const isSmallRead = isWholeRead && size <= this.#options.chunkBytes;
     if (isSmallRead && this.#suspectId !== bodyId && this.#find(bodyId) === undefined) {
       const found = await this.#readSmallFile(bodyId, size);
       if (found !== null) return found;
@@ -124,7 +124,7 @@ export class BodyHandles {
       }
       const verifier = result.preloaded ?? result.verifier;
       result.preloaded = null;
-      if (offset + length < result.size) this.#trackPartialRead(bodyId);
+      if (offset + length < result.size) this.expectRead(bodyId);
       const found = await verifier.read(offset, length);
       if (found !== null) return { kind: 'read', isTrailerIntact: result.isTrailerIntact, ...found };
       this.#evict(bodyId, handle);
@@ -210,20 +210,21 @@ export class BodyHandles {
     return handle;
   }
 
-  #trackPartialRead(bodyId: BodyId): void {
-    this.#partialReads.delete(bodyId);
-    this.#partialReads.set(bodyId, this.#deps.clock.monotonicNow());
-    if (this.#partialReads.size <= MAX_TRACKED_DOWNLOADS) return;
+  /** If the file is unlinked within `lingerMs`, it is opened first. */
+  expectRead(bodyId: BodyId): void {
+    this.#expectedReads.delete(bodyId);
+    this.#expectedReads.set(bodyId, this.#deps.clock.monotonicNow());
+    if (this.#expectedReads.size <= MAX_TRACKED_DOWNLOADS) return;
     // Evict in batches, because iterating a Map from the front is slow after many deletions.
-    for (const oldestId of this.#partialReads.keys()) {
-      if (this.#partialReads.size <= MAX_TRACKED_DOWNLOADS / 2) return;
-      this.#partialReads.delete(oldestId);
+    for (const oldestId of this.#expectedReads.keys()) {
+      if (this.#expectedReads.size <= MAX_TRACKED_DOWNLOADS / 2) return;
+      this.#expectedReads.delete(oldestId);
     }
   }
 
   /** Returns null unless a download of the body may be in progress. */
   #reopenForDownload(bodyId: BodyId): Handle | null {
-    const lastReadAt = this.#partialReads.get(bodyId);
+    const lastReadAt = this.#expectedReads.get(bodyId);
     if (lastReadAt === undefined || this.#isClosed) return null;
     if (elapsedMs(lastReadAt, this.#deps.clock.monotonicNow()) >= this.#options.lingerMs) return null;
     return { opening: this.#open(bodyId, 'checked'), readers: 0, lastReadAt };

@@ -657,6 +657,10 @@ export class LocalBodies {
     return isSameShard(before?.shard, this.locate(key, bodyId)?.shard) ? before?.shard : undefined;
   }
 
+  expectRead(bodyId: BodyId): void {
+    this.#files.expectRead(bodyId);
+  }
+
   /** Keeps the handle of a replaced body, because a download in progress could not reopen its file. */
   invalidateHandle(key: ObjectKey, bodyId: BodyId): void {
     if (this.locate(key, bodyId) !== null) this.#files.invalidateHandle(bodyId);

@@ -343,6 +343,10 @@ export class MemoryStore implements RepairStore {
     return Promise.resolve(null);
   }
 
+  expectBodyRead(): void {
+    // There are no files to keep open.
+  }
+
   invalidateBodyHandle(key: ObjectKey): void {
     this.#state.index.find(key);
   }

@@ -48,6 +48,7 @@ describe('a busy disk', () => {
     const cluster = await createClusterWithObject(BYTES);
     const { bodyId } = (await getExisting(cluster, cluster.node(0))).record.body;
     const counts = slowDownReads(cluster, readMs);
+    const expectBodyRead = jest.spyOn(cluster.node(0).store, 'expectBodyRead');
     const fetch = async (length: number): Promise<string> => {
       const request = buildChunkFetch({ key: KEY, bodyId, offset: 0, length });
       const reply = await cluster.node(0).replica.readChunks(request, 3_000);
@@ -55,7 +56,7 @@ describe('a busy disk', () => {
     };
     const results = Promise.all(Array.from({ length: count }, () => fetch(1)));
     await flushMicrotasks();
-    return { ...counts, fetch, finish: () => cluster.clock.runUntilSettled(results) };
+    return { ...counts, expectBodyRead, fetch, finish: () => cluster.clock.runUntilSettled(results) };
   }
 
   test('gets eight reads at a time, and probes do not wait', async () => {
@@ -64,9 +65,9 @@ describe('a busy disk', () => {
     expect(await finish()).toEqual(Array(40).fill('read'));
   });
 
-  test('opens the file of a queued read at once, so that an overwrite cannot remove it', async () => {
-    const { emptyCount, finish } = await fetchConcurrently(9, 10);
-    expect(emptyCount()).toBe(1);
+  test('keeps the file of a queued read from an overwrite, without a further read', async () => {
+    const { expectBodyRead, emptyCount, finish } = await fetchConcurrently(9, 10);
+    expect([expectBodyRead.mock.calls.length, emptyCount()]).toEqual([1, 0]);
     await finish();
   });
 

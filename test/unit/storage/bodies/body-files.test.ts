@@ -602,6 +602,15 @@ describe('a body file', () => {
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
   });
 
+  test.each([true, false])('outlasts an overwrite only if a read is expected (%s)', async (isExpected) => {
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
+    await putFile(store, 1, bytes);
+    if (isExpected) store.expectBodyRead(bodyId(1));
+    await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    await waitForBackgroundWork();
+    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(isExpected ? bytes : undefined);
+  });
+
   test('fails verification after it is deleted, even if its handle is cached', async () => {
     const disk = createTestDisk('1').boot();
     const store = await openStoreOrThrow(disk, OPTIONS);
