@@ -148,6 +148,11 @@ export class RemoteBodyReader implements BodyReader {
     this.#fillWindow({ isReaderWaiting: false });
   }
 
+  /** Waits for the fetches of `prefetch`, and returns whether they have supplied the whole range. Never rejects. */
+  async awaitPrefetch(): Promise<boolean> {
+    return this.#offset === this.#end && !(await Promise.all(this.#window.map(({ bytes }) => bytes))).includes(null);
+  }
+
   /**
    * Returns the next chunk, or null at the end of the range.
    *

@@ -47,6 +47,8 @@ export interface CellFetcherTask {
   readonly isWrong?: WrongCellTest | undefined;
   /** If absent, every cell is fetched from its node. */
   readonly directReader?: DirectReader | undefined;
+  /** Calls with a `range`. They serve the first fetch, if that is for the same range. */
+  readonly sentAhead?: SentCalls | undefined;
 }
 
 export interface CellRequest {
@@ -69,6 +71,8 @@ export interface SentCalls {
   readonly calls: ReadonlyMap<NodeId, Promise<CallOutcome<'chunk-fetch'>>>;
   /** No call was sent before this. */
   readonly createdAt: MonotonicMs;
+  /** In the shard files. Null for probes and whole shards. */
+  readonly range: ByteRange | null;
 }
 
 export interface CellResult {
@@ -125,12 +129,14 @@ export class CellFetcher {
   readonly #indexes = new Map<NodeId, number>();
   readonly #failedAt = new Map<NodeId, MonotonicMs>();
   readonly #latencies: PeerLatencies;
+  #sentAhead: SentCalls | undefined;
 
   constructor(deps: CellFetcherDeps, task: CellFetcherTask) {
     this.body = task.body;
     this.dataShards = task.body.dataShards ?? 1;
     this.#deps = deps;
     this.#task = task;
+    this.#sentAhead = task.sentAhead;
     this.#latencies = deps.latencies ?? new PeerLatencies(deps.sleeper.clock);
   }
 
@@ -140,6 +146,14 @@ export class CellFetcher {
 
   /** Never rejects. */
   fetch(request: CellRequest): Promise<CellResult> {
+    const sent = this.#sentAhead;
+    // A reply must have only one owner.
+    this.#sentAhead = undefined;
+    const isSent = sent?.range?.offset === request.offset && sent.range.length === request.length;
+    return this.#fetch(isSent ? { ...request, sent } : request);
+  }
+
+  #fetch(request: CellRequest): Promise<CellResult> {
     const isUnwanted = ({ index }: Candidate): number => Number(!request.wanted.includes(index ?? -1));
     const slow = this.#latencies.listSlow(request.wanted.length < this.dataShards);
     const getLatency = ({ nodeId }: Candidate): number => slow.get(nodeId) ?? 0;

@@ -39,6 +39,11 @@ export const DIRECT_READ_RESULTS = ['direct', 'fallback'] as const;
 
 type Outcome = CallOutcome<'chunk-fetch'>;
 
+/** Whether sending a range costs less than opening its file for a direct read. */
+export function isShortRange(chunkBytes: number, { length }: ByteRange): boolean {
+  return length > 0 && length <= chunkBytes / 4;
+}
+
 /** The state that all streams of a node share. */
 export class DirectReads {
   readonly clock: Clock;
@@ -96,8 +101,7 @@ export class DirectReader {
   ): Promise<Outcome> {
     const { clock, siblings, threads, chunkBytes, onRead } = this.#shared;
     const directory = siblings.findDirectory(member);
-    // Opening a file costs more than sending a few bytes.
-    if (directory === undefined || (range.length > 0 && range.length < chunkBytes / 4)) return await call(range);
+    if (directory === undefined || isShortRange(chunkBytes, range)) return await call(range);
     const fallBack = (reopensFile = false): Promise<Outcome> => {
       onRead('fallback', range.length);
       return call(range, reopensFile);

@@ -5,7 +5,7 @@
  * Source: docs/internals/erasure-coding.md#reads.
  */
 import { allocateChunk } from '../../common/domain/bodies/body-memory.ts';
-import { findStripe } from '../../common/domain/bodies/erasure-code.ts';
+import { findInShard, findStripe } from '../../common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import type { ChunkSource, FetchMiss, RemoteBodyReaderOptions } from './body-reader.ts';
@@ -49,12 +49,11 @@ export class StripeSource implements ChunkSource {
   async fetch(offset: number, lengths: readonly number[], isCanceled: () => boolean): Promise<Buffer[] | FetchMiss> {
     const { body, dataShards } = this.#fetcher;
     const { chunkBytes, callTimeoutMs, acceptsUnverified, shouldWaitFor, preferredShards } = this.#options;
-    const stripe = findStripe(body.size, dataShards, chunkBytes, Math.min(offset, body.size - 1));
-    const first = Math.floor((offset - stripe.offset) / stripe.cellBytes);
-    const indexes = lengths.map((_, i) => first + i);
+    const first = findInShard(body.size, dataShards, chunkBytes, offset);
+    const indexes = lengths.map((_, i) => first.index + i);
     const request: CellRequest = {
       wanted: preferredShards?.length === indexes.length ? preferredShards : indexes,
-      offset: stripe.cellOffset + ((offset - stripe.offset) % stripe.cellBytes),
+      offset: first.offset,
       length: lengths[0] ?? 0,
       timeoutMs: callTimeoutMs,
       isCanceled,

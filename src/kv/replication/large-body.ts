@@ -24,8 +24,8 @@ import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { RemoteBodyReader, type ChunkSource } from '../bodies/body-reader.ts';
 import { CopySource, type CopyTask } from '../bodies/copy-source.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
-import { CellFetcher, freeCells, type CellRequest } from '../bodies/cell-fetcher.ts';
-import { DirectReader } from '../bodies/direct-reads.ts';
+import { CellFetcher, freeCells, type CellRequest, type SentCalls } from '../bodies/cell-fetcher.ts';
+import { DirectReader, isShortRange } from '../bodies/direct-reads.ts';
 import { MultiStripeSource } from '../bodies/multi-stripe-source.ts';
 import { StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
 import type { OperationContext } from './operation-context.ts';
@@ -96,6 +96,7 @@ function createFetcher(
   name: string,
   body: RecordBody,
   holders: readonly NodeId[],
+  sentAhead?: SentCalls,
 ): CellFetcher {
   const { caller, views, largeBodies, directReads, latencies } = context;
   // A small body needs no probe, so a direct read would save no call.
@@ -105,7 +106,7 @@ function createFetcher(
       : undefined;
   return new CellFetcher(
     { caller, views, latencies, sleeper: largeBodies.sleeper },
-    { key: getKey(context, name), body, holders, directReader },
+    { key: getKey(context, name), body, holders, directReader, sentAhead },
   );
 }
 
@@ -173,8 +174,8 @@ export interface LocateOptions {
   readonly range?: ByteRange | null | undefined;
   /** Set if the caller reads the whole body (see `GetRequest`). Applies to a fetch that replaces a probe. */
   readonly wholeFetchTimeoutMs?: number | undefined;
-  /** The calls for the shards of a coded body that have already been sent: fetches if `isFetchedWhole`, or probes. */
-  readonly sent?: CellRequest['sent'];
+  /** The calls for a coded body that have already been sent: fetches if `isFetchedWhole` or of a range, or probes. */
+  readonly sent?: SentCalls | undefined;
 }
 
 /**
@@ -182,7 +183,8 @@ export interface LocateOptions {
  * empty read: it opens the file without reading data, and keeps it readable if the object is overwritten.
  *
  * If the caller reads the whole body and one fetch covers it, that fetch replaces the first probe. The first window of
- * any other range is requested along with the probe. A small coded body is always read whole, like an inline one.
+ * any other range is requested along with the probe. A small coded body is always read whole, like an inline one. For
+ * a short range of a larger one, the probes are only the hedge of its fetch.
  */
 export async function locateBody(
   context: OperationContext,
@@ -259,6 +261,12 @@ class Prefetch {
     };
   }
 
+  /** Resolves to true once the whole range has arrived. If it fails or is late, `probe` may decide first. */
+  async awaitOrProbe({ timers, latencies }: OperationContext, probe: () => Promise<boolean>): Promise<boolean> {
+    const awaitRange = async (): Promise<true | null> => ((await this.#reader?.awaitPrefetch()) === true ? true : null);
+    return (await requestHedged(timers, [awaitRange, probe], latencies.getHedgeDelayMs(), (run) => run())) === true;
+  }
+
   cancel(): void {
     this.#reader?.cancel();
     this.#reader = null;
@@ -311,10 +319,11 @@ async function locateShards(
   name: string,
   body: RecordBody,
   timeoutMs: number,
-  { onMissing, range = null, wholeFetchTimeoutMs, sent }: LocateOptions,
+  { onMissing, range = null, wholeFetchTimeoutMs, sent: calls }: LocateOptions,
 ): Promise<LocatedBody | null> {
+  const [sent, sentAhead] = calls?.range ? [undefined, calls] : [calls, undefined];
   // The reader shares the fetcher, and so avoids the nodes that have failed the probe.
-  const fetcher = createFetcher(context, name, body, []);
+  const fetcher = createFetcher(context, name, body, [], sentAhead);
   const open = openStripes(context, name, body, fetcher);
   const { bodies } = context.options;
   const isWhole = isFetchedWhole(bodies, body.size, wholeFetchTimeoutMs !== undefined);
@@ -322,10 +331,13 @@ async function locateShards(
   if (bytes !== null && body.size > bodies.inlineBytesMax) return { open: openOnce(bytes, open), isDamaged: false };
   if (bytes !== null) return { open: createMemoryBodyOpener(bytes), isDamaged: false, body: bytes };
   const probe = { wanted: fetcher.selectShards(), offset: 0, length: 0, timeoutMs };
-  const probed = fetcher.fetch({ ...probe, sent: isWhole ? undefined : sent });
+  const sendProbes = async (): Promise<boolean> =>
+    (await fetcher.fetch({ ...probe, sent: isWhole ? undefined : sent })).cells !== null;
+  const probed = sent === undefined && range !== null && isShortRange(bodies.chunkBytes, range) ? null : sendProbes();
   // Probes that were sent with the quorum read have already completed, so there is no round trip to save.
   const prefetch = sent === undefined ? range && new Prefetch(open, range) : null;
-  if ((await probed).cells !== null) return { open: prefetch?.offer(context, open) ?? open, isDamaged: false };
+  const isFound = await (probed ?? prefetch?.awaitOrProbe(context, sendProbes));
+  if (isFound === true) return { open: prefetch?.offer(context, open) ?? open, isDamaged: false };
   prefetch?.cancel();
   const { cells, silent } = await fetcher.fetch({ ...probe, acceptsUnverified: true });
   if (cells !== null) return { open, isDamaged: true };

@@ -155,10 +155,9 @@ export class QuorumRead {
     const { layout } = view;
     const sets = findReplicasOfName(layout, this.#name);
     const queriesAll = sets.isMoving || this.#attempt > 0;
+    const hints = { readsWhole: this.#readsWhole, predictRange: this.#predictRange };
     const prefetch =
-      this.#wantBody && !queriesAll
-        ? ShardPrefetch.plan(this.#context, view, this.#name, sets, this.#readsWhole)
-        : null;
+      this.#wantBody && !queriesAll ? ShardPrefetch.plan(this.#context, view, this.#name, sets, hints) : null;
     const holders = prefetch?.holders ?? NO_HOLDERS;
     const order = this.#rankReplicas(view, sets, holders);
     const quorum = queriesAll ? order.length : Math.max(majoritySize(order.length), holders.length);
@@ -496,7 +495,8 @@ export class QuorumRead {
     const remainingMs = Math.max(1, getRemainingMs(this.#context, this.#deadline));
     const timeoutMs = Math.min(callTimeoutMs, remainingMs);
     const wholeFetchTimeoutMs = this.#readsWhole ? Math.min(streams.callTimeoutMs, remainingMs) : undefined;
-    const range = this.#readsWhole ? { offset: 0, length: record.body.size } : this.#predictRange?.(record);
+    const { size } = record.body;
+    const range = this.#readsWhole ? { offset: 0, length: size } : this.#predictRange?.(size, record);
     const onMissing = (id: NodeId): number => round.bodyMisses.push(id);
     const options = { onMissing, range, wholeFetchTimeoutMs, sent: prefetch ?? undefined };
     void locateBody(this.#context, this.#name, record, holders, timeoutMs, options).then((located) => {

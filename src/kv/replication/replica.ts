@@ -415,7 +415,7 @@ export class Replica {
     return !rules.replyAfterFsync || store.isKeyDurable(key) ? (store.getSummary(key)?.accepted ?? ZERO_BALLOT) : null;
   }
 
-  /** Returns a whole shard or probes for it, with the accepted ballot if `readBallots` would report it at once. */
+  /** Serves a `chunk-fetch` of a shard, with the accepted ballot if `readBallots` would report it at once. */
   readShard(request: RequestOf<'shard-read'>, remainingMs: number): Promise<ReplyOf<'shard-read'>> {
     return this.#indexLoads.hold(request.key, () => this.#readShard(request, remainingMs));
   }
@@ -423,14 +423,8 @@ export class Replica {
   async #readShard(request: RequestOf<'shard-read'>, remainingMs: number): Promise<ReplyOf<'shard-read'>> {
     const { epoch, key, bodyId, shardBytes } = request;
     const accepted = this.#mayVote(epoch, key) ? this.#getDurableBallot(key) : null;
-    const fetch = buildChunkFetch({
-      key,
-      bodyId,
-      shardBytes,
-      offset: 0,
-      length: request.isProbe === true ? 0 : shardBytes,
-    });
-    const reply = await this.#readChunks(fetch, remainingMs);
+    const range = request.range ?? { offset: 0, length: request.isProbe === true ? 0 : shardBytes };
+    const reply = await this.#readChunks(buildChunkFetch({ key, bodyId, shardBytes, ...range }), remainingMs);
     return reply.kind === 'fault' || accepted === null ? reply : { ...reply, accepted };
   }
 

@@ -1,24 +1,27 @@
 /**
  * Reads a coded body of one stripe whole, like an inline one. A coordinator that is a replica knows the body from its
  * index, so it requests the shards during the quorum read, and each reply also carries the sender's ballot. Under
- * a supervisor, the probes that permit direct reads of a larger body travel the same way.
+ * a supervisor, the probes that permit direct reads of a larger body travel the same way. So does a short range.
  *
  * Source: docs/internals/erasure-coding.md#small-bodies.
  */
 import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
 import { allocateBuffer, freeBody } from '../../common/domain/bodies/body-memory.ts';
-import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import { findInShard, getShardSize } from '../../common/domain/bodies/erasure-code.ts';
 import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { ByteRange, GetRequest } from '../../common/domain/registers/object-operation.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import { findUsableIndex } from '../../rpc/peer/node-cells.ts';
 import { getReply, type CallOutcome } from '../../rpc/peer/peer-caller.ts';
+import { isShortRange } from '../bodies/direct-reads.ts';
 import type { OperationContext } from './operation-context.ts';
 
 /** Whether the lookup of a coded body fetches its data. A stream may hold one chunk outside the read-ahead budget. */
@@ -46,11 +49,24 @@ export function joinShards(cells: readonly Cell[], size: number): Buffer {
   return bytes.length === size ? bytes : bytes.subarray(0, size);
 }
 
+/** Returns the place of a short range in its data shard, or null unless one cell has all of it. */
+function findShortRange(
+  { chunkBytes }: BodyLimits,
+  { size, dataShards }: { readonly size: number; readonly dataShards: number },
+  range: ByteRange | null | undefined,
+): { readonly index: number; readonly range: ByteRange } | null {
+  if (!range || !isShortRange(chunkBytes, range)) return null;
+  const { index, offset, restBytes } = findInShard(size, dataShards, chunkBytes, range.offset);
+  return range.length > restBytes ? null : { index, range: { offset, length: range.length } };
+}
+
 interface PrefetchPlan {
   readonly view: ClusterView;
   readonly key: ObjectKey;
   readonly body: { readonly bodyId: BodyId; readonly size: number; readonly dataShards: number };
   readonly isProbe: boolean;
+  /** See `shard-read`. */
+  readonly range: ByteRange | undefined;
   /** The nodes whose shards are requested. */
   readonly sources: readonly NodeId[];
   /** This node, and then the other sources. */
@@ -71,7 +87,7 @@ export class ShardPrefetch {
     view: ClusterView,
     name: string,
     sets: ReplicaSets,
-    readsWhole: boolean,
+    { readsWhole = false, predictRange }: Pick<GetRequest, 'readsWhole' | 'predictRange'>,
   ): ShardPrefetch | null {
     const { self, unreachable, overload } = view;
     const ownIndex = sets.slots?.get(self);
@@ -81,8 +97,10 @@ export class ShardPrefetch {
     if (summary?.kind !== 'object' || summary.bodyId === null) return null;
     const { bodyId, size, dataShards } = summary;
     const isProbe = !isFetchedWhole(context.options.bodies, size, readsWhole);
-    if (dataShards === 1 || (isProbe && context.directReads === undefined)) return null;
-    const wanted = selectShards(dataShards, isProbe ? 0 : ownIndex);
+    if (dataShards === 1) return null;
+    const short = isProbe ? findShortRange(context.options.bodies, summary, predictRange?.(size)) : null;
+    if (isProbe && short === null && context.directReads === undefined) return null;
+    const wanted = short === null ? selectShards(dataShards, isProbe ? 0 : ownIndex) : [short.index];
     const sources: NodeId[] = [];
     const slow = context.latencies.listSlow();
     for (const [id, index] of sets.slots ?? []) {
@@ -92,8 +110,16 @@ export class ShardPrefetch {
     }
     const holders = sources[0] === self ? sources : [self, ...sources];
     // Without a spare replica, the read has no hedge timer to request the ballots that a slow disk delays.
-    if (sources.length !== dataShards || sets.all.length <= holders.length) return null;
-    return new ShardPrefetch(context, { view, key, body: { bodyId, size, dataShards }, isProbe, sources, holders });
+    if (sources.length !== wanted.length || sets.all.length <= holders.length) return null;
+    return new ShardPrefetch(context, {
+      view,
+      key,
+      body: { bodyId, size, dataShards },
+      isProbe,
+      range: short?.range,
+      sources,
+      holders,
+    });
   }
 
   private constructor(context: OperationContext, plan: PrefetchPlan) {
@@ -106,15 +132,27 @@ export class ShardPrefetch {
     return this.#plan.holders;
   }
 
+  get range(): ByteRange | null {
+    return this.#plan.range ?? null;
+  }
+
   /** Requests the shards. Calls `onBallot` once for each source, with null if it did not report its ballot. */
   start(timeoutMs: number, onBallot: (nodeId: NodeId, accepted: Ballot | null) => void): void {
-    const { view, key, body, isProbe, sources } = this.#plan;
+    const { view, key, body, isProbe, range, sources } = this.#plan;
     const { bodyId, size, dataShards } = body;
+    const { caller } = this.#context;
     const shardBytes = getShardSize(size, dataShards);
-    const request = { kind: 'shard-read', epoch: view.layout.epoch, key, bodyId, shardBytes, isProbe } as const;
+    const request = { kind: 'shard-read', epoch: view.layout.epoch, key, bodyId, shardBytes, isProbe, range } as const;
     for (const nodeId of sources) {
-      const call = this.#context.caller.call<'shard-read'>(toTarget(view.layout, nodeId), request, timeoutMs);
-      this.calls.set(nodeId, call);
+      const target = toTarget(view.layout, nodeId);
+      const call = caller.call<'shard-read'>(target, request, timeoutMs);
+      // Release 0.5.0 ignores the range, and replies as to a probe.
+      const fetchRange = (outcome: CallOutcome<'chunk-fetch'>): typeof call | typeof outcome => {
+        const reply = getReply(outcome, 'chunk-fetch-reply');
+        const isIgnored = range !== undefined && reply !== null && reply.state !== 'absent' && reply.body.length === 0;
+        return isIgnored ? fetchChunks(caller, target, { key, bodyId, shardBytes, ...range }, timeoutMs) : outcome;
+      };
+      this.calls.set(nodeId, range === undefined ? call : call.then(fetchRange));
       void call.then((outcome) => {
         const reply = getReply(outcome, 'chunk-fetch-reply');
         const index = reply && findUsableIndex(reply, dataShards, shardBytes, false);

@@ -200,8 +200,8 @@ export class ObjectReader {
     rejectsInvalidId = true,
   ): Promise<StoredVersion | null> {
     const key = new KeyRegisters(this.#deps.registers, name);
-    const predictRange =
-      resolveRange && ((record: LiveRecord) => (isPlain(record) ? resolveRange(record.body.size) : null));
+    const predictRange: GetRequest['predictRange'] =
+      resolveRange && ((size, record) => (record === undefined || isPlain(record) ? resolveRange(size) : null));
     // Damage to the current version's body must not affect the reads of other versions.
     let wantsHeadBody = wantBody && id === null;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {

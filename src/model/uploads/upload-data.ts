@@ -4,7 +4,7 @@ import pMap from 'p-map';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { isDataLost } from '../../common/domain/registers/lost-record.ts';
-import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { BodyReader, ByteRange, GetRequest } from '../../common/domain/registers/object-operation.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -76,7 +76,9 @@ export class UploadData {
     const upload = { name, id: data.uploadId };
     const locate = async (rest: ByteRange): Promise<PartSlice[]> => sliceParts(await this.readParts(name, data), rest);
     const open = async (slice: PartSlice): Promise<BodyReader> => {
-      const { open: openPart, isDamaged } = await this.#findPart(upload, slice, cipher);
+      const isPlainRange = cipher === null && slice.range.length < slice.part.size;
+      const predictRange = isPlainRange ? (): ByteRange => slice.range : undefined;
+      const { open: openPart, isDamaged } = await this.#findPart(upload, slice, cipher, predictRange);
       return isDamaged ? openVerified(openPart, slice.range) : openPart(slice.range);
     };
     const onLost = (part: ManifestPart): void => void this.#failedParts.set(getPartName(upload, part), true);
@@ -113,9 +115,10 @@ export class UploadData {
     upload: UploadRef,
     { part, range }: PartSlice,
     cipher: ObjectCipher | null,
+    predictRange?: GetRequest['predictRange'],
   ): Promise<{ readonly open: FoundRegister['open']; readonly isDamaged: boolean }> {
     const name = getPartName(upload, part);
-    const found = await this.#read(name).catch(async (error: unknown) => {
+    const found = await this.#read(name, true, predictRange).catch(async (error: unknown) => {
       // The range may avoid the lost chunks.
       if (!isDataLost(error) || range.length === part.size) throw error;
       const record = await this.#read(name, false);
@@ -168,8 +171,8 @@ export class UploadData {
     return manifest;
   }
 
-  async #read(name: string, wantBody = true): Promise<FoundRegister | null> {
-    const found = await this.#deps.registers.get({ name, wantBody });
+  async #read(name: string, wantBody = true, predictRange?: GetRequest['predictRange']): Promise<FoundRegister | null> {
+    const found = await this.#deps.registers.get({ name, wantBody, predictRange });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     return found.kind === 'found' ? found : null;
   }

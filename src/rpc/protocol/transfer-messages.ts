@@ -98,6 +98,8 @@ export const TRANSFER_MESSAGES = defineMessages({
     replies: ['chunk-fetch-reply'],
     fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId, shardBytes: field.u32 },
     appendedFlag: 'isProbe',
+    /** Only with `isProbe`: also fetches this range of the shard. Release 0.5.0 ignores it. */
+    appended: { range: field.struct({ offset: field.u64, length: field.u32 }) },
   },
   'chunk-fetch-reply': {
     type: 0x77,

@@ -20,7 +20,7 @@ import {
   type BodyFileMetadata,
   type ReadableFile,
 } from './body-format.ts';
-import { readVerified } from './body-range.ts';
+import { BlockChecksumCache, readVerified } from './body-range.ts';
 
 /** What the caller knows about a file. All but the ID count only if its footer is damaged. */
 export interface ExpectedFile {
@@ -43,6 +43,7 @@ export interface Trailer {
 export class BodyVerifier {
   readonly #file: ReadableFile;
   readonly #expected: ExpectedFile;
+  readonly #blockChecksums = new BlockChecksumCache();
   #trailer: Trailer | undefined;
 
   /** @param metadata - The file's intact trailer, if the caller has already read it. */
@@ -68,8 +69,9 @@ export class BodyVerifier {
     const { checksums, shard } = this.#trailer ?? (await this.readTrailer());
     if (checksums === null) return null;
     const { size } = checksums;
-    const end = Math.min(offset + length, size);
-    const bytes = end <= offset ? Buffer.alloc(0) : await readVerified(this.#file, checksums, { start: offset, end });
+    const span = { start: offset, end: Math.min(offset + length, size) };
+    const bytes =
+      span.end <= offset ? Buffer.alloc(0) : await readVerified(this.#file, checksums, span, this.#blockChecksums);
     return bytes && { bytes, size, ...(shard && { shard }) };
   }
 

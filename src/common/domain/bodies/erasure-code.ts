@@ -109,6 +109,22 @@ export function findStripe(size: number, dataShards: number, chunkBytes: number,
   };
 }
 
+/** Returns the data shard with byte `offset` of a body, its offset in that shard, and the bytes left in its cell. */
+export function findInShard(
+  size: number,
+  dataShards: number,
+  chunkBytes: number,
+  offset: number,
+): { readonly index: number; readonly offset: number; readonly restBytes: number } {
+  const { offset: start, cellOffset, cellBytes } = findStripe(size, dataShards, chunkBytes, Math.min(offset, size - 1));
+  const skipped = (offset - start) % cellBytes;
+  return {
+    index: Math.floor((offset - start) / cellBytes),
+    offset: cellOffset + skipped,
+    restBytes: cellBytes - skipped,
+  };
+}
+
 /** Undefined stands for a full copy. */
 export function isSameShard(a: ShardId | undefined, b: ShardId | undefined): boolean {
   return a?.dataShards === b?.dataShards && a?.index === b?.index;

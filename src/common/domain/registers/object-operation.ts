@@ -129,8 +129,11 @@ export interface GetRequest {
   readonly wantBody: boolean;
   /** A hint that the caller will read the whole body at once, so the lookup may already fetch it. */
   readonly readsWhole?: boolean | undefined;
-  /** A hint that returns the part of the body that the caller will read at once, or null if that is unknown. */
-  readonly predictRange?: ((record: LiveRecord) => ByteRange | null) | undefined;
+  /**
+   * A hint that returns the part of a body of `size` bytes that the caller will read at once, or null if that is
+   * unknown. `record` is absent until it has been read.
+   */
+  readonly predictRange?: ((size: number, record?: LiveRecord) => ByteRange | null) | undefined;
   /** A hint, without `wantBody`, that the caller will copy an inline body. It is returned if that saves a fetch. */
   readonly copiesBody?: boolean | undefined;
 }

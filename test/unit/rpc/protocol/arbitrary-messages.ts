@@ -649,6 +649,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     bodyId,
     shardBytes: count,
     isProbe: fc.constant(true),
+    range: fc.record({ offset: u64, length: count }),
   }),
   'chunk-fetch-reply': fc.record({
     kind: literal('chunk-fetch-reply'),

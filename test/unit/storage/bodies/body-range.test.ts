@@ -6,7 +6,7 @@ import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import type { DiskFile } from '../../../../src/common/ports/disk.ts';
 import { BODY_FOOTER_BYTES, encodeBodyTrailer, readBodyMetadata } from '../../../../src/storage/bodies/body-format.ts';
-import { readVerified } from '../../../../src/storage/bodies/body-range.ts';
+import { BlockChecksumCache, readVerified } from '../../../../src/storage/bodies/body-range.ts';
 import { generateBytes } from '../../../support/large-bodies.ts';
 import { bodyId, buildKeyAt, openStoreOrThrow } from '../store-fixture.ts';
 import { createTestDisk } from '../test-disk.ts';
@@ -128,6 +128,49 @@ describe('body file format version 2', () => {
     for (let offset = BODY.length + BLOCK_TABLE_BYTES; offset < FILE.length; offset++)
       expect((await readRange(flipBit(offset), 0, 1))[0]).toBe(false);
     expect((await readRange(FILE.subarray(0, BODY_FOOTER_BYTES), 0, 1))[0]).toBe(false);
+  });
+});
+
+describe('the cache of block checksums', () => {
+  /** The file's checksums start at offset 1000 and take 100 bytes, of which 40 are read at a time. */
+  const LAYOUT = { size: 1000, chunkBytes: 80, blockBytes: 40, table: Buffer.alloc(0) };
+
+  function createFile(content: Buffer, badOffset = -1): DiskFile & { readonly reads: number[][] } {
+    const reads: number[][] = [];
+    const read = (position: number, length: number): Promise<Buffer> => {
+      reads.push([position, length]);
+      return position <= badOffset && badOffset < position + length
+        ? Promise.reject(Object.assign(new Error('EIO'), { code: 'EIO' }))
+        : Promise.resolve(content.subarray(position, position + length));
+    };
+    return { read, size: () => Promise.resolve(content.length), reads } as ReturnType<typeof createFile>;
+  }
+
+  test('reads a block of them at a time', async () => {
+    const [cache, file] = [new BlockChecksumCache(), createFile(BODY)];
+    for (const start of [1008, 1000, 1032, 1036, 1044, 1092, 1080])
+      expect(await cache.read(file, LAYOUT, { start, end: start + 8 })).toEqual(BODY.subarray(start, start + 8));
+    expect(file.reads.join(' ')).toBe('1000,40 1000,44 1040,40 1080,20');
+  });
+
+  test('avoids a bad sector that the range does not need', async () => {
+    const [cache, file] = [new BlockChecksumCache(), createFile(BODY, 1020)];
+    expect(await cache.read(file, LAYOUT, { start: 1000, end: 1008 })).toEqual(BODY.subarray(1000, 1008));
+    await expect(cache.read(file, LAYOUT, { start: 1016, end: 1024 })).rejects.toThrow('EIO');
+  });
+
+  test('saves a read, detects damaged data, and forgets checksums that do not match', async () => {
+    const cache = new BlockChecksumCache();
+    const metadata = assertDefined(await readBodyMetadata(createFile(FILE), ID), 'the metadata');
+    const read = async (content: Buffer): Promise<unknown> => {
+      const file = createFile(content);
+      const bytes = await readVerified(file, metadata, { start: 5, end: 9 }, cache);
+      return [bytes?.equals(BODY.subarray(5, 9)), ...file.reads.map(([, length]) => length)];
+    };
+    expect(await read(flipBit(BODY.length))).toEqual([true, BLOCK_TABLE_BYTES, BLOCK, CHUNK]);
+    expect(await read(FILE)).toEqual([true, BLOCK_TABLE_BYTES, BLOCK]);
+    expect(await read(FILE)).toEqual([true, BLOCK]);
+    expect(await read(flipBit(6))).toEqual([undefined, BLOCK, CHUNK]);
   });
 });
 
