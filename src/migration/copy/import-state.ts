@@ -24,3 +24,11 @@ export async function readState(
     throw error;
   }
 }
+
+/** Returns the headers that give an imported version its time, and its place after `previousId`. */
+export function buildIdentityHeaders(modifiedMs: number, previousId: string | null): Record<string, string> {
+  return {
+    'x-amz-dht-last-modified': new Date(modifiedMs).toISOString(),
+    ...(previousId !== null && { 'x-amz-dht-previous-version-id': previousId }),
+  };
+}

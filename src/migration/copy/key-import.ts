@@ -5,7 +5,7 @@ import type { ListedVersion } from '../../common/s3-client/listing.ts';
 import type { Fields } from '../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../common/s3-client/s3-error.ts';
 import { compareVersions, hasSameMetadata, type KeyPair, type StoredVersions } from './comparison.ts';
-import { addressImport, readState } from './import-state.ts';
+import { addressImport, buildIdentityHeaders, readState } from './import-state.ts';
 import { findMetadataDifferences, isEncrypted, toProtectionHeaders } from './object-headers.ts';
 import { reportUnportableAttributes } from './omissions.ts';
 import type { PendingChecks } from './pending-checks.ts';
@@ -278,10 +278,7 @@ class VersionImport {
   }
 
   #buildIdentity(): Fields {
-    return {
-      'x-amz-dht-last-modified': new Date(this.#listed.modifiedMs).toISOString(),
-      ...(this.#previousId !== null && { 'x-amz-dht-previous-version-id': this.#previousId }),
-    };
+    return buildIdentityHeaders(this.#listed.modifiedMs, this.#previousId);
   }
 
   async #updateProtection(object: SourceObject, stored: StoredVersionJson): Promise<boolean> {

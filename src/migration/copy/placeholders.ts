@@ -4,7 +4,7 @@
  */
 import { PLACEHOLDER_ID_PREFIX, type ImportStateJson } from '../../common/domain/http/import-state.ts';
 import type { ListedVersion } from '../../common/s3-client/listing.ts';
-import { addressImport, readState } from './import-state.ts';
+import { addressImport, buildIdentityHeaders, readState } from './import-state.ts';
 import { ImportAbortedError, isReportable, retry, type ImportRun } from './run.ts';
 
 /** Includes the time, because a null version can be replaced. */
@@ -59,10 +59,7 @@ async function writePlaceholder(
   // The version may have been rejected for its time.
   const modifiedMs = Math.max(0, Math.min(skipped.modifiedMs, run.clock.wallNow()));
   if (current !== null && current.versionId !== previousId && current.modifiedMs >= modifiedMs) return null;
-  const headers = {
-    'x-amz-dht-last-modified': new Date(modifiedMs).toISOString(),
-    ...(previousId !== null && { 'x-amz-dht-previous-version-id': previousId }),
-  };
+  const headers = buildIdentityHeaders(modifiedMs, previousId);
   await run.target.send('POST', { ...addressImport(placeholder), headers });
   return placeholder.versionId;
 }
