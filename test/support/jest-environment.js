@@ -36,6 +36,13 @@ class Environment {
     return ['node', 'node-addons'];
   }
 
+  /** One failure kills a mutant. The remaining tests would only take time, or hang. */
+  handleTestEvent({ name, test }) {
+    if (process.env.DHT_MUTANT === undefined) return;
+    if (name === 'test_done' && test.errors.length > 0) this.hasFailed = true;
+    if (name === 'test_start' && this.hasFailed) test.mode = 'skip';
+  }
+
   async setup() {}
 
   async teardown() {
