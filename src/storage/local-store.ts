@@ -37,7 +37,7 @@ import {
 } from '../common/domain/cluster/ring-position.ts';
 import { findPartitionKey, SYSTEM_POSITION } from '../common/domain/registers/partition.ts';
 import type { Rules } from '../common/domain/rules.ts';
-import { type RecordBody, type ObjectRecord } from '../common/domain/registers/stored-object.ts';
+import { type ListedLocation, type RecordBody, type ObjectRecord } from '../common/domain/registers/stored-object.ts';
 import { Sleeper } from '../common/pacing/sleeper.ts';
 import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
@@ -48,6 +48,7 @@ import { listAtStartup, type StartupListing } from './bodies/body-listing.ts';
 import { isOutOfSpace, isResourceExhausted, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
 import { isFullyStored, type BodyReference } from './bodies/body-references.ts';
+import { readListedRecords } from './log/listed-reader.ts';
 import { LogCache } from './log/log-cache.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
 import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './log/bulk-reader.ts';
@@ -69,7 +70,6 @@ import type {
   DamagedChunk,
   LinkOutcome,
   LoadedRecord,
-  NamedEntry,
   NamedPage,
   NodeStateStore,
   PinRelease,
@@ -563,7 +563,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return await this.#loadAt(key, this.#locateRecord(key, summary));
   }
 
-  async loadListed({ key, recordAt, recordBytes }: NamedEntry): Promise<LoadedRecord | null> {
+  loadListed(entries: readonly (ListedLocation | null)[]): Promise<(ObjectRecord | null)[]> {
+    return readListedRecords(this.#log, this.#recordCache, entries, (entry) => this.#loadListedAlone(entry));
+  }
+
+  async #loadListedAlone({ key, recordAt, recordBytes }: ListedLocation): Promise<LoadedRecord | null> {
     const loaded = await this.#loadAt(key, { position: recordAt, bytes: recordBytes });
     if (loaded !== null) return loaded;
     return await this.hold(key, () => {

@@ -22,7 +22,7 @@ import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
 import type { MonotonicMs } from '../common/domain/instant.ts';
 import type { Layout, LayoutSlot } from '../common/domain/cluster/layout.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/cluster/ring-position.ts';
-import type { ObjectRecord, RecordBody } from '../common/domain/registers/stored-object.ts';
+import type { ListedLocation, ObjectRecord, RecordBody } from '../common/domain/registers/stored-object.ts';
 
 /** What a scan does at a lost part of the index. Only scans for work and tombstones skip it by default. */
 export type GapHandling = 'reject' | 'skip';
@@ -214,9 +214,8 @@ export interface StoreTotals {
 }
 
 /** A register in a listing. Tombstones are included so that they can hide an older object on another replica. */
-export interface NamedEntry {
+export interface NamedEntry extends ListedLocation {
   readonly name: string;
-  readonly key: ObjectKey;
   /** When replicas are merged, the highest accepted ballot wins. */
   readonly accepted: Ballot;
   /** The record's version, from which ETag and Last-Modified are derived. */
@@ -226,9 +225,6 @@ export interface NamedEntry {
   /** The flags of the record (see LiveRecord). False for a tombstone. */
   readonly hasWork: boolean;
   readonly isHidden: boolean;
-  /** Where the record was in the log when it was listed. */
-  readonly recordAt: number;
-  readonly recordBytes: number;
 }
 
 export interface NamedPage {
@@ -253,7 +249,8 @@ export interface NameWalk extends NameInterval {
    * the ring position, scaled to 48 bits, and the two 32-bit words of the digest of the key and accepted ballot.
    */
   readonly onSkip: ((position: number, high: number, low: number) => void) | null;
-  readonly visit: (entry: NamedEntry) => 'continue' | 'stop';
+  /** `skipPrefix` must be a prefix of the entry's name. The walk continues after the names that start with it. */
+  readonly visit: (entry: NamedEntry) => 'continue' | 'stop' | { readonly skipPrefix: string };
 }
 
 export interface NameWalkResult {
@@ -289,10 +286,13 @@ export interface RegisterStore {
    */
   load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null>;
   /**
-   * Like `load`, but saves the lookup of the key, which is a random read. If compaction has since removed the listed
-   * location, returns the register's current record, which may be another version.
+   * Loads listed records, without their operation histories and chunk checksums. Unlike `load`, it needs no lookup of a
+   * key, which is a random read, and it reads neighboring records together. If compaction has since removed a listed
+   * location, returns the register's current record, which may be another version. Never rejects.
+   *
+   * @returns One result for each entry. It is null if the entry is, or if the record cannot be read.
    */
-  loadListed(entry: NamedEntry): Promise<LoadedRecord | null>;
+  loadListed(entries: readonly (ListedLocation | null)[]): Promise<(ObjectRecord | null)[]>;
   /** Returns the name of an accepted register, even if its record is corrupt. */
   findName(key: ObjectKey): Promise<string | null>;
   /** Describes a stored body without its record. Returns null if the body is not stored or is corrupt. */

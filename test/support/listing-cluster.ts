@@ -105,7 +105,7 @@ export class ListingCluster {
           {
             clock: this.clock,
             store: {
-              loadListed: () => Promise.resolve(null),
+              loadListed: (entries) => Promise.resolve(entries.map(() => null)),
               walkNames: (walk) => names.state.walkNames(walk),
               waitForFlush: () => names.flushed(),
             },

@@ -5,7 +5,6 @@
  */
 import {
   formatBallot,
-  getBallotWallMs,
   HLC_STEPS_PER_MS,
   maxBallot,
   ZERO_BALLOT,
@@ -279,8 +278,7 @@ export class MemoryObjects implements Registers {
         objects.push({
           name,
           size,
-          etag: `"${formatBallot(record.version)}"`,
-          modified: new Date(getBallotWallMs(record.version)).toISOString(),
+          version: record.version,
           ...(records === 'all' && (isLostRecord(record) ? { lostRecord: record } : { record })),
         });
       }

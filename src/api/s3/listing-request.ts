@@ -79,24 +79,24 @@ function escapeCharacter(character: string): string {
   return `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
 }
 
-/** Builds the response elements that all object listings share. */
-export function buildPageNodes(
+/** Yields the elements of an object listing. Built one at a time, they are garbage before the next collection. */
+export function* buildPageNodes(
   bucket: Bucket,
   { delimiter, limit, encode, isEncoded }: ListingRequest,
   { next, commonPrefixes }: { readonly next: object | null; readonly commonPrefixes: readonly string[] },
   extraNodes: readonly XmlNode[],
-  entries: readonly XmlNode[],
-): readonly XmlNode[] {
-  return [
+  entries: Iterable<XmlNode>,
+): Iterable<XmlNode> {
+  yield* [
     ['Name', bucket.name],
     ...extraNodes,
     ['MaxKeys', limit],
     delimiter === null ? null : ['Delimiter', encode(delimiter)],
     isEncoded ? ['EncodingType', 'url'] : null,
     ['IsTruncated', next !== null],
-    ...entries,
-    ...commonPrefixes.map((text): XmlNode => ['CommonPrefixes', [['Prefix', encode(text)]]]),
-  ];
+  ] satisfies XmlNode[];
+  yield* entries;
+  for (const text of commonPrefixes) yield ['CommonPrefixes', [['Prefix', encode(text)]]];
 }
 
 /** Builds the elements that describe an object version or a delete marker. */

@@ -4,6 +4,7 @@
  */
 import sax, { type SAXOptions } from 'sax';
 import { S3Error } from '../http/errors/s3-error.ts';
+import { TextWriter, type Escapes } from './text-writer.ts';
 import { ROOT_ALIASES, XML_SCHEMAS, type ChildRule, type Content, type XmlDocumentName } from './xml-schemas.ts';
 
 const MAX_CDATA_SECTIONS = 10_000;
@@ -269,53 +270,39 @@ export function malformedXml(detail: string): S3Error {
 
 /** An element to serialize: its name and its text or children. Null and undefined are omitted. */
 export type XmlNode = readonly [name: string, content: XmlContent] | null | undefined;
-export type XmlContent = string | number | boolean | readonly XmlNode[];
+export type XmlContent = string | number | boolean | Iterable<XmlNode>;
 
 /** Root elements that AWS sends without a namespace. Clients match them by their unqualified names. */
 const UNQUALIFIED_ROOTS: readonly string[] = ['Error', 'PostResponse'];
-/** A response is encoded in chunks, because its whole text, in parts and joined, takes up to four times its size. */
-const ENCODED_CHUNK_LENGTH = 64 * 1024;
+const [LESS_THAN, SLASH, GREATER_THAN] = [0x3c, 0x2f, 0x3e];
 const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' };
+/** Control characters become character references. XML 1.0 forbids these, but S3 clients accept them. */
+const TEXT_ESCAPES: Escapes = Array.from({ length: 0x80 }, (_, code) => {
+  const character = String.fromCharCode(code);
+  return ESCAPES[character] ?? (/[\x00-\x08\x0b-\x1f]/.test(character) ? `&#${code};` : null);
+});
+/** As on AWS, quotes are escaped in ETags but not in error messages, which some clients match without parsing. */
+const MESSAGE_ESCAPES = TEXT_ESCAPES.with('"'.charCodeAt(0), null);
 
 export function serializeXml(root: XmlNode, namespace = NAMESPACE): Buffer {
-  const chunks: Buffer[] = [];
-  let pending = XML_DECLARATION;
-  const append = (text: string): void => {
-    pending += text;
-    if (pending.length < ENCODED_CHUNK_LENGTH) return;
-    chunks.push(Buffer.from(pending));
-    pending = '';
-  };
-  write(
-    append,
-    root,
-    root === null || root === undefined || UNQUALIFIED_ROOTS.includes(root[0]) ? '' : ` xmlns="${namespace}"`,
-  );
-  const last = Buffer.from(pending);
-  return chunks.length === 0 ? last : Buffer.concat([...chunks, last]);
+  const writer = new TextWriter();
+  writer.write(XML_DECLARATION);
+  if (root) writeElement(writer, root, UNQUALIFIED_ROOTS.includes(root[0]) ? '' : ` xmlns="${namespace}"`);
+  return writer.finish();
 }
 
-function write(append: (text: string) => void, node: XmlNode, attributes = ''): void {
-  if (node === null || node === undefined) return;
-  const [name, content] = node;
+function writeElement(writer: TextWriter, node: NonNullable<XmlNode>, attributes = ''): void {
+  const name = node[0];
+  const content = node[1];
+  writer.writeByte(LESS_THAN);
+  writer.write(name + attributes);
+  writer.writeByte(GREATER_THAN);
+  if (typeof content !== 'object') writer.write(String(content), name === 'Message' ? MESSAGE_ESCAPES : TEXT_ESCAPES);
+  else for (const child of content) if (child) writeElement(writer, child);
   // The name may be followed by attributes, such as xsi:type.
-  const [tag = name] = name.split(' ');
-  if (typeof content === 'object') {
-    append(`<${name}${attributes}>`);
-    for (const child of content) write(append, child);
-    append(`</${tag}>`);
-    return;
-  }
-  const text = escape(String(content));
-  // As on AWS, quotes are escaped in ETags but not in error messages, which some clients match without parsing.
-  append(`<${name}${attributes}>${name === 'Message' ? text.replaceAll('&quot;', '"') : text}</${tag}>`);
-}
-
-/** Control characters become character references. XML 1.0 forbids these, but S3 clients accept them. */
-function escape(text: string): string {
-  if (!/[&<>"\x00-\x08\x0b-\x1f]/.test(text)) return text;
-  return text.replace(
-    /[&<>"\x00-\x08\x0b-\x1f]/g,
-    (character) => ESCAPES[character] ?? `&#${character.charCodeAt(0)};`,
-  );
+  const tagLength = name.indexOf(' ');
+  writer.writeByte(LESS_THAN);
+  writer.writeByte(SLASH);
+  writer.write(tagLength < 0 ? name : name.slice(0, tagLength));
+  writer.writeByte(GREATER_THAN);
 }

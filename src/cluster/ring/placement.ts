@@ -44,6 +44,7 @@ interface LayoutIndex {
   readonly ends: Float64Array;
   readonly sets: readonly ReplicaSets[];
   readonly members: ReadonlyMap<NodeId, LayoutMember>;
+  readonly commonSets: ReplicaSets | null;
   /** Size of the largest `old` set, apart from the system records' own range. */
   readonly placedReplicas: number;
 }
@@ -87,6 +88,11 @@ export function findOrdinaryReplicas(layout: Layout, position: Position): Pick<R
 /** Returns the replica sets of all ranges, in layout order. */
 export function getAllReplicaSets(layout: Layout): readonly ReplicaSets[] {
   return getIndex(layout).sets;
+}
+
+/** If all ranges have the same replicas and none is moving, returns the sets of any of them. Otherwise returns null. */
+export function findCommonReplicas(layout: Layout): ReplicaSets | null {
+  return getIndex(layout).commonSets;
 }
 
 export function findMember(layout: Layout, nodeId: NodeId): LayoutMember | undefined {
@@ -153,6 +159,9 @@ function getIndex(layout: Layout): LayoutIndex {
     ends: Float64Array.from(ranges, (range) => range.end),
     sets,
     members: new Map(layout.members.map((member) => [member.nodeId, member])),
+    commonSets: sets.some(({ isMoving, old }) => isMoving || isMovingRange({ old, new: sets[0]?.old ?? [] }))
+      ? null
+      : (sets[0] ?? null),
     placedReplicas: ranges.reduce(
       (max, { end, old }) => (end === SYSTEM_POSITION && ranges.length > 1 ? max : Math.max(max, old.length)),
       0,

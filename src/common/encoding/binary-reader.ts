@@ -71,6 +71,10 @@ export class BinaryReader {
     return this.#buffer.toString('hex', offset, offset + byteCount);
   }
 
+  skip(byteCount: number): void {
+    this.#advance(byteCount);
+  }
+
   /** Returns a view of the next bytes without copying. */
   raw(byteCount: number): Buffer {
     const offset = this.#advance(byteCount);
@@ -92,10 +96,9 @@ export class BinaryReader {
     const length = this.u16();
     if (length > maxBytes) throw new DecodeError(`text length ${length} exceeds the limit of ${maxBytes} bytes`);
     const offset = this.#advance(length);
-    let bits = 0;
-    for (let i = offset; i < offset + length; i++) bits |= this.#buffer[i] as number;
-    const isAscii = bits < 0x80;
-    if (isAscii) return this.#buffer.toString('latin1', offset, offset + length);
+    const text = this.#buffer.toString('utf8', offset, offset + length);
+    // Invalid bytes decode to the replacement character. The strict decoder is much slower.
+    if (!text.includes('\ufffd')) return text;
     try {
       return UTF8.decode(this.#buffer.subarray(offset, offset + length));
     } catch {

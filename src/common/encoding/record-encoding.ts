@@ -32,6 +32,7 @@ const HAS_WORK = 2;
 const IS_HIDDEN = 4;
 
 const OP_KINDS = ['created', 'replaced', 'deleted'] as const;
+const NO_ITEMS: readonly never[] = [];
 
 export function writeRecord(writer: BinaryWriter, record: ObjectRecord): void {
   const isExtended = record.kind === 'object' && (record.value ?? record.hasWork ?? record.isHidden) !== undefined;
@@ -61,6 +62,29 @@ export function writeRecord(writer: BinaryWriter, record: ObjectRecord): void {
 }
 
 export function readRecord(reader: BinaryReader): ObjectRecord {
+  return readRecordWith(reader, readList);
+}
+
+/** Like `readRecord`, but leaves the operation history and the chunk checksums empty. */
+export function readRecordSummary(reader: BinaryReader): ObjectRecord {
+  return readRecordWith(reader, skipList);
+}
+
+function readList<T>(
+  reader: BinaryReader,
+  maxCount: number,
+  itemBytes: number,
+  read: (reader: BinaryReader) => T,
+): readonly T[] {
+  return reader.list(maxCount, itemBytes, read);
+}
+
+function skipList(reader: BinaryReader, _maxCount: number, itemBytes: number): readonly never[] {
+  reader.skip(reader.u32() * itemBytes);
+  return NO_ITEMS;
+}
+
+function readRecordWith(reader: BinaryReader, readDetails: typeof readList): ObjectRecord {
   const encodingVersion = reader.u8();
   if (encodingVersion !== BASE_ENCODING && encodingVersion !== EXTENDED_ENCODING)
     throw new DecodeError(`unsupported record encoding version ${encodingVersion}`);
@@ -68,9 +92,9 @@ export function readRecord(reader: BinaryReader): ObjectRecord {
   if (kind !== 1 && kind !== 2) throw new DecodeError(`invalid record kind ${kind}`);
   const version = reader.ballot();
   const historyWatermark = reader.ballot();
-  const ops = reader.list(MAX_OP_HISTORY, OP_BYTES, readOp);
+  const ops = readDetails(reader, MAX_OP_HISTORY, OP_BYTES, readOp);
   if (kind === 2) return { kind: 'tombstone', version, historyWatermark, ops };
-  const body = readBody(reader);
+  const body = readBody(reader, readDetails);
   // Allow twice the limit: older releases counted characters instead of bytes, and a character can take two bytes.
   const contentType = reader.text(2 * MAX_CONTENT_TYPE_BYTES);
   const meta = reader.list(MAX_META_BYTES, 4, (r) => [r.text(MAX_META_BYTES), r.text(MAX_META_BYTES)] as const);
@@ -99,7 +123,7 @@ export function readRecord(reader: BinaryReader): ObjectRecord {
   };
 }
 
-function readBody(reader: BinaryReader): RecordBody {
+function readBody(reader: BinaryReader, readDetails: typeof readList): RecordBody {
   const bodyId = reader.hex(16) as BodyId;
   const size = reader.u64();
   if (size > MAX_OBJECT_BYTES) throw new DecodeError(`invalid body size ${size}`);
@@ -107,7 +131,7 @@ function readBody(reader: BinaryReader): RecordBody {
   // 0 for an inline body, and otherwise its number of data shards.
   const location = reader.u8();
   if (location >= MAX_CODE_WIDTH) throw new DecodeError(`invalid body location ${location}`);
-  const chunkCrcs = reader.list(MAX_RECORD_CHUNK_CRCS, 4, (r) => r.u32());
+  const chunkCrcs = readDetails(reader, MAX_RECORD_CHUNK_CRCS, 4, (r) => r.u32());
   if (location > 1) return { bodyId, size, digest, where: 'file', chunkCrcs, dataShards: location };
   return { bodyId, size, digest, where: location === 0 ? 'inline' : 'file', chunkCrcs };
 }

@@ -2,13 +2,7 @@
  * Read-only registers over the stores of stopped nodes. The value of a register is the record with the highest accepted
  * ballot among its replicas, which is what a quorum read would write back (R8).
  */
-import {
-  compareBallots,
-  equalBallots,
-  formatBallot,
-  getBallotWallMs,
-  ZERO_BALLOT,
-} from '../../common/domain/registers/ballot.ts';
+import { compareBallots, equalBallots, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
@@ -110,10 +104,8 @@ class MergedStores {
       if (winner?.kind !== 'object' || (winner.isHidden && options.includesHidden !== true)) continue;
       const record = options.records === 'all' ? await this.#load(name, winners) : undefined;
       if (record === null && options.includesCorrupt !== true) return { kind: 'failed', ...CORRUPT_RECORD };
-      const modified = new Date(getBallotWallMs(winner.version)).toISOString();
-      const etag = `"${formatBallot(winner.version)}"`;
       const lost = record === null && { lostRecord: describeUnreadableRecord(winner.version) };
-      objects.push({ name, size: winner.size, etag, modified, ...(record && { record }), ...lost });
+      objects.push({ name, size: winner.size, version: winner.version, ...(record && { record }), ...lost });
     }
     const isLast = allNames.length <= limit && pages.every((page) => page.isLast);
     const next = isLast ? null : encodeCursor({ kind: 'name', text: names.at(-1) ?? '' });

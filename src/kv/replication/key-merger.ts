@@ -17,13 +17,14 @@ import { isVisibleEntry } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import { JointQuorum, getVotingSets, listAllReplicas, type VotingSets } from '../register/joint-quorum.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findPartitionPosition } from '../../common/domain/cluster/hasher.ts';
+import { computeNamePosition, findPartitionPosition } from '../../common/domain/cluster/hasher.ts';
 import {
+  findCommonReplicas,
   findMember,
   findReplicaSets,
-  findReplicasOfName,
   getAllReplicaSets,
   toTarget,
+  type ReplicaSets,
 } from '../../cluster/ring/placement.ts';
 import { computeRingShares, getRangeShare } from '../../cluster/ring/shares.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
@@ -38,7 +39,7 @@ export interface MergedKey {
   readonly name: string;
   /** The highest accepted record, or null if the key's range is skipped or none of its replicas reported the key. */
   readonly entry: ListedEntry | null;
-  /** The replicas that reported `entry`. */
+  /** The replicas that reported `entry`. If this node is among them, `entry` is its own. */
   readonly holders: readonly NodeId[];
   /** Whether a quorum is known to have accepted `entry`. If not, the key needs a linearizable read. */
   readonly isResolved: boolean;
@@ -54,6 +55,8 @@ export class KeyMerger {
   readonly #context: OperationContext;
   readonly #view: ClusterView;
   readonly #ranges: readonly VotingSets[];
+  /** The replicas of every listed key, unless they vary. This saves a hash per key. */
+  readonly #commonSets: ReplicaSets | null;
   readonly #quorum: RingQuorum;
   /** Streams of the nodes that still take part in the merge. */
   #streams: readonly NameStream[];
@@ -90,6 +93,7 @@ export class KeyMerger {
       skipsUnavailable ? findUnavailable(view, ranges).map((range) => [range.to, range]) : [],
     );
     this.#ranges = skipsUnavailable ? ranges.filter(({ end }) => !this.skippedRanges.has(end)) : ranges;
+    this.#commonSets = partition ?? findCommonReplicas(layout);
     this.#quorum = new RingQuorum(this.#ranges, context.rules);
     this.#selection = selection;
     this.#from = from;
@@ -112,7 +116,7 @@ export class KeyMerger {
     const name = this.#takeName();
     if (name === null) return null;
     const { layout } = this.#view;
-    const replicaSets = findReplicasOfName(layout, name);
+    const replicaSets = this.#commonSets ?? findReplicaSets(layout, computeNamePosition(name, layout.keyBits));
     let highest: ListedEntry | null = null;
     let holders: NodeId[] = [];
     for (const stream of this.#streams) {
@@ -122,8 +126,9 @@ export class KeyMerger {
       if (!replicaSets.all.includes(nodeId) || this.skippedRanges.has(replicaSets.end)) continue;
       const order = highest === null ? 1 : compareBallots(nextEntry.accepted, highest.accepted);
       if (order < 0) continue;
-      holders = order > 0 ? [nodeId] : [...holders, nodeId];
-      highest = nextEntry;
+      if (order > 0) holders = [nodeId];
+      else holders.push(nodeId);
+      if (order > 0 || nodeId === this.#view.self) highest = nextEntry;
     }
     this.#hasSkippedKeys ||= highest === null || !isVisibleEntry(highest, this.#selection.includesHidden);
     return {
@@ -305,5 +310,7 @@ function findUnavailable(
 }
 
 function hasMajority(replicas: readonly NodeId[], holders: readonly NodeId[]): boolean {
-  return holders.filter((nodeId) => replicas.includes(nodeId)).length >= majoritySize(replicas.length);
+  let count = 0;
+  for (const nodeId of holders) if (replicas.includes(nodeId)) count++;
+  return count >= majoritySize(replicas.length);
 }

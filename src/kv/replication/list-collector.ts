@@ -102,7 +102,9 @@ export class ListCollector {
     do {
       const sample = bounds.samples[sampleIndex];
       const until = sample ?? bounds.until;
-      const walk = { prefix, from, until, includesHidden, budget, onSkip, visit: this.#add };
+      // A walk that ends at a sample must not pass it.
+      const visit: NameWalk['visit'] = (entry) => this.#add(entry, sample === undefined);
+      const walk = { prefix, from, until, includesHidden, budget, onSkip, visit };
       const { stoppedAt, cost } = await this.#walk(walk);
       const last = stoppedAt ?? sample;
       if (last === undefined) break;
@@ -120,17 +122,21 @@ export class ListCollector {
     return await this.#deps.store.walkNames(walk);
   }
 
-  /** Stops the walk if the reply is full, or at the first visible key of a common prefix. */
-  readonly #add = ({ name, key, accepted, version, kind, size, isHidden }: NamedEntry): 'continue' | 'stop' => {
+  /** Stops the walk if the reply is full. At the first visible key of a common prefix, it skips the others or stops. */
+  #add(location: NamedEntry, maySkip: boolean): ReturnType<NameWalk['visit']> {
+    const { name, key, accepted, version, kind, size, isHidden } = location;
     const { prefix, delimiter, includesHidden } = this.#request;
     if (!findReplicasOf(this.#view.layout, key).all.includes(this.#view.self)) return 'continue';
-    const entry: ListedEntry = { name, accepted, version, recordKind: isHidden ? 'hidden' : kind, size };
+    const entry: ListedEntry = { name, accepted, version, recordKind: isHidden ? 'hidden' : kind, size, location };
     const isVisible = isVisibleEntry(entry, includesHidden);
     this.#entries.push(entry);
     this.#bytesLeft -= measureListedEntry(entry);
     if (isVisible) this.#visibleCount++;
-    return this.#isFull || (isVisible && findCommonPrefix(name, prefix, delimiter) !== null) ? 'stop' : 'continue';
-  };
+    if (this.#isFull) return 'stop';
+    const commonPrefix = isVisible ? findCommonPrefix(name, prefix, delimiter) : null;
+    if (commonPrefix === null) return 'continue';
+    return maySkip ? { skipPrefix: commonPrefix } : 'stop';
+  }
 
   get #isFull(): boolean {
     const request = this.#request;

@@ -5,7 +5,7 @@
  * If the cluster layout changes or a quorum is temporarily unavailable, the scan resumes after the last resolved key.
  * At the deadline, it returns a partial page with a cursor, or fails if no key was resolved.
  */
-import { equalBallots, formatBallot, getBallotWallMs } from '../../common/domain/registers/ballot.ts';
+import { equalBallots } from '../../common/domain/registers/ballot.ts';
 import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { findPartitionPosition } from '../../common/domain/cluster/hasher.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -96,7 +96,7 @@ class PageLister {
   readonly #start: ListPosition | null;
   /** The last resolved key or common prefix, even if it was not added to the page. */
   #position: ListPosition | null;
-  readonly #objects: (ListedEntry & RecordRef)[] = [];
+  readonly #objects: (ListedObject & RecordRef)[] = [];
   readonly #commonPrefixes: string[] = [];
   /** Of all attempts, by the end of the range. */
   readonly #skippedRanges = new Map<number, SkippedRange>();
@@ -246,7 +246,7 @@ class PageLister {
     if (this.#entryCount === limit) return 'page-full';
     const commonPrefix = findCommonPrefix(name, prefix, delimiter);
     if (commonPrefix === null) {
-      this.#objects.push({ ...entry, holders });
+      this.#objects.push({ name, size: entry.size, version: entry.version, location: entry.location, holders });
       this.#position = { kind: 'name', text: name };
     } else {
       this.#commonPrefixes.push(commonPrefix);
@@ -273,21 +273,19 @@ class PageLister {
     const skipped = this.#skippedRanges.size > 0 && { skippedRanges: [...this.#skippedRanges.values()] };
     const page = { kind: 'page', commonPrefixes: this.#commonPrefixes, cursor, ...skipped } as const;
     if (this.#request.records !== 'all' || this.#objects.length === 0)
-      return { ...page, objects: this.#objects.map(toListedObject) };
+      return { ...page, objects: this.#objects.map(({ name, size, version }) => ({ name, size, version })) };
     const records = await this.#queue.recordLoads.run(this.#request.prefix, this.#objects.length, () =>
       loadListedRecords(this.#context, this.#readName, this.#objects, this.#deadline),
     );
     if (records instanceof Error) return toFailure(records.code, records.message);
-    // An object may have been deleted or hidden after the scan.
-    const objects = this.#objects.flatMap(({ name }): ListedObject[] => {
+    const objects: ListedObject[] = [];
+    for (const { name } of this.#objects) {
       const record = records.get(name) ?? null;
-      if (record === null) return [];
-      const entry = toListedEntry(name, record);
-      if (!this.#isVisible(entry)) return [];
-      if (isCorruptCopy(record))
-        return [{ ...toListedObject(entry), lostRecord: toLostRecord(record), isUnavailable: true }];
-      return [{ ...toListedObject(entry), ...(isLostRecord(record) ? { lostRecord: record } : { record }) }];
-    });
+      // An object may have been deleted or hidden after the scan.
+      if (record !== null && this.#isVisible(toListedEntry(name, record))) objects.push(toListedObject(name, record));
+    }
+    // See `takeAll`.
+    records.clear();
     const lost = this.#request.includesCorrupt === true ? undefined : objects.find(({ lostRecord }) => lostRecord);
     if (lost !== undefined) return toFailure(RECORD_LOST.code, `cannot read "${lost.name}": ${RECORD_LOST.detail}`);
     return { ...page, objects };
@@ -318,8 +316,11 @@ function toListedEntry(name: string, { version, body, isHidden }: LiveRecord): L
   return { name, accepted: version, version, recordKind: isHidden === true ? 'hidden' : 'object', size: body.size };
 }
 
-function toListedObject({ name, size, version }: ListedEntry): ListedObject {
-  return { name, size, etag: `"${formatBallot(version)}"`, modified: new Date(getBallotWallMs(version)).toISOString() };
+function toListedObject(name: string, record: LiveRecord): ListedObject {
+  const { version } = record;
+  const { size } = record.body;
+  if (isCorruptCopy(record)) return { name, size, version, lostRecord: toLostRecord(record), isUnavailable: true };
+  return isLostRecord(record) ? { name, size, version, lostRecord: record } : { name, size, version, record };
 }
 
 function toFailure(code: ErrorCode, detail: string): ListOutcome {

@@ -7,7 +7,7 @@
  *
  * Source: protocol R1, R3, R18.
  */
-import { equalBallots } from '../../common/domain/registers/ballot.ts';
+import { equalBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
@@ -86,50 +86,50 @@ export class ListSource {
     for (let offset = 0; offset < entries.length; offset += LOAD_CONCURRENCY) {
       await yieldIfDue(this.#deps.clock);
       for (const record of await this.#loadRecords(entries.slice(offset, offset + LOAD_CONCURRENCY))) {
-        const summary = record === null ? null : withoutHistory(record);
-        bytesLeft -= measureDescribedRecord(summary);
+        bytesLeft -= measureDescribedRecord(record);
         if (bytesLeft < 0) return { kind: 'describe-reply', records };
-        records.push(summary);
+        records.push(record);
       }
     }
     return { kind: 'describe-reply', records };
   }
 
   async #loadRecords(entries: DescribeRequest['entries']): Promise<(ObjectRecord | null)[]> {
-    const found = await this.#findEntries(entries.map(({ name }) => name).sort(compareNames)).catch(() => null);
-    return await Promise.all(
-      entries.map(async ({ name, version }) => {
-        const entry = found?.get(name);
-        if (entry === undefined || !equalBallots(entry.version, version)) return null;
-        const loaded = await this.#deps.store.loadListed(entry).catch(() => null);
-        return loaded !== null && equalBallots(loaded.record.version, version) ? loaded.record : null;
-      }),
-    );
+    const known = entries.map(({ location }) => location ?? null);
+    const listed = known.includes(null) ? await this.#findEntries(entries).catch(() => []) : known;
+    const records = await this.#deps.store.loadListed(listed);
+    return entries.map(({ version }, i) => matchVersion(records[i], version));
   }
 
-  /** The listing has just read these blocks of the name table, whereas each key would take a random read. */
-  async #findEntries(sortedNames: readonly string[]): Promise<ReadonlyMap<string, NamedEntry>> {
-    const found = new Map<string, NamedEntry>();
-    const visit = (entry: NamedEntry): 'continue' => {
-      found.set(entry.name, entry);
-      return 'continue';
+  /**
+   * Returns the index entry of each version, or null. The listing has just read these blocks of the name table, whereas
+   * each key would take a random read. Coordinators send the names in order; any other may be missed.
+   */
+  async #findEntries(wanted: DescribeRequest['entries']): Promise<(NamedEntry | null)[]> {
+    const found: (NamedEntry | null)[] = [];
+    const visit = (entry: NamedEntry): 'continue' | 'stop' => {
+      for (let next = wanted[found.length]; next !== undefined; next = wanted[found.length]) {
+        const isMatch = next.name === entry.name;
+        if (!isMatch && compareNames(next.name, entry.name) > 0) return 'continue';
+        found.push(isMatch ? matchVersion(entry, next.version) : null);
+        if (isMatch) break;
+      }
+      return found.length < wanted.length ? 'continue' : 'stop';
     };
-    const until = sortedNames.at(-1) ?? null;
+    const until = wanted.at(-1)?.name ?? null;
     const walk = { prefix: '', until, budget: SEARCH_BUDGET, includesHidden: true, onSkip: () => undefined, visit };
-    let stoppedAt: string | null = null;
-    for (const name of sortedNames) {
-      if (stoppedAt !== null && compareNames(name, stoppedAt) <= 0) continue;
-      ({ stoppedAt } = await this.#deps.store.walkNames({ ...walk, from: { name, isInclusive: true } }));
+    for (let next = wanted[0]; next !== undefined; next = wanted[found.length]) {
+      const count = found.length;
+      const { stoppedAt } = await this.#deps.store.walkNames({ ...walk, from: { name: next.name, isInclusive: true } });
       if (stoppedAt === null) break;
+      if (found.length === count) found.push(null);
     }
     return found;
   }
 }
 
-function withoutHistory(record: ObjectRecord): ObjectRecord {
-  return record.kind === 'object'
-    ? { ...record, ops: [], body: { ...record.body, chunkCrcs: [] } }
-    : { ...record, ops: [] };
+function matchVersion<T extends { readonly version: Ballot }>(item: T | null | undefined, version: Ballot): T | null {
+  return item && equalBallots(item.version, version) ? item : null;
 }
 
 function buildStaleEpochReply(layout: Layout | null, epoch: Epoch): StaleEpochReply {

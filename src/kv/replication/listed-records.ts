@@ -9,14 +9,13 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { toCorruptCopy } from '../../common/domain/registers/lost-record.ts';
 import type { GetOutcome } from '../../common/domain/registers/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
-import { MAX_DESCRIBE_ENTRIES } from '../../rpc/protocol/list-messages.ts';
-import type { ListedEntry } from '../../rpc/protocol/message.ts';
+import { MAX_DESCRIBE_ENTRIES, type DescribeEntry } from '../../rpc/protocol/list-messages.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { toTarget } from '../../cluster/ring/placement.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { getRemainingMs, type OperationContext } from './operation-context.ts';
 
-export interface RecordRef extends Pick<ListedEntry, 'name' | 'version'> {
+export interface RecordRef extends DescribeEntry {
   /** The replicas that are known to store this version. May be empty. */
   readonly holders: readonly NodeId[];
 }
@@ -87,7 +86,7 @@ export function getListedRecord(outcome: GetOutcome): LiveRecord | null {
 /** Fetches a batch, which takes several requests if its records exceed a frame. Stops at a failed or empty reply. */
 async function fetchFromReplica(
   context: OperationContext,
-  { layout }: ClusterView,
+  { layout, self }: ClusterView,
   nodeId: NodeId,
   refs: readonly RecordRef[],
   recordsByName: Records,
@@ -95,7 +94,7 @@ async function fetchFromReplica(
 ): Promise<void> {
   const target = toTarget(layout, nodeId);
   for (let offset = 0; offset < refs.length;) {
-    const entries = refs.slice(offset).map(({ name, version }) => ({ name, version }));
+    const entries = refs.slice(offset).map((ref) => (nodeId === self ? ref : { name: ref.name, version: ref.version }));
     const timeoutMs = Math.max(1, Math.min(callTimeoutMs, getRemainingMs(context, deadline)));
     const outcome = await context.caller.call<'describe'>(target, { kind: 'describe', entries }, timeoutMs);
     const records = getReply(outcome, 'describe-reply')?.records ?? [];
@@ -136,10 +135,10 @@ async function loadsQuickly(
   local: readonly RecordRef[],
 ): Promise<boolean> {
   const stride = Math.floor(local.length / PROBE_RECORDS);
-  const entries = Array.from({ length: PROBE_RECORDS }, (_, i) => {
-    const { name, version } = local[i * stride + random.intBelow(stride)] as RecordRef;
-    return { name, version };
-  });
+  const entries = Array.from(
+    { length: PROBE_RECORDS },
+    (_, i) => local[i * stride + random.intBelow(stride)] as RecordRef,
+  );
   const load = describeLocally({ kind: 'describe', entries });
   return (await largeBodies.sleeper.withTimeout(load, PROBE_TIMEOUT_MS)) !== null;
 }

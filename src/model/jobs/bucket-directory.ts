@@ -5,6 +5,7 @@
 import { LRUCache } from 'lru-cache';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { equalBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
 import { isHeld, type BucketRecord } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { listAbortPrefixes, type LifecycleRule } from '../buckets/lifecycle-rules.ts';
@@ -16,8 +17,8 @@ import type { Registers } from '../../common/domain/registers/register-update.ts
 
 export interface ListedBucket {
   readonly name: string;
-  /** Identifies the version of the bucket's record. */
-  readonly etag: string;
+  /** Of the bucket's record. */
+  readonly version: Ballot;
 }
 
 /** What the scan needs to know about the latest bucket with a name. */
@@ -61,16 +62,16 @@ export class BucketDirectory {
     do {
       const page = await this.#registers.list({ ...request, cursor });
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-      for (const { name, etag } of page.objects) yield { name: name.slice(BUCKET_PREFIX.length), etag };
+      for (const { name, version } of page.objects) yield { name: name.slice(BUCKET_PREFIX.length), version };
       cursor = page.cursor;
     } while (cursor !== null);
   }
 
   /** @throws DhtError without a quorum. */
-  async describe({ name, etag }: ListedBucket): Promise<BucketSummary> {
+  async describe({ name, version }: ListedBucket): Promise<BucketSummary> {
     const cached = this.#summaries.get(name);
     const recoveryEpoch = this.#buckets.getRecoveryEpoch();
-    if (cached?.etag === etag && cached.recoveryEpoch === recoveryEpoch) return cached;
+    if (cached?.recoveryEpoch === recoveryEpoch && equalBallots(cached.version, version)) return cached;
     const record = (await this.#documents.read(BUCKET_PREFIX + name))?.value as BucketRecord | undefined;
     if (record === undefined) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record of a listed bucket is missing.');
     const isDeleted = record.state === 'deleted';
@@ -80,7 +81,7 @@ export class BucketDirectory {
     const retainsSlash = !isDeleted && record.leadingSlash === 'retained';
     const summary = {
       name,
-      etag,
+      version,
       id: record.id,
       firstId: record.firstId,
       isDeleted,

@@ -4,7 +4,7 @@
  * A listing with records would cost a hard disk one seek for each.
  */
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
-import { formatBallot, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
+import { equalBallots, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { ListedObject } from '../../common/domain/registers/object-operation.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
@@ -81,14 +81,14 @@ export class VerifiedReplica implements RecordStore {
     const located: LocalEntry[] = [];
     let page: LocalPage | null = null;
     let byName = new Map<string, LocalEntry>();
-    for (const { name, etag } of objects) {
+    for (const { name, version } of objects) {
       if (page === null || (page.next !== null && compareNames(name, page.next) > 0)) {
         page = await this.#local.scanNames(prefix, located.at(-1)?.name ?? after, LOCAL_PAGE_SIZE);
         byName = new Map(page.entries.map((entry) => [entry.name, entry]));
       }
       // A seek passes any number of tombstones.
       const local = byName.get(name) ?? (await this.#local.scanNames(name, null, 1)).entries[0];
-      const isChosen = local?.name === name && etag === `"${formatBallot(local.version)}"`;
+      const isChosen = local?.name === name && equalBallots(local.version, version);
       located.push(isChosen ? local : { name, position: 0, version: ZERO_BALLOT });
     }
     return located;

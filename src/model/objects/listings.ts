@@ -25,6 +25,7 @@ import {
 } from '../../common/domain/registers/object-operation.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import { isReservedName } from '../../common/domain/registers/reserved-name.ts';
+import { takeAll } from '../../common/domain/take-all.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
@@ -78,7 +79,7 @@ export interface ListedKey extends ListedEntry<ObjectVersion> {
 }
 
 export interface KeysPage {
-  readonly objects: readonly ListedKey[];
+  readonly objects: ListedKey[];
   readonly commonPrefixes: readonly string[];
   /** The last entry, if the page is truncated. */
   readonly next: ListPosition | null;
@@ -170,13 +171,13 @@ export class Listings {
       lister: this.#selectLister(request),
     };
     const entries: HeadEntry[] = [];
-    if (limit > 0) for await (const page of this.#scanVisible(query)) if (entries.push(...page) > limit) break;
-    const listed = entries.slice(0, limit);
-    const last = entries.length > limit ? listed.at(-1) : undefined;
-    const objects = await this.#toListedNames(listed);
+    if (limit > 0) for await (const page of this.#scanVisible(query)) if (entries.push(...takeAll(page)) > limit) break;
+    const last = entries.splice(limit).length > 0 ? entries.at(-1) : undefined;
+    const commonPrefixes = entries.filter(({ head }) => head === null).map(({ name }) => name.slice(root.length));
+    const objects = takeAll(await this.#toListedNames(takeAll(entries)));
     return {
-      objects: objects.map(({ name, ...entry }) => ({ key: name.slice(root.length), ...entry })),
-      commonPrefixes: listed.flatMap(({ name, head }) => (head === null ? [name.slice(root.length)] : [])),
+      objects: objects.map(({ name, version, revision }) => ({ key: name.slice(root.length), version, revision })),
+      commonPrefixes,
       next: last ? { kind: last.head === null ? 'prefix' : 'name', text: last.name.slice(root.length) } : null,
     };
   }
@@ -349,7 +350,7 @@ export class Listings {
   }
 
   /** Like `#scanHeads`, but omits the common prefixes that contain no visible key. */
-  async *#scanVisible(query: HeadQuery): AsyncGenerator<readonly HeadEntry[], void> {
+  async *#scanVisible(query: HeadQuery): AsyncGenerator<HeadEntry[], void> {
     const { bucket, includesHidden, lister } = query;
     // A head outlives its last version for as long as its events are undelivered.
     const needsProbes = hasPredecessors(bucket) || (includesHidden && bucket.subscriptions.length > 0);
@@ -363,13 +364,13 @@ export class Listings {
   }
 
   /** Yields pages of the bucket's keys and common prefixes, without the keys of other buckets that had its name. */
-  async *#scanHeads({ bucket, lister, ...request }: HeadQuery): AsyncGenerator<readonly HeadEntry[], void> {
+  async *#scanHeads({ bucket, lister, ...request }: HeadQuery): AsyncGenerator<HeadEntry[], void> {
     let cursor: string | null = null;
     do {
       // A further page is needed only behind invisible keys. Skipping those must not take a round per key.
       const limit: number = cursor === null ? request.limit : Math.max(request.limit, SKIP_PAGE_SIZE);
       const page = await this.#readHeads({ ...request, limit, cursor }, bucket.versioning !== 'off', lister);
-      yield page.entries.filter(({ head }) => head === null || isInBucket(head, bucket.id));
+      yield takeAll(page.entries).filter(({ head }) => head === null || isInBucket(head, bucket.id));
       ({ cursor } = page);
     } while (cursor !== null);
   }
@@ -386,11 +387,12 @@ export class Listings {
       includesUnavailable: true,
     });
     const entries: HeadEntry[] = commonPrefixes.map((name) => ({ name, head: null }));
-    for (const { name, record, lostRecord } of objects) {
+    for (const { name, record, lostRecord } of takeAll(objects)) {
       const head = lostRecord ? describeLostHead(lostRecord, isVersioned) : record ? decodeHead(record) : EMPTY_HEAD;
       if (head.current !== null) entries.push({ name, head, isLost: lostRecord !== undefined });
     }
-    return { entries: entries.sort((a, b) => compareNames(a.name, b.name)), cursor };
+    if (commonPrefixes.length > 0) entries.sort((a, b) => compareNames(a.name, b.name));
+    return { entries, cursor };
   }
 
   async #hasVisibleKey(
@@ -420,8 +422,10 @@ export class Listings {
     const objects: ListedName[] = [];
     for (const { name, head } of entries) {
       if (head?.current?.kind !== 'object') continue;
-      const version = await revealDigests(this.#deps.ciphers, name, head.current, null);
-      objects.push({ name, version, revision: head.revision });
+      const { current, revision } = head;
+      const isEncrypted = current.content.encryption !== null;
+      const version = isEncrypted ? await revealDigests(this.#deps.ciphers, name, current, null) : current;
+      objects.push({ name, version, revision });
     }
     return objects;
   }
@@ -462,11 +466,11 @@ function hasPredecessors({ id, firstId }: Bucket): boolean {
 function reduceUserMetadata(registers: Registers, summarize: (meta: Meta) => Meta = () => []): Pick<Registers, 'list'> {
   const reduce = (page: ListOutcome): ListOutcome => {
     if (page.kind === 'failed') return page;
-    const objects = page.objects.map(({ record, ...object }) =>
-      record === undefined
-        ? object
-        : { ...object, record: { ...record, meta: record.meta.length === 0 ? [] : summarize(record.meta) } },
-    );
+    const objects = takeAll(page.objects).map((object) => {
+      const { record } = object;
+      if (record === undefined || record.meta.length === 0) return object;
+      return { ...object, record: { ...record, meta: summarize(record.meta) } };
+    });
     return { ...page, objects };
   };
   return { list: async (request) => reduce(await registers.list(request)) };

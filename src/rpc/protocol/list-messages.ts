@@ -4,11 +4,16 @@
  */
 import { LIST_WINDOW_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
+import type { ListedLocation, ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
-const listedEntry = field.struct({
+/** Never encoded, so only a node's messages to itself have it. It saves `describe` a second search of the index. */
+interface Located {
+  readonly location?: ListedLocation | undefined;
+}
+
+const listedFields = field.struct({
   name: field.name,
   accepted: field.ballot,
   /** The ballot of the write that created this version of the object. */
@@ -16,9 +21,11 @@ const listedEntry = field.struct({
   recordKind: field.oneOf(['object', 'tombstone', 'hidden']),
   size: field.u64,
 });
-export type ListedEntry = field.ValueOf<typeof listedEntry>;
+export type ListedEntry = field.ValueOf<typeof listedFields> & Located;
+const listedEntry: field.Codec<ListedEntry> = listedFields;
 
-const describeEntry = field.struct({ name: field.name, version: field.ballot });
+export type DescribeEntry = Pick<ListedEntry, 'name' | 'version' | 'location'>;
+const describeEntry: field.Codec<DescribeEntry> = field.struct({ name: field.name, version: field.ballot });
 const describedRecord = field.optional(field.record);
 
 /** Size of an entry without its key: length prefix, two ballots, record kind and object size. */
@@ -35,6 +42,8 @@ export const MAX_WINDOW_SAMPLES = Math.floor(MAX_LIST_REPLY_BYTES / (2 + MAX_NAM
 export const MAX_DESCRIBE_ENTRIES = 128;
 /** Maximum total size of the records in a `describe-reply`. */
 export const MAX_DESCRIBE_REPLY_BYTES = MAX_FRAME_BODY_BYTES - field.COUNT_BYTES;
+/** Covers all fields of a described record besides its text. */
+const MAX_FIXED_RECORD_BYTES = 192;
 
 /** Whether a listing shows this entry, provided that no other replica has a newer one. */
 export function isVisibleEntry({ recordKind }: ListedEntry, includesHidden: boolean): boolean {
@@ -46,9 +55,12 @@ export function measureListedEntry({ name }: Pick<ListedEntry, 'name'>): number 
   return MIN_ENTRY_BYTES + Buffer.byteLength(name);
 }
 
-/** Returns the encoded size of a record in a `describe-reply`. */
+/** Returns an upper bound on the size of a record in a `describe-reply`. It must have no history or chunk checksums. */
 export function measureDescribedRecord(record: ObjectRecord | null): number {
-  return field.measure(describedRecord, record);
+  let bytes = MAX_FIXED_RECORD_BYTES;
+  if (record?.kind !== 'object') return bytes;
+  for (const [name, value] of record.meta) bytes += 4 + Buffer.byteLength(name) + Buffer.byteLength(value);
+  return bytes + Buffer.byteLength(record.contentType) + Buffer.byteLength(record.value ?? '');
 }
 
 const listFields = {

@@ -149,11 +149,11 @@ export function writeEntry(
 
 export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, nodeIds: NodeIdTable): IndexEntry {
   const flags = bytes[offset + format.kind] ?? 0;
-  const accepted = readBallot(bytes, offset + format.accepted, nodeIds);
+  const accepted = readEntryAccepted(format, bytes, offset, nodeIds);
   return {
     promised: format === COMPACT_FORMAT ? accepted : readBallot(bytes, offset + FULL_PROMISED_OFFSET, nodeIds),
     accepted,
-    version: format === COMPACT_FORMAT ? accepted : readBallot(bytes, offset + FULL_VERSION_OFFSET, nodeIds),
+    version: readEntryVersion(format, bytes, offset, nodeIds) ?? accepted,
     kind: assertDefined(KINDS[flags & KIND_MASK], 'index entry kind'),
     recordAt: readU48(bytes, offset + format.recordAt),
     recordBytes: readRecordBytes(format, bytes, offset),
@@ -169,6 +169,24 @@ export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, no
 
 export function readEntryKind(format: EntryFormat, bytes: Buffer, offset: number): RegisterKind {
   return assertDefined(KINDS[(bytes[offset + format.kind] ?? 0) & KIND_MASK], 'index entry kind');
+}
+
+export function readEntryAccepted(format: EntryFormat, bytes: Buffer, offset: number, nodeIds: NodeIdTable): Ballot {
+  return readBallot(bytes, offset + format.accepted, nodeIds);
+}
+
+/** Returns null if the version is the accepted ballot, as in every compact entry. */
+export function readEntryVersion(
+  format: EntryFormat,
+  bytes: Buffer,
+  offset: number,
+  nodeIds: NodeIdTable,
+): Ballot | null {
+  return format === COMPACT_FORMAT ? null : readBallot(bytes, offset + FULL_VERSION_OFFSET, nodeIds);
+}
+
+export function hasEntryWork(format: EntryFormat, bytes: Buffer, offset: number): boolean {
+  return ((bytes[offset + format.kind] ?? 0) & HAS_WORK) !== 0;
 }
 
 export function isEntryHidden(format: EntryFormat, bytes: Buffer, offset: number): boolean {

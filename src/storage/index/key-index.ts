@@ -230,21 +230,20 @@ export class KeyIndex {
     return this.#byKey.scan(start, end, (row) => visit(view.moveTo(row)) === 'continue', options);
   }
 
-  /** Like `walk`, for the rows [start, end) of the name table. Skips discarded entries. */
+  /** Like `walk`, for the rows [start, end) of the name table. Skips discarded entries. `visit` may also return a name after which to continue. */
   walkByName(
     start: Buffer,
     end: Buffer | null,
-    visit: EntryVisitor,
+    visit: (entry: EntryView) => ReturnType<EntryVisitor> | Buffer,
     options?: ScanOptions,
   ): Promise<'end' | 'stopped'> {
     const view = new EntryView(this.nodeIds, 'names');
     const isHidden = this.discards.createFilter(ALL_POSITIONS);
-    return this.#byName.scan(
-      start,
-      end,
-      (row: Row) => isHidden(view.moveTo(row)) || visit(view) === 'continue',
-      options,
-    );
+    const visitRow = (row: Row): boolean | Buffer => {
+      const step = isHidden(view.moveTo(row)) ? 'continue' : visit(view);
+      return typeof step === 'string' ? step === 'continue' : step;
+    };
+    return this.#byName.scan(start, end, visitRow, options);
   }
 
   #load(key: ObjectKey): StoredEntry | null | Promise<StoredEntry | null> {

@@ -15,7 +15,8 @@ export async function walkNames(index: KeyIndex, walk: NameWalk): Promise<NameWa
     const isSkipped = onSkip !== null && (entry.kind === 'tombstone' || (!includesHidden && entry.isHidden));
     result.cost += isSkipped ? SKIP_COST : 1;
     if (isSkipped) onSkip(entry.position, entry.getDigestWord(0), entry.getDigestWord(1));
-    if ((isSkipped || visit(toNamedEntry(entry)) === 'continue') && result.cost < budget) return 'continue';
+    const step = isSkipped ? 'continue' : visit(toNamedEntry(entry));
+    if (step !== 'stop' && result.cost < budget) return step === 'continue' ? step : toPrefixEnd(step.skipPrefix);
     result.stoppedAt = entry.name;
     return 'stop';
   });
@@ -56,16 +57,22 @@ async function readPage(
 }
 
 export function toNamedEntry(entry: EntryView): NamedEntry {
-  const { name, key } = entry;
-  const { accepted, version, size, hasWork, isHidden, recordAt, recordBytes } = entry.decode();
+  const { name, key, accepted, size, hasWork, isHidden, recordAt, recordBytes } = entry;
+  const version = entry.version ?? accepted;
   const kind = entry.kind === 'tombstone' ? 'tombstone' : 'object';
   return { name, key, accepted, version, kind, size, hasWork, isHidden, recordAt, recordBytes };
 }
 
-/** Returns the interval as [start, end). Appending NUL gives the next possible name, and UTF-8 has no byte 0xff. */
+/** Returns a bound above all names with the prefix. UTF-8 has no byte 0xff. */
+function toPrefixEnd(prefix: string): Buffer {
+  const end = Buffer.from(`${prefix}\0`);
+  end[end.length - 1] = 0xff;
+  return end;
+}
+
+/** Returns the interval as [start, end). Appending NUL gives the next possible name. */
 function toByteBounds({ prefix, from, until }: NameInterval): { readonly start: Buffer; readonly end: Buffer } {
-  const prefixEnd = Buffer.from(`${prefix}\0`);
-  prefixEnd[prefixEnd.length - 1] = 0xff;
+  const prefixEnd = toPrefixEnd(prefix);
   const prefixStart = prefixEnd.subarray(0, -1);
   const start = from === null ? prefixStart : Buffer.from(from.isInclusive ? from.name : `${from.name}\0`);
   const end = until === null ? prefixEnd : Buffer.from(`${until}\0`);

@@ -12,18 +12,22 @@
 import { KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import { getU32, setU32 } from '../../common/encoding/bytes.ts';
 import type { Row } from '../tables/table-set.ts';
 import {
   COMPACT_FORMAT,
   FULL_FORMAT,
+  hasEntryWork,
   isEntryHidden,
   readEntry,
+  readEntryAccepted,
   readEntryBodyId,
   readEntryBodyPosition,
   readEntryBodyTag,
   readEntryKind,
   readEntrySize,
+  readEntryVersion,
   readRecordBytes,
   readU48,
   selectEntryFormat,
@@ -116,6 +120,16 @@ export class EntryView {
   }
   get kind(): RegisterKind {
     return readEntryKind(this.#format, this.#row.bytes, this.#entryAt);
+  }
+  get accepted(): Ballot {
+    return readEntryAccepted(this.#format, this.#row.bytes, this.#entryAt, this.#nodeIds);
+  }
+  /** May be null if it equals `accepted`. */
+  get version(): Ballot | null {
+    return readEntryVersion(this.#format, this.#row.bytes, this.#entryAt, this.#nodeIds);
+  }
+  get hasWork(): boolean {
+    return hasEntryWork(this.#format, this.#row.bytes, this.#entryAt);
   }
   get isHidden(): boolean {
     return isEntryHidden(this.#format, this.#row.bytes, this.#entryAt);

@@ -124,6 +124,10 @@ export class BlockReader implements ValueSlice {
     return true;
   }
 
+  skipRemainingRows(): void {
+    this.#at = this.#rowsEnd;
+  }
+
   /** Continues on a private copy of the remaining rows. */
   detach(): void {
     this.bytes = Buffer.from(this.bytes.subarray(this.valueAt, this.#rowsEnd));

@@ -8,7 +8,7 @@ import { MergedCursor, type RowSink } from './merged-cursor.ts';
 import { type PageSource, type RunLookup, RunReader } from './run-reader.ts';
 import type { Run } from './run.ts';
 import { awaitAll, BATCH_PAGES, type TableDirectory } from './table-directory.ts';
-import type { BlockingRead, Row, ScanOptions, ScanOutcome, Table } from './table-types.ts';
+import type { BlockingRead, Row, RowVisitor, ScanOptions, ScanOutcome, Table } from './table-types.ts';
 import type { ReadPurpose, TwinReader } from './twin-reader.ts';
 
 const QUERY_READ_AHEAD_PAGES = 32;
@@ -17,7 +17,7 @@ function createDamageError(): DhtError {
   return new DhtError('DHT_ERR_DATA_DAMAGED', 'both copies of an index block are damaged');
 }
 
-function createSink(visit: (row: Row) => boolean, end: Buffer | null, onGap?: ScanOptions['onGap']): RowSink {
+function createSink(visit: RowVisitor, end: Buffer | null, onGap?: ScanOptions['onGap']): RowSink {
   return {
     onRow: (row) => row.valueBytes === REMOVED || visit(row),
     onGap: (gap) => {
@@ -82,12 +82,7 @@ export class LsmTable implements Table {
     return this.#track(this.#load(this.#hashKey(key, keyBytes, new KeyBuffer()), this.runs.slice(searched - 1)));
   }
 
-  async scan(
-    start: Buffer,
-    end: Buffer | null,
-    visit: (row: Row) => boolean,
-    options: ScanOptions = {},
-  ): Promise<ScanOutcome> {
+  async scan(start: Buffer, end: Buffer | null, visit: RowVisitor, options: ScanOptions = {}): Promise<ScanOutcome> {
     const purpose = options.bypassesCache === true ? 'bulk' : 'query';
     const source = this.createSource(purpose === 'bulk' ? BATCH_PAGES : QUERY_READ_AHEAD_PAGES);
     const limit = end === null ? null : Buffer.from(end);

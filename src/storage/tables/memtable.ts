@@ -179,6 +179,11 @@ export class MemtableCursor implements RowCursor {
     return 'ready';
   }
 
+  seek(key: Buffer): void {
+    this.key.set(key);
+    this.#node = 0;
+  }
+
   readValue(target: ValueSlice): void {
     this.#memtable.readValue(this.#node, target);
   }

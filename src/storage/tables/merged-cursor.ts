@@ -4,10 +4,11 @@ import { type Memtable, MemtableCursor } from './memtable.ts';
 import type { CursorStep, RowCursor } from './row-cursor.ts';
 import { type PageSource, RunCursor, type RunReader } from './run-reader.ts';
 import { clipGaps, type KeyInterval, type Run } from './run.ts';
-import type { Row } from './table-types.ts';
+import type { Row, RowVisitor } from './table-types.ts';
 
 /** Work is measured in key bytes, plus a constant for each row. A batch takes about a millisecond. */
 const ROW_WORK = 128;
+const SEEK_WORK = 512;
 const BATCH_WORK = 256 * 1024;
 
 /** Both lists have the newest first. */
@@ -17,8 +18,8 @@ export interface RowSources {
 }
 
 export interface RowSink {
-  /** Also receives removal markers. Returns false to stop. */
-  onRow(row: Row): boolean;
+  /** Also receives removal markers. See `RowVisitor`. */
+  onRow: RowVisitor;
   /** Precedes the rows inside the gap, all of which are newer than what was lost. */
   onGap(gap: KeyInterval): void;
 }
@@ -33,7 +34,7 @@ interface Input {
 class GapCursor implements RowCursor {
   readonly key = new KeyBuffer();
   gap: KeyInterval | null = null;
-  readonly #gaps: KeyInterval[];
+  #gaps: KeyInterval[];
 
   constructor(gaps: KeyInterval[]) {
     this.#gaps = gaps;
@@ -44,6 +45,10 @@ class GapCursor implements RowCursor {
     if (this.gap === null) return 'end';
     this.key.set(this.gap.start);
     return 'ready';
+  }
+
+  seek(key: Buffer): void {
+    this.#gaps = clipGaps(this.gap === null ? this.#gaps : [this.gap, ...this.#gaps], key, null);
   }
 }
 
@@ -62,7 +67,7 @@ export class MergedCursor {
   readonly #end: KeyBuffer | null;
   readonly #runCursors: RunCursor[] = [];
   #unpositioned: Input[] = [];
-  readonly #heap: Input[] = [];
+  #heap: Input[] = [];
   #isTopConsumed = false;
   #openGaps: { readonly end: Buffer; readonly age: number }[] = [];
 
@@ -83,10 +88,11 @@ export class MergedCursor {
 
   /** Passes one batch to the sink. After `paused`, the caller must serve the readers that `suspend` returns. */
   advance(sink: RowSink): 'end' | 'stopped' | 'paused' {
-    if (!this.#positionInputs()) return 'paused';
     for (let work = 0; work < BATCH_WORK; work += ROW_WORK + this.key.length) {
       if (this.#isTopConsumed && !this.#advanceTop()) break;
       this.#isTopConsumed = false;
+      work += SEEK_WORK * this.#unpositioned.length;
+      if (!this.#positionInputs()) break;
       const top = this.#heap[0];
       if (top === undefined || (this.#end !== null && top.key.compare(this.#end) >= 0)) return 'end';
       this.#isTopConsumed = true;
@@ -131,7 +137,17 @@ export class MergedCursor {
     row.key = this.key.bytes;
     row.keyBytes = key.length;
     cursor.readValue?.(row);
-    return sink.onRow(row);
+    const result = sink.onRow(row);
+    if (typeof result !== 'boolean') this.#skipThrough(result);
+    return result !== false;
+  }
+
+  #skipThrough(key: Buffer): void {
+    this.key.set(key);
+    this.#isTopConsumed = false;
+    this.#unpositioned = this.#heap.filter((input) => input.key.compare(this.key) <= 0);
+    this.#heap = this.#heap.filter((input) => !this.#unpositioned.includes(input));
+    for (const { cursor } of this.#unpositioned) cursor.seek(key);
   }
 
   /** A lost block may have replaced or removed any older row in its interval. */

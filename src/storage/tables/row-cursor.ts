@@ -11,5 +11,7 @@ export interface RowCursor {
   readonly key: KeyBuffer;
   readonly gap: KeyInterval | null;
   next(): CursorStep;
+  /** Makes `next` continue at `key`, which must not be below the current one. */
+  seek(key: Buffer): void;
   readValue?(target: ValueSlice): void;
 }

@@ -59,6 +59,10 @@ export class RunReader {
     this.request = null;
   }
 
+  resetReadAhead(): void {
+    this.#readAheadPages = 1;
+  }
+
   /** @param key - Must have its hashes computed. */
   lookUp(run: Run, key: KeyBuffer): RunLookup {
     const file = key.compareBytes(run.start) < 0 ? null : findIntervalAt(run.files, key);
@@ -179,6 +183,12 @@ export class RunCursor implements RowCursor {
 
   next(): CursorStep {
     return this.#block.next() ? 'ready' : this.#enterNextBlock();
+  }
+
+  seek(key: Buffer): void {
+    this.#block.skipRemainingRows();
+    this.#position.set(key);
+    this.reader.resetReadAhead();
   }
 
   readValue(target: ValueSlice): void {

@@ -74,6 +74,9 @@ export type ScanOutcome = 'end' | 'stopped';
 export type BlockingRead = (path: string, position: number, length: number) => Buffer | null;
 
 /** A sorted map. Keys and values have up to 4 KiB each. The caller may reuse its buffers as soon as a call returns. */
+/** Returns whether to continue, or a key at or above the row's after which to continue. That is cheaper than a new scan. */
+export type RowVisitor = (row: Row) => boolean | Buffer;
+
 export interface Table {
   put(key: Buffer, keyBytes: number, value: Buffer, valueBytes: number): void;
   remove(key: Buffer, keyBytes: number): void;
@@ -92,7 +95,7 @@ export interface Table {
    *
    * @throws DhtError DHT_ERR_DATA_DAMAGED on reaching a lost interval, unless `onGap` is set.
    */
-  scan(start: Buffer, end: Buffer | null, visit: (row: Row) => boolean, options?: ScanOptions): Promise<ScanOutcome>;
+  scan(start: Buffer, end: Buffer | null, visit: RowVisitor, options?: ScanOptions): Promise<ScanOutcome>;
   /** For tests: `get` with blocking reads, and no effect on the cache, the clock or the statistics. */
   peek(key: Buffer, read: BlockingRead): Buffer | null;
   /** For tests: the equivalent of `peek` for `scan`. */

@@ -189,8 +189,8 @@ export class IndexRun {
     assert.equal(listed.length, entries.filter(({ kind }) => kind !== 'none').length);
     const checks = listed.map(async (entry) => {
       const { key, accepted } = entry;
-      const loaded = await store.loadListed(entry);
-      assert.deepEqual([entry.name, loaded?.record.version], [makeName(key), accepted]);
+      const [record] = await store.loadListed([entry]);
+      assert.deepEqual([entry.name, record?.version], [makeName(key), accepted]);
       const id = model.get(key)?.bodyId ?? null;
       if (id !== null && !this.#lostBodies.has(id))
         assert.deepEqual((await store.readBody(key, id, 0, 1000))?.bytes, makeBody(id));

@@ -256,7 +256,7 @@ export class FakeCluster {
       kind: 'page',
       commonPrefixes: page.filter(isPrefix),
       cursor: last === undefined || last === all.at(-1) ? null : last,
-      objects: page.filter((name) => !isPrefix(name)).map((name) => ({ name, size: 0, etag: '', modified: '' })),
+      objects: page.filter((name) => !isPrefix(name)).map((name) => ({ name, size: 0, version: ZERO_BALLOT })),
     };
   }
 

@@ -35,17 +35,19 @@ export async function listObjectVersions(request: S3Request, authz: Authorizatio
     next === null ? null : ['NextKeyMarker', encode(next.key)],
     next === null || next.versionId === null ? null : ['NextVersionIdMarker', next.versionId],
   ];
-  const versions = page.versions.map(({ key, version, isLatest }, i): XmlNode => [
-    version.kind === 'object' ? 'Version' : 'DeleteMarker',
-    [
-      ['Key', encode(key)],
-      ['VersionId', version.id],
-      ['IsLatest', isLatest],
-      ...buildVersionNodes(version),
-      buildOwner(version),
-      ...(metadata[i] ?? []),
-      ...(importStates[i] ?? []),
-    ],
-  ]);
+  const versions = page.versions
+    .values()
+    .map(({ key, version, isLatest }, i): XmlNode => [
+      version.kind === 'object' ? 'Version' : 'DeleteMarker',
+      [
+        ['Key', encode(key)],
+        ['VersionId', version.id],
+        ['IsLatest', isLatest],
+        ...buildVersionNodes(version),
+        buildOwner(version),
+        ...(metadata[i] ?? []),
+        ...(importStates[i] ?? []),
+      ],
+    ]);
   request.respondXml(['ListVersionsResult', buildPageNodes(bucket, listing, page, extraNodes, versions)]);
 }

@@ -1,4 +1,5 @@
 import type { ListPosition } from '../../../common/domain/registers/list-cursor.ts';
+import { takeAll } from '../../../common/domain/take-all.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { KeysPage } from '../../../model/objects/listings.ts';
@@ -75,11 +76,16 @@ async function respondWithKeys(
   const page = await request.store.listings.listKeys(authz, { ...listing, after });
   const buildOwner = hasOwner ? await loadOwnerNodes(request, bucket, page.objects) : null;
   const metadata = await loadMetadataNodes(request, bucket, page.objects, false);
-  const contents = page.objects.map(({ key, version }, i): XmlNode => [
-    'Contents',
-    [['Key', encode(key)], ...buildVersionNodes(version), buildOwner?.(version) ?? null, ...(metadata[i] ?? [])],
-  ]);
-  request.respondXml(['ListBucketResult', buildPageNodes(bucket, listing, page, extraNodes(page), contents)]);
+  const pageNodes = extraNodes(page);
+  const contents = takeAll(page.objects)
+    .values()
+    .map(({ key, version }, i): XmlNode => {
+      const nodes: XmlNode[] = [['Key', encode(key)]];
+      nodes.push(...buildVersionNodes(version), buildOwner?.(version));
+      if (metadata[i] !== undefined) nodes.push(...metadata[i]);
+      return ['Contents', nodes];
+    });
+  request.respondXml(['ListBucketResult', buildPageNodes(bucket, listing, page, pageNodes, contents)]);
 }
 
 /** Encodes a continuation token. The first character marks the last entry as a key (k) or a common prefix (g). */

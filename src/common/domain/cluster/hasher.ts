@@ -10,7 +10,15 @@
 import { hash } from 'node:crypto';
 import type { NodeAddress } from './node-address.ts';
 import { findPartitionKey, isSystemName, SYSTEM_POSITION } from '../registers/partition.ts';
-import { MAX_KEY_BITS, alignPosition, getKeyPosition, type ObjectKey, type Position } from './ring-position.ts';
+import {
+  MAX_KEY_BITS,
+  alignPosition,
+  getKeyPosition,
+  getRingSize,
+  parseHexDigits,
+  type ObjectKey,
+  type Position,
+} from './ring-position.ts';
 
 /** Length of an ObjectKey's position prefix (48 bits), in hex digits. */
 const POSITION_DIGITS = MAX_KEY_BITS / 4;
@@ -25,6 +33,11 @@ export function hasher(text: string, keyBits: number): Position {
 /** Returns the ring position of a register: that of its partition, or else `hasher(name)`. Cached. */
 export function getNamePosition(name: string, keyBits: number): Position {
   return getCacheEntry(name, keyBits).position;
+}
+
+/** Like `getNamePosition`, but without the cache. Use it for bulk work. */
+export function computeNamePosition(name: string, keyBits: number): Position {
+  return findPartitionPosition(name, keyBits) ?? hasher(name, keyBits);
 }
 
 /** Returns the position that all names with this prefix share, or null if they can lie anywhere on the ring. */
@@ -82,5 +95,5 @@ function formatPosition(position: Position, keyBits: number): string {
 
 /** 2^keyBits divides 2^48, so the last 48 bits of the hash give the same remainder as the full hash. */
 function digestToPosition(digest: string, keyBits: number): Position {
-  return (parseInt(digest.slice(-POSITION_DIGITS), 16) % 2 ** keyBits) as Position;
+  return (parseHexDigits(digest, digest.length - POSITION_DIGITS, digest.length) % getRingSize(keyBits)) as Position;
 }

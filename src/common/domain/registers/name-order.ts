@@ -21,6 +21,8 @@ export function compareNames(a: string, b: string): number {
  * most one byte longer than the prefix.
  */
 export function getPrefixUpperBound(prefix: string): string | null {
+  const lastUnit = prefix.charCodeAt(prefix.length - 1);
+  if (lastUnit + 1 < SURROGATES_START) return prefix.slice(0, -1) + String.fromCharCode(lastUnit + 1);
   const characters = Array.from(prefix);
   for (let last = characters.pop(); last !== undefined; last = characters.pop()) {
     const next = (last.codePointAt(0) as number) + 1;

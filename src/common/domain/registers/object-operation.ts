@@ -4,6 +4,7 @@
  */
 import { DhtError, type ErrorCode } from '../errors/error-catalog.ts';
 import type { OpId } from '../ids.ts';
+import type { Ballot } from './ballot.ts';
 import type { LiveRecord } from './stored-object.ts';
 
 /** Ordered name-value pairs. */
@@ -100,10 +101,7 @@ export interface SkippedRange {
 export interface ListedObject {
   readonly name: string;
   readonly size: number;
-  /** A strong ETag, including the quotes. */
-  readonly etag: string;
-  /** RFC 3339. */
-  readonly modified: string;
+  readonly version: Ballot;
   /** Present only if requested. Excludes the operation history and chunk checksums. */
   readonly record?: LiveRecord;
   /** Takes the place of `record` if that is lost (lost-record.ts). */
@@ -115,7 +113,8 @@ export interface ListedObject {
 export type ListOutcome =
   | {
       readonly kind: 'page';
-      readonly objects: readonly ListedObject[];
+      /** Belongs to the caller. */
+      readonly objects: ListedObject[];
       readonly commonPrefixes: readonly string[];
       readonly cursor: string | null;
       /** Present only if `skipsUnavailable` took effect. */

@@ -5,6 +5,7 @@
  */
 import { hash } from 'node:crypto';
 import type { Ballot } from './ballot.ts';
+import type { ObjectKey } from '../cluster/ring-position.ts';
 import { ID_HEX_LENGTH, type BodyId, type OpId } from '../ids.ts';
 
 /** The result of an operation, kept so that a retry returns the same result (R9). */
@@ -66,8 +67,22 @@ export interface TombstoneRecord extends RecordBase {
 
 export type ObjectRecord = LiveRecord | TombstoneRecord;
 
+/** Where a replica's record was in its log when it was listed. Meaningless on any other node. */
+export interface ListedLocation {
+  readonly key: ObjectKey;
+  readonly recordAt: number;
+  readonly recordBytes: number;
+}
+
 /** Operations kept in a record's history (protocol#retries). */
 export const MAX_OP_HISTORY = 8;
+
+/** Returns the record as a listing has it: without the operation history and the chunk checksums. */
+export function omitHistory(record: ObjectRecord): ObjectRecord {
+  return record.kind === 'object'
+    ? { ...record, ops: [], body: { ...record.body, chunkCrcs: [] } }
+    : { ...record, ops: [] };
+}
 
 const EMPTY_SHA256 = hash('sha256', '', 'hex');
 

@@ -1,12 +1,13 @@
 /** Counts the disk reads and messages of a listing, on disks with and without seeks. */
 import { expect, test } from '@jest/globals';
-import pMap from 'p-map';
 import type { ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { Disk, DiskFile } from '../../../../src/common/ports/disk.ts';
 import { SimGateway } from '../../budgets/sim-gateway.ts';
 import { runAtScale, type ScaleCluster } from '../../scale/scale-cluster.ts';
 
 const SEEK_MS = 8;
+/** Is stored in the log, and keeps the records too far apart to share a read. */
+const BODY = Buffer.alloc(17 * 1024);
 
 interface ListingCost {
   /** By node. The first is the coordinator. */
@@ -39,7 +40,7 @@ function measure(nodeCount: number, code: ErasureCode | null, keyCount: number):
     const gateway = new SimGateway(cluster.getNode(0).services);
     await gateway.send({ method: 'PUT', path: '/data' });
     const keys = Array.from({ length: keyCount }, (_, i) => i);
-    await pMap(keys, (key) => gateway.send({ method: 'PUT', path: `/data/${key}` }), { concurrency: 8 });
+    for (const key of keys) await gateway.send({ method: 'PUT', path: `/data/${key}`, body: BODY });
     const list = async (): Promise<ListingCost> => {
       await cluster.sim.clock.sleep(100);
       for (const disk of disks) disk.reads = 0;

@@ -15,7 +15,12 @@ import type { BodyId, ClusterId, Epoch, NodeId } from '../../../../src/common/do
 import type { Layout, LayoutSlot } from '../../../../src/common/domain/cluster/layout.ts';
 import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { SpaceLevel } from '../../../../src/common/domain/drives/space-level.ts';
-import { type RecordBody, type ObjectRecord } from '../../../../src/common/domain/registers/stored-object.ts';
+import {
+  omitHistory,
+  type ListedLocation,
+  type RecordBody,
+  type ObjectRecord,
+} from '../../../../src/common/domain/registers/stored-object.ts';
 import { matchesDigest } from '../../../../src/common/encoding/body-digest.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import type { RepairStore } from '../../../../src/kv/repair/repair.ts';
@@ -27,7 +32,6 @@ import type {
   BodyWriter,
   LinkOutcome,
   LoadedRecord,
-  NamedEntry,
   NamedPage,
   PinRelease,
   RegisterSummary,
@@ -224,12 +228,17 @@ export class MemoryStore implements RepairStore {
 
   load(_key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
     if (summary.kind === 'none') return Promise.resolve(null);
-    return this.loadListed({ recordAt: (summary.recordLocation as RecordLocation).position });
+    return Promise.resolve(this.#loadAt((summary.recordLocation as RecordLocation).position));
   }
 
-  loadListed({ recordAt }: Pick<NamedEntry, 'recordAt'>): Promise<LoadedRecord | null> {
-    const entry = this.#log.records[recordAt - FIRST_POSITION];
-    return Promise.resolve(entry?.record.kind === 'accept' ? entry.record : null);
+  loadListed(entries: readonly (ListedLocation | null)[]): Promise<(ObjectRecord | null)[]> {
+    const loaded = entries.map((entry) => entry && this.#loadAt(entry.recordAt));
+    return Promise.resolve(loaded.map((item) => item && omitHistory(item.record)));
+  }
+
+  #loadAt(position: number): LoadedRecord | null {
+    const entry = this.#log.records[position - FIRST_POSITION];
+    return entry?.record.kind === 'accept' ? entry.record : null;
   }
 
   promise(

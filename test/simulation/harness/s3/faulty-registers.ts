@@ -31,7 +31,6 @@ const UNKNOWN = { kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail: 'rep
 /** From a listing that reached its deadline while skipping tombstones. The cursor sorts before every name. */
 const EMPTY_PAGE = {
   kind: 'page',
-  objects: [],
   commonPrefixes: [],
   cursor: encodeCursor({ kind: 'name', text: '\0' }),
 } as const;
@@ -76,7 +75,7 @@ export class FaultyRegisters {
       get: (request) => run(() => memory.get(request), { kind: 'unavailable', ...NO_QUORUM } as const),
       list: (request) => {
         const isEmpty = request.cursor === null && !request.from && this.#occurs('rejection');
-        return run(async () => (isEmpty ? EMPTY_PAGE : memory.list(request)), {
+        return run(async () => (isEmpty ? { ...EMPTY_PAGE, objects: [] } : memory.list(request)), {
           kind: 'failed',
           ...NO_QUORUM,
         } as const);

@@ -3,7 +3,12 @@ import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import { findRangesReplicatedBy, findRangesNotReplicatedBy } from '../../../../src/cluster/ring/replicated-ranges.ts';
 import { findNextOwner, findOwner } from '../../../../src/cluster/ring/owner.ts';
-import { getEffectiveReplicas, findMember, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import {
+  getEffectiveReplicas,
+  findCommonReplicas,
+  findMember,
+  findReplicaSets,
+} from '../../../../src/cluster/ring/placement.ts';
 import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
 import { buildStableLayout, buildMember, NO_NODE_IDS, toSortableNodeId, position } from './ring-fixture.ts';
 
@@ -39,6 +44,13 @@ describe('placement', () => {
     const singleNodeLayout = buildStableLayout([buildMember('a', [64])]);
     for (const token of [0, 63, 64, 65, 255])
       expect(findReplicaSets(singleNodeLayout, position(token)).old).toEqual([a]);
+  });
+
+  test('ranges have common replicas only if all have the same members and none is moving', () => {
+    const full = buildStableLayout(ring.members, { replicas: 3 });
+    const moving = { ...full, ranges: full.ranges.map((range, i) => (i === 1 ? { ...range, new: [a, b, d] } : range)) };
+    expect(findCommonReplicas(full)?.all.toSorted()).toEqual([a, b, c]);
+    expect([ring, moving].map(findCommonReplicas)).toEqual([null, null]);
   });
 
   test('a range is moving if its replica sets before and after the rebalance have different members', () => {

@@ -30,12 +30,20 @@ test.each(['', 'abc', 'abcde', 'abcg', 'g000', '00 0', '00\u01300'])(
 
 test('round-trips ASCII and non-ASCII text as UTF-8', () => {
   fc.assert(
-    fc.property(fc.oneof(fc.string(), fc.string({ unit: 'binary' }), fc.constant('caf\u00e9')), (text) => {
-      const writer = new BinaryWriter(1);
-      writer.text(text);
-      expect([writer.view(2).toString(), new BinaryReader(writer.finish()).text()]).toEqual([text, text]);
-    }),
+    fc.property(
+      fc.oneof(fc.string(), fc.string({ unit: 'binary' }), fc.constantFrom('caf\u00e9', '\ufffd', '\ufeffa')),
+      (text) => {
+        const writer = new BinaryWriter(1);
+        writer.text(text);
+        expect([writer.view(2).toString(), new BinaryReader(writer.finish()).text()]).toEqual([text, text]);
+      },
+    ),
   );
+});
+
+test.each(['80', 'c0af', 'e282', 'eda080', 'f4908080', '61ff'])('rejects the bytes %s as text', (hex) => {
+  const bytes = Buffer.from(`000${hex.length / 2}${hex}`, 'hex');
+  expect(() => new BinaryReader(bytes).text()).toThrow('not UTF-8');
 });
 
 test('distinguishes node IDs that differ in a single byte', () => {

@@ -419,8 +419,10 @@ describe('reads', () => {
   test.each([0, 1, 2])('report a lost record only if every replica says so (%i down)', async (downCount) => {
     await put(cluster, cluster.node(0), 'x');
     await flushMicrotasks();
-    for (const { store } of cluster.nodes)
-      store.load = store.loadListed = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', 'Checksum mismatch.'));
+    for (const { store } of cluster.nodes) {
+      store.load = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', 'Checksum mismatch.'));
+      store.loadListed = (entries) => Promise.resolve(entries.map(() => null));
+    }
     const fault = isolate(...cluster.nodes.slice(0, downCount).map(({ id }) => id));
     cluster.injectFault = (from, to, { kind }) => (kind === 'read' ? fault(from, to) : undefined);
     const request = { prefix: '', delimiter: null, limit: 10, cursor: null } as const;

@@ -105,12 +105,12 @@ describe('loading the records', () => {
     expect(cluster.countSent('read')).toBe(0);
   });
 
-  test('omits an object that was hidden after the scan', async () => {
+  test('omits an object that a peer has hidden after the scan', async () => {
     const cluster = new MeasuredCluster(3);
     for (const name of ['a', 'b']) cluster.seed(name, buildRecord());
-    cluster.injectFault = (_from, _to, { kind }) => {
+    cluster.injectFault = (from, to, { kind }) => {
       if (kind === 'describe') cluster.seed('a', buildRecord({ isHidden: true }, ballot(2)));
-      return undefined;
+      return from === to && kind === 'list' ? 'hang' : undefined;
     };
     expect(getNames((await cluster.measure(() => list(cluster, { records: 'all' }))).result)).toEqual(['b']);
   });

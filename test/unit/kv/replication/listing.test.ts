@@ -6,6 +6,7 @@ import { MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { ListOutcome } from '../../../../src/common/domain/registers/object-operation.ts';
 import { getResumeBound, encodeCursor, parseCursor } from '../../../../src/common/domain/registers/list-cursor.ts';
 import { toFoundOutcome, ListingCluster, type ListingNode } from '../../../support/listing-cluster.ts';
+import { buildRecord, MeasuredCluster } from '../../../support/measured-cluster.ts';
 import { ballot, nodeId } from '../../../support/register-replica.ts';
 import { createSingleRangeLayout, OPTIONS } from '../../../support/replica-cluster.ts';
 import { buildStableLayout, buildMember } from '../../cluster/ring/ring-fixture.ts';
@@ -43,15 +44,14 @@ function expectPage(outcome: ListOutcome): Extract<ListOutcome, { kind: 'page' }
 }
 
 describe('a listing page', () => {
-  test('has the size, ETag and modification time of each object, and no cursor at the end', async () => {
+  test('has the size and version of each object, and no cursor at the end', async () => {
     const { cluster, firstNode } = createCluster(['b', 'a']);
     expect(await cluster.list(firstNode, {})).toEqual({
       kind: 'page',
       objects: ['a', 'b'].map((name) => ({
         name,
         size: 7,
-        etag: `"1-3d090000-${'a'.repeat(32)}"`,
-        modified: '1970-01-01T00:16:40.000Z',
+        version: ballot(1024_000_000),
       })),
       commonPrefixes: [],
       cursor: null,
@@ -128,8 +128,7 @@ describe('a key on which the replicas disagree', () => {
     expect(expectPage(await cluster.list(firstNode, {})).objects[1]).toEqual({
       name: 'b',
       size: 1,
-      etag: `"1-b71b0000-${'a'.repeat(32)}"`,
-      modified: '1970-01-01T00:50:00.000Z',
+      version: ballot(3072_000_000),
     });
     expect(cluster.reads).toEqual(['b']);
   });
@@ -353,6 +352,16 @@ describe('a hidden record', () => {
 });
 
 describe('ListSource', () => {
+  test('describes only the requested versions, however far apart their names are', async () => {
+    const cluster = new MeasuredCluster(1);
+    for (let i = 100; i < 400; i += 2) cluster.seed(`k${i}`, buildRecord({ value: `k${i}` }));
+    const names = ['k099', 'k100', 'k101', 'k102', 'k104', 'k301', 'k390', 'k999'];
+    const entries = names.map((name) => ({ name, version: ballot(name === 'k102' ? 2 : 1) }));
+    const { result } = await cluster.measure(() => cluster.node(0).listSource.describe({ kind: 'describe', entries }));
+    const values = result.records.map((record) => (record?.kind === 'object' ? record.value : null));
+    expect(values).toEqual([null, 'k100', null, null, 'k104', null, 'k390', null]);
+  });
+
   test('replies only if the epochs match, and only after the layout and the log are durable', async () => {
     const { cluster, firstNode } = createCluster(['a']);
     const request = { ...LIST_MESSAGE, epoch: 2 };

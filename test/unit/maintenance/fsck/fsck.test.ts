@@ -2,6 +2,7 @@ import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import type { FsckFindingJson } from '../../../../src/common/domain/http/api-types.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import type { LiveRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import type { ReplicaChecker, ReplicaReport } from '../../../../src/common/ports/replica-checker.ts';
 import { BUCKET_PREFIX, KEYRING_NAME } from '../../../../src/documents/reserved-names.ts';
@@ -271,7 +272,7 @@ test('names a key whose head is corrupt, and checks the other keys', async () =>
   const fixture = await StoreFixture.create();
   await fixture.put('a');
   const list = fixture.registers.list.bind(fixture.registers);
-  const corruptHead = { name: `${BUCKET}/0`, size: 0, etag: '', modified: '' };
+  const corruptHead = { name: `${BUCKET}/0`, size: 0, version: ZERO_BALLOT };
   fixture.registers.list = async (request) => {
     const page = await list(request);
     const isListed = page.kind === 'page' && request.includesCorrupt === true;

@@ -173,7 +173,7 @@ const liveRecordFields = {
   meta: list(fc.tuple(text, text)),
   createdMs: u64,
 };
-const record: fc.Arbitrary<ObjectRecord> = fc.oneof(
+export const record: fc.Arbitrary<ObjectRecord> = fc.oneof(
   fc.record({ kind: fc.constant('tombstone' as const), version: ballot, historyWatermark: ballot, ops }),
   fc.record(liveRecordFields),
   fc.record({ ...liveRecordFields, hasWork: fc.boolean(), isHidden: fc.boolean() }),

@@ -3,10 +3,19 @@ import { fc } from '../../../support/property-testing.ts';
 import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
+import { omitHistory } from '../../../../src/common/domain/registers/stored-object.ts';
+import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
+import { readRecordSummary } from '../../../../src/common/encoding/record-encoding.ts';
+import * as field from '../../../../src/rpc/protocol/message-fields.ts';
 import { ABSENT_REPLY } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
 import { FRAME_HEADER_BYTES, writeFrameHeader } from '../../../../src/rpc/protocol/frame.ts';
-import { MAX_LIST_REPLY_BYTES, measureListedEntry } from '../../../../src/rpc/protocol/list-messages.ts';
+import {
+  MAX_LIST_REPLY_BYTES,
+  measureDescribedRecord,
+  measureListedEntry,
+} from '../../../../src/rpc/protocol/list-messages.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import {
   isReplyTo,
@@ -17,7 +26,7 @@ import {
   type ListedEntry,
   type PeerMessage,
 } from '../../../../src/rpc/protocol/message.ts';
-import { anyEnvelope, anyMessage, messageByKind } from './arbitrary-messages.ts';
+import { anyEnvelope, anyMessage, messageByKind, record } from './arbitrary-messages.ts';
 import { parseFrame } from '../../../support/parse-frame.ts';
 
 const ENVELOPE = { reqId: 7, epoch: 3, timeoutMs: 250 };
@@ -208,6 +217,17 @@ describe('message codec', () => {
       expect(encodeMessage({ ...message, entries: [...entries, entry] }, ENVELOPE).kind).toBe('too-large');
     },
   );
+
+  test('a record summary is the record without its history, and no larger than measured', () => {
+    const property = fc.property(record, (full) => {
+      const writer = new BinaryWriter();
+      field.record.write(writer, full);
+      const summary = readRecordSummary(new BinaryReader(writer.finish()));
+      expect(summary).toEqual(omitHistory(field.record.read(new BinaryReader(writer.finish()))));
+      expect(field.measure(field.optional(field.record), summary)).toBeLessThanOrEqual(measureDescribedRecord(summary));
+    });
+    fc.assert(property);
+  });
 
   test('encodes download progress only while the replica is downloading the body', () => {
     const reply = (state: 'accepted' | 'body-downloading'): PeerMessage => ({

@@ -3,7 +3,9 @@ import { afterEach, expect, jest, test } from '@jest/globals';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
+import { LogCache } from '../../../../src/storage/log/log-cache.ts';
 import { LogSegments } from '../../../../src/storage/log/log-segments.ts';
+import type { NamedEntry } from '../../../../src/storage/register-store.ts';
 import { SpaceGuard } from '../../../../src/storage/volume/space-guard.ts';
 import { ballot, bodyId, buildLiveRecord, createSmallLogOptions, openStoreOrThrow } from '../store-fixture.ts';
 import { createTestDisk, tick } from '../test-disk.ts';
@@ -85,19 +87,34 @@ test('follows the records of segments that are removed during the pass', async (
   expect(await readValues(store, replaceAll)).toEqual(SORTED);
 });
 
+async function loadValues(store: LocalStore, entries: readonly (NamedEntry | null)[]): Promise<unknown[]> {
+  return (await store.loadListed(entries)).map((record) => (record?.kind === 'object' ? record.value : record));
+}
+
 test('loadListed looks up a key only if its listed segment has been removed', async () => {
   const { store, listFiles } = await createStore();
   const firstSegment = listFiles().find((path) => path.endsWith('.seg')) ?? '';
   const { entries } = await store.scanNames('', null, Infinity);
-  const loadNames = (): Promise<unknown[]> =>
-    Promise.all(entries.map(async (entry) => (await store.loadListed(entry))?.name));
   const lookups = jest.spyOn(KeyIndex.prototype, 'find');
-  expect([await loadNames(), lookups.mock.calls]).toEqual([SORTED, []]);
+  expect([await loadValues(store, [null, ...entries]), lookups.mock.calls]).toEqual([[null, ...SORTED], []]);
   for (let hlc = 2; listFiles().includes(firstSegment); hlc++) {
     await write(store, hlc);
     await tick();
   }
-  expect(await loadNames()).toEqual(SORTED);
+  expect(await loadValues(store, entries)).toEqual(SORTED);
+});
+
+test('loadListed reads each segment once, and omits only a corrupt record', async () => {
+  const { disk, store, listFiles } = await createStore();
+  const segments = listFiles().filter((path) => path.endsWith('.seg'));
+  const { entries } = await store.scanNames('', null, Infinity);
+  jest.spyOn(LogCache.prototype, 'view').mockReturnValue(null);
+  const reads = jest.spyOn(LogSegments.prototype, 'read');
+  expect(await loadValues(store, entries)).toEqual(SORTED);
+  expect(reads).toHaveBeenCalledTimes(segments.length);
+  disk.flipBit(segments[0] ?? '', 300, 0);
+  const values = await loadValues(store, entries);
+  expect(values.filter((value, i) => value !== SORTED[i])).toEqual([null]);
 });
 
 test('omits only a corrupt record', async () => {

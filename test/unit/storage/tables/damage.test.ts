@@ -1,8 +1,8 @@
 import { expect, jest, test } from '@jest/globals';
 import { getErrnoCode } from '../../../../src/common/domain/errors/caught-errors.ts';
-import { TableSet } from '../../../../src/storage/tables/table-set.ts';
+import { TableSet, type Row } from '../../../../src/storage/tables/table-set.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
-import { formatKey, noThrottle, TableFixture } from './table-fixture.ts';
+import { decodeRow, formatKey, noThrottle, TableFixture } from './table-fixture.ts';
 
 const KEYS = 200;
 
@@ -123,6 +123,15 @@ test('random lost blocks never yield a wrong result across merges of small files
     const rows = new Map(await fixture.scan(fixture.table, { onGap: (...gap) => gaps.push(gap.map(String)) }));
     const isInGap = (key: string): boolean => gaps.some(([start = '', end = '']) => key >= start && key < end);
     expect([...rows]).toEqual(fixture.listModel().filter(([key]) => rows.has(key) || !isInGap(key)));
+    // Skipping the rest of each ten keys finds the same first key, and reports every gap before it.
+    const toGroup = (key: string): string => key.slice(0, -1);
+    const found: string[] = [];
+    const visit = (row: Row): Buffer => Buffer.from(`${toGroup(found[found.push(decodeRow(row)[0]) - 1] ?? '')}9`);
+    gaps.length = 0;
+    await fixture.table.scan(Buffer.alloc(0), null, visit, { onGap: (...gap) => gaps.push(gap.map(String)) });
+    expect(found).toEqual([...rows.keys()].filter((key, i, keys) => toGroup(key) !== toGroup(keys[i - 1] ?? '')));
+    const isSkipped = (key: string): boolean => found.some((first) => toGroup(first) === toGroup(key) && first <= key);
+    expect([...fixture.model.keys()].filter((key) => !isSkipped(key) && !isInGap(key))).toEqual([]);
   }
   expect(fixture.damage).toContain(true);
 });

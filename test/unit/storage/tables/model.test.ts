@@ -39,13 +39,19 @@ class Workload {
   async checkScan(table: Table): Promise<void> {
     const { random, model } = this.#fixture;
     const [start, end] = [pickKey(random), pickKey(random)].sort() as [string, string];
-    const isInRange = (key: string): boolean => key >= start && key < end;
+    const skipped: (readonly [after: string, through: string])[] = [];
+    const isInRange = (key: string): boolean =>
+      key >= start && key < end && !skipped.some(([after, through]) => key > after && key <= through);
     const hadValue = this.#watch();
     const rows: Rows = [];
     await table.scan(toBytes(start), toBytes(end), (row) => {
-      rows.push(decodeRow(row));
+      const [key, value] = decodeRow(row);
+      rows.push([key, value]);
       if (random.intBelow(50) === 0) this.change();
-      return true;
+      if (random.intBelow(8) > 0) return true;
+      const through = key + pickKey(random).slice(-2);
+      skipped.push([key, through]);
+      return toBytes(through);
     });
     const found = new Map(rows);
     expect(rows.map(([key]) => key).join()).toBe([...found.keys()].filter(isInRange).sort().join());
