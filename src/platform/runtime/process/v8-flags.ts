@@ -8,6 +8,9 @@ const FLAGS = [
   // By default, a major collection between two bursts of requests frees the hidden classes of per-request objects.
   // That discards the optimized code that uses them, and the next burst costs up to a third more CPU.
   '--retain-maps-for-n-gc=1000',
+  // The objects of a listing page survive one minor collection. V8 would then allocate all of their kind in the old
+  // generation, which makes major collections continuous.
+  '--no-allocation-site-pretenuring',
   // bin/dht.js has reset this flag, which some versions of V8 also read after the start.
   '--concurrent-turbofan-max-threads=1',
 ];
