@@ -50,7 +50,7 @@ export function fitConnectionLimits(maxOpenFiles: number, configured: Connection
 
 /**
  * Returns how many files may stay open between reads, for each of object data, the log and the index: a quarter of the
- * reserved descriptors. Reopening a file adds about a quarter to the CPU cost of a 256 KiB download.
+ * reserved descriptors. Reopening a file adds three trips through the thread pool to a range read.
  */
 export function fitOpenFiles(maxOpenFiles: number): number {
   return Math.max(MIN_OPEN_FILES, Math.min(MAX_BODY_HANDLES, Math.floor(maxOpenFiles / 16)));
