@@ -77,6 +77,10 @@ const languageBans = [
   { selector: 'ExportDefaultDeclaration', message: 'Use a named export.' },
   { selector: 'ExportSpecifier[exported.name="default"]', message: 'Use a named export.' },
   { selector: 'TSEnumDeclaration', message: 'Use a const object and the union of its values.' },
+  {
+    selector: 'ImportDeclaration[source.value="zod"] > ImportSpecifier[imported.name="z"]',
+    message: 'Use "import * as z", so that the bundle omits the unused parts of zod.',
+  },
 ];
 
 const determinismSyntaxBans = [

@@ -16,10 +16,10 @@ const BUNDLED_PACKAGES = [
   'zod',
 ];
 
-/** esbuild cannot drop the unused members of `z`. Its translations are the largest. */
-const dropZodLocales: Plugin = {
-  name: 'drop-zod-locales',
-  setup: (build) => build.onLoad({ filter: /zod.v4.locales.index\.js$/ }, () => ({ contents: 'export {};' })),
+/** prom-client needs it only for exemplars, which we do not enable. */
+const dropOpenTelemetry: Plugin = {
+  name: 'drop-open-telemetry',
+  setup: (build) => build.onLoad({ filter: /@opentelemetry.api./ }, () => ({ contents: '' })),
 };
 
 /** We use only the router of express. Its app, body parsers and file server would add a tenth to the startup time. */
@@ -48,7 +48,7 @@ export const BUNDLE_OPTIONS = {
   external: Object.keys(manifest.dependencies).filter((name) => !BUNDLED_PACKAGES.includes(name)),
   // CommonJS packages require built-in modules.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
-  plugins: [dropZodLocales, keepOnlyExpressRouter],
+  plugins: [dropOpenTelemetry, keepOnlyExpressRouter],
   legalComments: 'none',
   metafile: true,
   logLevel: 'warning',

@@ -1,7 +1,7 @@
 /** Reads package-lock.json. */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { z } from 'zod';
+import * as z from 'zod';
 
 export interface LockedRuntime {
   /** The npm package that contains the Node.js binary. */

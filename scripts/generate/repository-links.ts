@@ -4,7 +4,7 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { z } from 'zod';
+import * as z from 'zod';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const MANIFEST = z.object({ repository: z.union([z.string(), z.object({ url: z.string() })]).optional() });

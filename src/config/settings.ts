@@ -3,7 +3,7 @@
  * derived from it. Flag and variable names follow the property name: `httpPort` is --http-port and DHT_HTTP_PORT, so
  * renaming a property is a breaking change.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { assert } from '../common/domain/errors/assert.ts';
 import type { CertificateSettings } from '../common/domain/settings/certificate-settings.ts';
 import { PROTOCOL_VERSIONS } from '../common/domain/cluster/protocol-versions.ts';

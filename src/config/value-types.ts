@@ -1,5 +1,5 @@
 /** The types of setting values. Each is a zod schema that parses the text of a flag or environment variable. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { CODE_SYNTAX, parseCode, type ErasureCode } from '../common/domain/bodies/erasure-code.ts';
 import { MIN_CLUSTER_SECRET_BYTES } from '../common/domain/limits.ts';
 import { formatAddress, isSameAddress, parseAddress, type NodeAddress } from '../common/domain/cluster/node-address.ts';

@@ -1,6 +1,6 @@
 /** Stores the system records of one kind by name. collections.ts defines the kinds. */
 import pMap from 'p-map';
-import type { z } from 'zod';
+import type * as z from 'zod';
 import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import { ignoreLost } from '../common/domain/registers/lost-record.ts';
 import { throwIfDisconnected, type IsClientWaiting } from '../common/domain/registers/object-operation.ts';

@@ -2,7 +2,7 @@
  * Every collection of named system records. Configuration export and import iterate over `COLLECTIONS`. The keys and
  * all property names of the schemas are part of the stored format and of the configuration file format.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { RECORD_NAME, RECORD_NAME_RULE } from '../common/domain/identity/identity-names.ts';
 import { TARGET_FIELDS, TARGET_NAME } from '../common/domain/targets/replication-target.ts';
 import { WEBHOOK_NAME, webhookDefinitionSchema } from '../common/domain/targets/webhook.ts';

@@ -4,7 +4,7 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { crc32 } from 'node:zlib';
-import { z } from 'zod';
+import * as z from 'zod';
 import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
 import type { ScanCursor, ScanPosition } from '../../src/model/jobs/scan-state.ts';

@@ -3,7 +3,7 @@
  * covered by a condition, so that the holder of the form cannot add fields.
  * Source: [S3] "POST policy".
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { S3Error } from '../http/errors/s3-error.ts';
 
 export interface PostPolicy {

@@ -1,5 +1,5 @@
 /** Authorizes and audits a rewind. Each key needs the permissions of the equivalent CopyObject or DeleteObject. */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { RewindPageJson } from '../../common/domain/http/api-types.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { DhtError, ERRORS } from '../../common/domain/errors/error-catalog.ts';

@@ -1,5 +1,5 @@
 /** Reads the notification targets of DHT_WEBHOOKS, --webhooks-file, DHT_BROKERS and --brokers-file. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { brokerDefinitionSchema } from '../../common/domain/targets/broker.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { parseJsonSetting } from '../../common/domain/settings/json-setting.ts';

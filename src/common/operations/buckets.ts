@@ -1,5 +1,5 @@
 /** Bucket operations that have no S3 equivalent. */
-import { z } from 'zod';
+import * as z from 'zod';
 import * as api from '../domain/http/api-types.ts';
 import { MAX_OBJECT_KEY_BYTES, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
 import { keyText, responseField, boundedText } from './inputs.ts';

@@ -3,7 +3,7 @@
  *
  * This file is part of the console's bundle, so it may not import schemas.
  */
-import type { z } from 'zod';
+import type * as z from 'zod';
 import type { DeepReadonly } from '../domain/http/api-types.ts';
 import { encodeRequest, type EncodedRequest, type Input, type Operation, type Output } from './operation.ts';
 

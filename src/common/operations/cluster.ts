@@ -1,5 +1,5 @@
 /** Node and cluster management. As in Chord, the routes call the cluster a "ring". */
-import { z } from 'zod';
+import * as z from 'zod';
 import * as api from '../domain/http/api-types.ts';
 import { CODE_SYNTAX, parseCode } from '../domain/bodies/erasure-code.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';

@@ -1,5 +1,5 @@
 /** Cluster-wide configuration: webhooks, replication targets, KMS keys, declarations, and export and import. */
-import { z } from 'zod';
+import * as z from 'zod';
 import * as api from '../domain/http/api-types.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_DECLARATION_BYTES } from '../domain/limits.ts';
 import { TARGET_FIELDS } from '../domain/targets/replication-target.ts';

@@ -1,5 +1,5 @@
 /** The console's own operations. Its page reaches all others through the relays. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { sessionSchema } from '../domain/http/api-types.ts';
 import { defineOperation } from './operation.ts';
 

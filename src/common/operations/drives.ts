@@ -1,5 +1,5 @@
 /** Servicing the drives of a supervisor, through any node of the cluster. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { driveServiceSchema } from '../domain/http/api-types.ts';
 import { boundedText } from './inputs.ts';
 import { AUTHENTICATED, defineOperation } from './operation.ts';

@@ -1,5 +1,5 @@
 /** Users, access keys, identity policies and groups. */
-import { z } from 'zod';
+import * as z from 'zod';
 import * as api from '../domain/http/api-types.ts';
 import {
   MAX_BUCKET_POLICY_BYTES,

@@ -1,5 +1,5 @@
 /** Inputs that several operations share. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { MAX_LIST_PAGE_SIZE } from '../domain/limits.ts';
 
 /** The longest user name, access key ID or hash of a KMS key name. */

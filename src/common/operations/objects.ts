@@ -2,7 +2,7 @@
  * The object operations of the /v1 API. They are the hot path, so their handlers skip the router and parse the inputs
  * themselves.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { listPageSchema, problemSchema, receiptSchema } from '../domain/http/api-types.ts';
 import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_BYTES } from '../domain/limits.ts';
 import { pageSize } from './inputs.ts';

@@ -1,5 +1,5 @@
 /** Operations that describe the process, and work before its node has started. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { healthSchema } from '../domain/http/api-types.ts';
 import { ANYONE, AUTHENTICATED, defineOperation, PERMANENT_DIRECT } from './operation.ts';
 

@@ -1,5 +1,5 @@
 /** The live trace of the cluster's requests. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { traceMessageSchema } from '../domain/status/trace.ts';
 import { flag } from './inputs.ts';
 import { ADMIN_READ, defineOperation } from './operation.ts';

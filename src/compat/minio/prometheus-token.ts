@@ -3,7 +3,7 @@
  * The client creates it offline, so the key is looked up for every request.
  */
 import { createHmac } from 'node:crypto';
-import { z } from 'zod';
+import * as z from 'zod';
 import type { DelegatedCredential } from '../../api/http/auth/authenticator.ts';
 import { isSameToken } from '../../api/http/auth/credentials.ts';
 import { parseJsonObject } from '../../iam/oidc/jwt.ts';

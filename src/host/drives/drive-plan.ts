@@ -7,7 +7,7 @@
  *
  * @see docs/operations/drives.md
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { getAdvertisedAddress, listPlannedNodes } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { formatAddress, parseAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';

@@ -3,7 +3,7 @@
  *
  * @see docs/internals/protocol.md#enrollment
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { RootKeyVerdict } from '../drives/drive-state.ts';
 import { describeMisplacedDrives } from '../drives/host-rename.ts';
 

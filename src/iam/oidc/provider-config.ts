@@ -3,7 +3,7 @@
  *
  * @see docs/guides/single-sign-on.md
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { parseJsonSetting } from '../../common/domain/settings/json-setting.ts';
 import { isLoopback } from '../../common/domain/cluster/node-address.ts';
 import { PROVIDER_NAME } from '../../common/domain/identity/identity-names.ts';

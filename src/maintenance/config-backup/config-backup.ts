@@ -6,7 +6,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import pMap from 'p-map';
-import { z } from 'zod';
+import * as z from 'zod';
+import { toDotPath } from 'zod/v4/core';
 import { CONFIG_FORMAT, type ConfigFileJson, type ConfigImportJson } from '../../common/domain/http/api-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { throwIfDisconnected, type IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
@@ -188,7 +189,7 @@ function parseConfig(value: unknown): ExportedConfig {
   const { success, data, error } = exportedConfigSchema.safeParse(value);
   if (!success) {
     const { path = [], message = '' } = error.issues[0] ?? {};
-    throw invalidFile(`This release does not support the configuration at "${z.core.toDotPath(path)}": ${message}.`);
+    throw invalidFile(`This release does not support the configuration at "${toDotPath(path)}": ${message}.`);
   }
   const entries = Object.values(data).flatMap<unknown>((section) => section ?? []);
   if (entries.some((entry) => Buffer.byteLength(JSON.stringify(entry)) > MAX_INLINE_BODY_BYTES))

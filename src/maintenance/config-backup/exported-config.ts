@@ -1,5 +1,5 @@
 /** The plaintext of a configuration file. All property names are part of the file format. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { TARGET_FIELDS } from '../../common/domain/targets/replication-target.ts';
 import { NOTIFICATION_TARGET_ID } from '../../common/domain/targets/notification-target.ts';
 import { PERMISSIONS } from '../../iam/access/acl.ts';

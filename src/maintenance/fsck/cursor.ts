@@ -1,5 +1,5 @@
 /** The position of a check between two requests. It can lie within a version, which may hold terabytes. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { isReservedName } from '../../common/domain/registers/reserved-name.ts';
 import { CAUSES } from './problems.ts';

@@ -1,5 +1,5 @@
 /** The record of a conversion, of which every drive has a copy. Does no I/O. Source: docs/internals/conversion.md. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { computeHexDigest, fingerprintSchema } from './fingerprint.ts';
 
 export const UNCARRIED_KINDS = [

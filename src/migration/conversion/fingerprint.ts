@@ -1,6 +1,6 @@
 /** A summary of what a MinIO volume holds, which changes only if its objects, buckets or identities do. Does no I/O. */
 import { hash } from 'node:crypto';
-import { z } from 'zod';
+import * as z from 'zod';
 
 const SUM_BITS = 256;
 const SHORT_DIGEST_LENGTH = 12;

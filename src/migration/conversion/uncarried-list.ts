@@ -1,6 +1,6 @@
 /** The list of what a conversion cannot carry over. It is a file of JSON lines, because it can have millions. */
 import { posix } from 'node:path';
-import { z } from 'zod';
+import * as z from 'zod';
 import { appendText, readLines, removeFile, replaceFile } from '../../platform/runtime/conversion/conversion-files.ts';
 import { formatSubject } from '../copy/report.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';

@@ -1,5 +1,5 @@
 /** Copies the settings of a bucket. A setting that dht already has is never replaced. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { IMPORTED_POLICY_HEADER } from '../../common/domain/identity/written-policy.ts';
 import { MAX_BUCKET_POLICY_BYTES } from '../../common/domain/limits.ts';
 import { ignoreStatus, isResponse } from '../../common/s3-client/s3-error.ts';

@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import type { S3Credential } from '../../common/s3-client/s3-client.ts';
 import { parseJsonAs } from './bucket-settings.ts';
 import { Endpoint, type EndpointDeps } from './endpoint.ts';

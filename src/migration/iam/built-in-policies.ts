@@ -1,5 +1,5 @@
 /** Compares MinIO's definition of a built-in policy with dht's. */
-import { z } from 'zod';
+import * as z from 'zod';
 
 const stringList = z.union([z.string().transform((text) => [text]), z.array(z.string())]);
 const statementSchema = z.looseObject({

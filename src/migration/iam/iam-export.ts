@@ -1,6 +1,6 @@
 /** Reads the ZIP file of `mc admin cluster iam export`. Errors never quote its contents, which include secret keys. */
 import { crc32, deflateRawSync } from 'node:zlib';
-import { z } from 'zod';
+import * as z from 'zod';
 import { invalidRequest } from '../../api/http/routing/json-requests.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { countJsonValues } from '../../common/domain/http/json-values.ts';

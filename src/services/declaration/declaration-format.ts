@@ -13,7 +13,8 @@ import {
   type Document,
   type YAMLMap,
 } from 'yaml';
-import { z } from 'zod';
+import * as z from 'zod';
+import { toDotPath } from 'zod/v4/core';
 import { hostListSchema } from '../../common/domain/http/api-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_DECLARATION_BYTES, MAX_WEB_IDENTITIES } from '../../common/domain/limits.ts';
@@ -308,7 +309,7 @@ export function parseDeclaration(source: string): Declaration {
   // The digest is not taken of `data`, which changes when a release adds a default.
   if (success) return { ...data, digest: hash('sha256', json) };
   const describe = ({ path, message }: z.core.$ZodIssue): string =>
-    path.length === 0 ? message : `${z.core.toDotPath(path)}: ${message}`;
+    path.length === 0 ? message : `${toDotPath(path)}: ${message}`;
   throw invalidDeclaration(error.issues.slice(0, MAX_REPORTED_ISSUES).map(describe).join('; '));
 }
 

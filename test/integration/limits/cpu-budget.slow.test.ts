@@ -11,7 +11,7 @@ import { setTimeout } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { expect, test } from '@jest/globals';
 import pMap from 'p-map';
-import { z } from 'zod';
+import * as z from 'zod';
 import { MAX_REJECTED_ITEMS } from '../../../src/api/http/telemetry/audit-log.ts';
 import { MAX_FORM_PARTS } from '../../../src/api/http/bodies/form-reader.ts';
 import { S3_OPERATIONS } from '../../../src/api/s3/s3-operations.ts';

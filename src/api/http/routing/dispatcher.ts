@@ -3,7 +3,7 @@
  * calls its handler.
  */
 import type { Request, Router } from 'express';
-import { z } from 'zod';
+import * as z from 'zod';
 import { assertDefined } from '../../../common/domain/errors/assert.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { ModelError } from '../../../common/domain/errors/model-error.ts';

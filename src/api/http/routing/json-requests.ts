@@ -1,5 +1,5 @@
 /** Parsing and validation of JSON requests. Object data never passes through here. */
-import type { z } from 'zod';
+import type * as z from 'zod';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { countJsonValues } from '../../../common/domain/http/json-values.ts';
 

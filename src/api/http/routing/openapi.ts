@@ -1,5 +1,5 @@
 /** Derives the OpenAPI document of a port from the table of operations. Source: [OpenAPI 3.1]. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { problemSchema } from '../../../common/domain/http/api-types.ts';
 import { ERRORS, type ErrorCode } from '../../../common/domain/errors/error-catalog.ts';
 import type { Operation, Port } from '../../../common/operations/operation.ts';

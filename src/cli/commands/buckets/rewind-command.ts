@@ -1,6 +1,6 @@
 /** `dht rewind`: returns a versioned bucket to an earlier state. The nodes do the work, one page per request. */
 import { InvalidArgumentError, type Command } from 'commander';
-import { z } from 'zod';
+import * as z from 'zod';
 import { REWIND_OUTCOMES, type RewindOutcome, type RewindPageJson } from '../../../common/domain/http/api-types.ts';
 import { RewindBucket, StartRewind } from '../../../common/operations/buckets.ts';
 import type { CommandContext } from '../command-context.ts';

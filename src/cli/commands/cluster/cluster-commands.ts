@@ -1,6 +1,6 @@
 /** `dht status`, `explain`, `join`, `leave` and `recover`, which use the admin port. */
 import { Option, type Command } from 'commander';
-import { z } from 'zod';
+import * as z from 'zod';
 import { nodeSchema, previewSchema, ringSchema } from '../../../common/domain/http/api-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { formatDuration } from '../../../common/domain/formatting/duration-text.ts';

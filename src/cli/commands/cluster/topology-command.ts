@@ -1,6 +1,6 @@
 /** `dht topology`: changes the replication factor, the erasure code and the weights, and follows the change. */
 import type { Command } from 'commander';
-import { z } from 'zod';
+import * as z from 'zod';
 import { ringSchema, type ConversionJson, type TopologyChangeJson } from '../../../common/domain/http/api-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';

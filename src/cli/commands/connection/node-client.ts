@@ -1,4 +1,4 @@
-import type { z } from 'zod';
+import type * as z from 'zod';
 import { receiptSchema, type ListPageJson } from '../../../common/domain/http/api-types.ts';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { IdempotencyKeyGenerator } from '../../../common/domain/registers/operation-key.ts';

@@ -1,5 +1,5 @@
 /** Converts HTTP responses to validated values or to errors with an exit code. */
-import type { z } from 'zod';
+import type * as z from 'zod';
 import { parseProblem, type ProblemDocument } from './problem-document.ts';
 import type { HttpResponse } from '../../../common/ports/http-client.ts';
 import { EXIT, type ExitCode } from '../../../common/domain/errors/exit-codes.ts';

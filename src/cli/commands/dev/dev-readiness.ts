@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import { ringSchema, signInLinkSchema } from '../../../common/domain/http/api-types.ts';
 import { CreateSignInLink, GetCluster } from '../../../common/operations/cluster.ts';
 import { CheckReadiness } from '../../../common/operations/process.ts';

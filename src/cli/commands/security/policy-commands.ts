@@ -1,6 +1,6 @@
 /** `dht policy` and `dht group`: manage identity policies and groups. */
 import type { Command } from 'commander';
-import { z } from 'zod';
+import * as z from 'zod';
 import { userSchema } from '../../../common/domain/http/api-types.ts';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { describeEditableClaims } from '../../../common/domain/identity/jwt-claims.ts';

@@ -2,7 +2,7 @@
  * Response bodies of the JSON APIs, shared by the server, the CLI and the console. The OpenAPI document is generated
  * from these schemas. The console page must use `import type`, to keep zod out of its bundle.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { DEPENDENCIES } from '../status/dependency.ts';
 import { SERVICE_STATES } from '../drives/drive-control.ts';
 import { ERRORS } from '../errors/error-catalog.ts';

@@ -2,7 +2,7 @@
  * The request of ImportBatch is a line of JSON with the entries, followed by their data. The response is JSON.
  * Source: docs/internals/import.md.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { storedVersionSchema } from './import-state.ts';
 
 export const MAX_BATCH_ENTRIES = 256;

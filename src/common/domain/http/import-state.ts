@@ -1,6 +1,6 @@
 /** The response of GetImportState, which tells `dht import` what it has to change. Times are Unix milliseconds. */
 import { hash } from 'node:crypto';
-import { z } from 'zod';
+import * as z from 'zod';
 
 /** Makes ListObjectVersions add ImportOrigin, ProtectionDigest, GrantCount and MetadataDigest to its entries. */
 export const IMPORT_STATE_HEADER = 'x-amz-dht-import-state';

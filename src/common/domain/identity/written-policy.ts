@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 
 /** The text from which a stored policy was translated. All property names are part of the stored format. */
 export const writtenPolicySchema = z.strictObject({

@@ -1,4 +1,5 @@
-import { z } from 'zod';
+import * as z from 'zod';
+import { toDotPath } from 'zod/v4/core';
 import { DhtError } from '../errors/error-catalog.ts';
 
 /**
@@ -17,7 +18,7 @@ export function parseJsonSetting<T>(source: string, schema: z.ZodType<T>, text: 
   }
   const { success, data, error } = schema.safeParse(json);
   if (success) return data;
-  const issues = error.issues.map(({ path, message }) => `${z.core.toDotPath(path)} ${message}`.trim());
+  const issues = error.issues.map(({ path, message }) => `${toDotPath(path)} ${message}`.trim());
   throw createSettingError(source, issues.join('; '));
 }
 

@@ -1,5 +1,5 @@
 /** The messages of a request trace. Source: docs/reference/trace.md. */
-import { z } from 'zod';
+import * as z from 'zod';
 
 const headersSchema = z.record(z.string(), z.string());
 

@@ -1,6 +1,6 @@
 /** The definitions of message brokers that receive bucket events. All property names are part of the settings. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { z } from 'zod';
+import * as z from 'zod';
 import { isCertificateBundle, WEBHOOK_FIELDS } from './webhook.ts';
 
 /** With its type, it must fit in a target's ID. */

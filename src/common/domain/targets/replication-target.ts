@@ -1,5 +1,5 @@
 /** The fields of a replication target, shared by the API and configuration files. */
-import { z } from 'zod';
+import * as z from 'zod';
 
 export const TARGET_NAME = /^[a-z0-9][a-z0-9-]{0,62}$/;
 

@@ -1,6 +1,6 @@
 /** The definition of a webhook, shared by the API, the settings and configuration files. */
 import { X509Certificate } from 'node:crypto';
-import { z } from 'zod';
+import * as z from 'zod';
 
 /** As in MinIO, where the name is the suffix of an environment variable, or "_" without one. */
 export const WEBHOOK_NAME = /^[\w-]{1,64}$/;

@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import type { AuditFields } from '../../../api/http/telemetry/audit-log.ts';
 import type { KeyScope } from '../../../api/http/auth/gate.ts';
 import { parseJsonBody, validate } from '../../../api/http/routing/json-requests.ts';

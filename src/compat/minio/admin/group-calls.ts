@@ -1,5 +1,5 @@
 /** `mc admin group`. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { changeGroups } from '../../../iam/identity/user-record.ts';
 import { requireGroup, requireUser } from './accounts.ts';
 import {

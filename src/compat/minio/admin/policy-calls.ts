@@ -1,5 +1,5 @@
 /** `mc admin policy`. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { PLACEHOLDER_POLICIES } from '../../../common/domain/identity/placeholder-policy.ts';
 import { ignoreLost } from '../../../common/domain/registers/lost-record.ts';

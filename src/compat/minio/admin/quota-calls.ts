@@ -1,5 +1,5 @@
 /** `mc quota`. MinIO limits only bytes, so a limit on objects is kept. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { ADMIN_KEY, defineCall, parseBody } from './admin-call.ts';
 
 const bucketQuery = z.strictObject({ bucket: z.string() });

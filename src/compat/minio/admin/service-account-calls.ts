@@ -1,5 +1,5 @@
 /** `mc admin user svcacct` and `mc admin accesskey`. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import {
   ALL_FEDERATED_USERS,

@@ -1,5 +1,5 @@
 /** `mc admin service restart` and `mc admin config set`. Neither changes anything, because settings are variables. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { ADMIN_KEY, defineCall, noQuery } from './admin-call.ts';
 import { createNotImplementedError } from './admin-error.ts';
 

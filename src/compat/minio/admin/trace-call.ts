@@ -1,5 +1,5 @@
 /** `mc admin trace`. The server filters by call type, failure and duration; `mc` applies its other filters itself. */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { TracedRequest, TraceMessage } from '../../../common/domain/status/trace.ts';
 import { flag } from '../../../common/operations/inputs.ts';
 import { TraceRequests } from '../../../common/operations/trace.ts';

@@ -1,5 +1,5 @@
 /** `mc admin user`. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { getUserId, validateCredential } from '../../../iam/identity/identities.ts';
 import type { UserRecord } from '../../../iam/identity/user-record.ts';
 import { NO_PERMISSIONS, requireUser, ROOT_STAND_IN } from './accounts.ts';

@@ -1,6 +1,6 @@
 /** Lists the buckets, and reads their settings. */
 import pMap, { pMapSkip } from 'p-map';
-import { z } from 'zod';
+import * as z from 'zod';
 import { isSystemEntry } from '../../../common/domain/drives/system-entries.ts';
 import { parseXmlResponse } from '../../../common/s3-client/xml-response.ts';
 import { MINIO_BUCKET_NAME } from '../../../compat/minio/server/server-volume.ts';

@@ -1,5 +1,5 @@
 /** Finds the settings that `mc admin config` has stored. Their values may be secrets, and are never returned. */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { MinioConfiguration, MinioEnvironment } from './minio-volume.ts';
 import { decodeJsonFile, MALFORMED, readSystemFile, type SystemFiles } from './system-files.ts';
 

@@ -1,5 +1,5 @@
 /** Arranges the given directories into the erasure sets that their format.json files describe. */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
 import { IMPORT_COMMAND } from '../../../compat/minio/server/server-error.ts';
 import { parseJson, type Codecs } from './codecs.ts';

@@ -1,5 +1,5 @@
 /** Converts MinIO's IAM files into the archive of `mc admin cluster iam export`. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { countJsonValues } from '../../../common/domain/http/json-values.ts';
 import { MAX_IAM_EXPORT_BYTES } from '../../../common/domain/limits.ts';
 import { parseExpiration } from '../../../compat/minio/admin/accounts.ts';

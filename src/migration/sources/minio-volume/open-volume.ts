@@ -1,5 +1,5 @@
 /** The entry points of the reader. Import this module dynamically, so that an ordinary start does not load it. */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
 import { listVolumeBuckets } from './buckets.ts';
 import { loadCodecs } from './codecs.ts';

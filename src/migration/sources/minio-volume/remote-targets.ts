@@ -1,6 +1,6 @@
 /** Reads the destinations of a bucket's replication rules, which MinIO encrypts with SSE-S3 if it has a KMS. */
 import { createDecipheriv, createHmac } from 'node:crypto';
-import { z } from 'zod';
+import * as z from 'zod';
 import { parseJson } from './codecs.ts';
 import type { MinioBucket, RemoteTarget } from './minio-volume.ts';
 import { unwrapKey } from './system-files.ts';

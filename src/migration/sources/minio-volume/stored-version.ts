@@ -1,5 +1,5 @@
 /** Decodes one version of an xl.meta, and presents its metadata as MinIO's S3 API does. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { compareStrings, computeJsonDigest, createMalformedError, fromByteString } from './codecs.ts';
 import { catchDamage, describeDamage, IMPORT_ADVICE } from './damage.ts';
 import type { MinioPart, MinioVersion, VolumeProblem } from './minio-volume.ts';

@@ -1,6 +1,6 @@
 /** Reads the objects in which MinIO keeps its own state. */
 import { createDecipheriv, createHmac } from 'node:crypto';
-import { z } from 'zod';
+import * as z from 'zod';
 import { decryptStream, hasCipherHeader } from '../../../compat/minio/admin/body-cipher.ts';
 import { parseJson, type Codecs } from './codecs.ts';
 import { catchDamage, describeDamage } from './damage.ts';

@@ -1,5 +1,5 @@
 /** What cluster-conflicts.ts remembers across restarts, in the state file `cluster-conflicts`. */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Layout } from '../../../common/domain/cluster/layout.ts';
 
 /** Each costs a dial per poll. */

@@ -3,7 +3,7 @@
  * characters in field values, so an object key cannot forge a log line or inject terminal escape sequences.
  */
 import { pino, stdTimeFunctions, type Logger } from 'pino';
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Log, LogFields } from '../../../common/ports/log.ts';
 
 type LogLevel = 'debug' | 'info' | 'warn' | 'error';

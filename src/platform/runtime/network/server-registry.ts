@@ -5,7 +5,7 @@
 import { chmodSync, existsSync, lstatSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 import { join } from 'node:path';
-import { z } from 'zod';
+import * as z from 'zod';
 import { isLoopback } from '../../../common/domain/cluster/node-address.ts';
 import { attempt } from '../attempt.ts';
 import { listListeningSockets, listOpenFiles, type ListeningSocket } from './listening-sockets.ts';

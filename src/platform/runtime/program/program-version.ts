@@ -3,7 +3,7 @@
  * and the Node version.
  */
 import { readFileSync } from 'node:fs';
-import { z } from 'zod';
+import * as z from 'zod';
 import { locateProgramFile } from './program-files.ts';
 
 export interface BuildInfo {

@@ -1,5 +1,5 @@
 /** KeyService on the transit engine of Vault or OpenBao. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import type { Clock } from '../../../common/ports/clock.ts';

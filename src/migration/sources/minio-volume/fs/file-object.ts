@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { createHash, hash } from 'node:crypto';
 import { posix } from 'node:path';
 import { lookup } from 'mime-types';
-import { z } from 'zod';
+import * as z from 'zod';
 import { isWellKnownSystemEntry } from '../../../../common/domain/drives/system-entries.ts';
 import type { DirectorySnapshot, FileHead, FileStatus } from '../../../../common/ports/read-only-files.ts';
 import { matchesMultipartEtag } from '../../../copy/transfer.ts';
