@@ -230,7 +230,10 @@ export class KeyIndex {
     return this.#byKey.scan(start, end, (row) => visit(view.moveTo(row)) === 'continue', options);
   }
 
-  /** Like `walk`, for the rows [start, end) of the name table. Skips discarded entries. `visit` may also return a name after which to continue. */
+  /**
+   * Like `walk`, for the rows [start, end) of the name table. Skips discarded entries. `visit` may also return a name
+   * after which to continue.
+   */
   walkByName(
     start: Buffer,
     end: Buffer | null,

@@ -73,10 +73,10 @@ export type ScanOutcome = 'end' | 'stopped';
 /** Returns null if the file is missing or unreadable. */
 export type BlockingRead = (path: string, position: number, length: number) => Buffer | null;
 
-/** A sorted map. Keys and values have up to 4 KiB each. The caller may reuse its buffers as soon as a call returns. */
-/** Returns whether to continue, or a key at or above the row's after which to continue. That is cheaper than a new scan. */
+/** Returns whether to continue, or a key at or above the row's after which to continue. That saves a new scan. */
 export type RowVisitor = (row: Row) => boolean | Buffer;
 
+/** A sorted map. Keys and values have up to 4 KiB each. The caller may reuse its buffers as soon as a call returns. */
 export interface Table {
   put(key: Buffer, keyBytes: number, value: Buffer, valueBytes: number): void;
   remove(key: Buffer, keyBytes: number): void;
