@@ -151,6 +151,7 @@ export class UploadSessions {
     session.writer = 'busy';
     const finish = (): ReturnType<BodyWriter['finish']> => writer.finish({ size, digest, ...(shard && { shard }) });
     const state = await (size <= this.#options.chunkBytes ? this.#smallCommits.run('', 1, finish) : finish());
+    if (state === 'stored') session.writer = 'stored';
     this.#removeSession(bodyId, session);
     return { kind: 'stage-end-reply', state };
   }
@@ -264,7 +265,8 @@ export class UploadSessions {
     if (session.isSuspended) return session.whenClosed.then(() => this.#enqueue(request, step));
     session.pendingCount++;
     const completion = session.tail
-      .then(() => (session.isClosed ? REJECTED : step(session)))
+      // A message that was resent during the commit must not get the replica dropped.
+      .then(() => (session.isClosed && session.writer !== 'stored' ? REJECTED : step(session)))
       .finally(() => {
         session.pendingCount--;
         session.lastActiveAt = this.#deps.sleeper.clock.monotonicNow();

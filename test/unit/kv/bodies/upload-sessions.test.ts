@@ -9,13 +9,19 @@ const BODY = Buffer.from('thumbnail');
 const END = { size: BODY.length, digest: hash('sha256', BODY, 'hex'), shard: null };
 const UPLOAD_COUNT = 100;
 
-test('a burst of small uploads waits for a slow disk instead of queuing an fsync each', async () => {
+function createSessions(): { cluster: ReplicaCluster; sessions: UploadSessions } {
   const cluster = new ReplicaCluster(1, (ids) => createSingleRangeLayout(1, ids, ids));
   const { store, views, sleeper, lostBodies } = cluster.node(0);
   const sessions = new UploadSessions(
     { store, views, sleeper, lostBodies },
     { ...BODY_LIMITS, sessionsMax: UPLOAD_COUNT, contendedIdleTimeoutMs: 2_000 },
   );
+  return { cluster, sessions };
+}
+
+test('a burst of small uploads waits for a slow disk instead of queuing an fsync each', async () => {
+  const { cluster, sessions } = createSessions();
+  const { store } = cluster.node(0);
   store.pauseSyncs();
   const replies = Array.from({ length: UPLOAD_COUNT }, (_, i) => {
     const upload = { name: `${i}`, bodyId: `${i}`.padStart(32, '0') as BodyId };
@@ -27,5 +33,19 @@ test('a burst of small uploads waits for a slow disk instead of queuing an fsync
 
   store.resumeSyncs();
   for (const reply of await cluster.clock.runUntilSettled(Promise.all(replies)))
+    expect(reply).toEqual({ kind: 'stage-end-reply', state: 'stored' });
+});
+
+test('a last message that is resent during the commit is answered with its result', async () => {
+  const { cluster, sessions } = createSessions();
+  const { store } = cluster.node(0);
+  const upload = { name: 'a', bodyId: '0'.repeat(32) as BodyId, freesSpace: false };
+  const request = { kind: 'stage', ...upload, offset: 0, chunks: [BODY], end: END } as const;
+  store.pauseSyncs();
+  const first = sessions.stage(request);
+  await flushMicrotasks();
+  const resent = sessions.stage(request);
+  store.resumeSyncs();
+  for (const reply of await cluster.clock.runUntilSettled(Promise.all([first, resent])))
     expect(reply).toEqual({ kind: 'stage-end-reply', state: 'stored' });
 });
