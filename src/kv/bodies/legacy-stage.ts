@@ -21,7 +21,12 @@ export async function callStage(
   const calls = toLegacyRequests(request).map((part) => caller.call<LegacyStageKind>(target, part, timeoutMs));
   const outcomes = await Promise.all(calls);
   // The first failure decides, so that no chunk is freed while a connection may still reference it.
-  return outcomes.find((part) => getReply(part, 'stage-reply')?.state !== 'ok') ?? outcomes.at(-1) ?? outcome;
+  const index = outcomes.findIndex((part) => getReply(part, 'stage-reply')?.state !== 'ok');
+  const decisive = outcomes.at(index) ?? outcome;
+  const previous = index > 0 ? outcomes[index - 1] : undefined;
+  if (decisive.kind === 'reply' || previous?.kind !== 'reply' || previous.reply.kind !== 'stage-reply') return decisive;
+  // The sender must resume after the written chunks, because the replica rejects one that is resent during a commit.
+  return { ...previous, reply: { ...previous.reply, state: 'out-of-order' } };
 }
 
 function toLegacyRequests({
