@@ -22,10 +22,12 @@ interface Slot extends HeldEntry {
 
 /** Per hold, so that a background job with many keys does not fill the disk's queue. */
 const MAX_CONCURRENT_LOADS = 8;
+const MIN_DELETES_PER_COPY = 64;
 
 export class HeldEntries {
   readonly #load: Load;
-  readonly #slots = new Map<ObjectKey, Slot>();
+  #slots = new Map<ObjectKey, Slot>();
+  #deleteCount = 0;
   #fallback: { readonly lookUp: Lookup; readonly entries: Map<ObjectKey, HeldEntry> } | null = null;
 
   constructor(load: Load) {
@@ -91,7 +93,12 @@ export class HeldEntries {
   }
 
   #release(key: ObjectKey): void {
-    if (--assertDefined(this.#slots.get(key), 'held entry').holders === 0) this.#slots.delete(key);
+    if (--assertDefined(this.#slots.get(key), 'held entry').holders > 0) return;
+    this.#slots.delete(key);
+    if (++this.#deleteCount < MIN_DELETES_PER_COPY + 2 * this.#slots.size) return;
+    // An old Map would keep its deleted entries alive until a major collection (common/domain/slot-map.ts).
+    this.#slots = new Map(this.#slots);
+    this.#deleteCount = 0;
   }
 }
 
