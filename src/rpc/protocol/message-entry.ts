@@ -120,7 +120,7 @@ function buildEntry(
     read: (metadata, body, chunks) => {
       const message: Record<string, unknown> = { kind };
       for (const [name, codec] of codecs) message[name] = codec.read(metadata, body, chunks);
-      if (appendedFlag !== undefined && metadata.remaining > 0) message[appendedFlag] = metadata.bool();
+      if (appendedFlag !== undefined && metadata.remaining > 0 && metadata.bool()) message[appendedFlag] = true;
       for (const [name, codec] of appendedCodecs) if (metadata.remaining > 0) message[name] = codec.read(metadata);
       validate?.(message as never);
       return message;
