@@ -225,8 +225,8 @@ function buildMetadataNodes({ contentType, headers, user }: ObjectMetadata): rea
   ];
   return entries
     .filter(([name]) => /^[\w.-]+$/.test(name))
-    .map(([name, value]): XmlNode => [name, decodeHeaderText(value)])
-    .filter((node) => !NOT_IN_XML.test(String(node?.[1])));
+    .map(([name, value]) => [name, decodeHeaderText(value)] as const)
+    .filter(([, text]) => !NOT_IN_XML.test(text));
 }
 
 /** Looks up the owners of the listed versions, and returns a function that builds the Owner element of each. */

@@ -6,7 +6,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import pMap from 'p-map';
-import * as z from 'zod';
 import { toDotPath } from 'zod/v4/core';
 import { CONFIG_FORMAT, type ConfigFileJson, type ConfigImportJson } from '../../common/domain/http/api-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
