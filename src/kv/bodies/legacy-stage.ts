@@ -48,7 +48,7 @@ function toLegacyRequests({
   return [...requests, shard === null ? { kind: 'stage-end', ...fields } : { kind: 'shard-end', ...fields, shard }];
 }
 
-/** Answers a coordinator of release 0.5.0. */
+/** Handles a request from a coordinator of release 0.5.0. */
 export async function handleLegacyStage(
   sessions: UploadSessions,
   request: RequestOf<LegacyStageKind>,

@@ -36,7 +36,7 @@ test('a burst of small uploads waits for a slow disk instead of queuing an fsync
     expect(reply).toEqual({ kind: 'stage-end-reply', state: 'stored' });
 });
 
-test('a last message that is resent during the commit is answered with its result', async () => {
+test('a last message that is resent during the commit returns its result', async () => {
   const { cluster, sessions } = createSessions();
   const { store } = cluster.node(0);
   const upload = { name: 'a', bodyId: '0'.repeat(32) as BodyId, freesSpace: false };
