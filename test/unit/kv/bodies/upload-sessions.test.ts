@@ -49,3 +49,13 @@ test('a last message that is resent during the commit returns its result', async
   for (const reply of await cluster.clock.runUntilSettled(Promise.all([first, resent])))
     expect(reply).toEqual({ kind: 'stage-end-reply', state: 'stored' });
 });
+
+test('writes nothing of a message that leaves a gap, or whose end has another size', async () => {
+  const { cluster, sessions } = createSessions();
+  const upload = { name: 'a', bodyId: '0'.repeat(32) as BodyId, freesSpace: false };
+  const stage = (offset: number, end: typeof END | null): Promise<unknown> =>
+    cluster.clock.runUntilSettled(sessions.stage({ kind: 'stage', ...upload, offset, chunks: [BODY], end }));
+  expect(await stage(BODY_LIMITS.chunkBytes, null)).toEqual({ kind: 'stage-reply', state: 'out-of-order', length: 0 });
+  expect(await stage(0, { ...END, size: BODY.length + 1 })).toMatchObject({ state: 'rejected' });
+  expect(await stage(0, END)).toEqual({ kind: 'stage-end-reply', state: 'stored' });
+});

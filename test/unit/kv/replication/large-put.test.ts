@@ -435,31 +435,32 @@ describe('a layout change during an upload', () => {
 
 describe('the chunk buffers of a large put', () => {
   /** Returns the number of pooled chunks still in use after all replicas have stored the object. */
-  const countChunksInUse = async (cluster: ReplicaCluster): Promise<number> => {
+  const countChunksInUse = async (cluster: ReplicaCluster, replicas: number): Promise<number> => {
     const before = countAllocatedChunks();
     const bytes = generateBytes(3 * BODY_LIMITS.chunkBytes);
     expect((await cluster.clock.runUntilSettled(startPut(cluster.node(3), new TestSource(bytes, 50_000)))).kind).toBe(
       'stored',
     );
-    await expectReplicated(cluster, cluster.nodes.slice(0, 3), bytes);
+    await expectReplicated(cluster, cluster.nodes.slice(0, replicas), bytes);
     return countAllocatedChunks() - before;
   };
-  const createFullSizeCluster = (): ReplicaCluster =>
-    new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, BODY_LIMITS);
+  const createFullSizeCluster = (replicas: number): ReplicaCluster =>
+    new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, replicas)), ALL_RULES, BODY_LIMITS);
 
   test('return to the pool once every replica has written them', async () => {
-    expect(await countChunksInUse(createFullSizeCluster())).toBe(0);
+    expect(await countChunksInUse(createFullSizeCluster(3), 3)).toBe(0);
   });
 
   test('are not reused after a chunk was resent', async () => {
-    const cluster = createFullSizeCluster();
+    // A third replica would be dropped before the resend.
+    const cluster = createFullSizeCluster(2);
     let isLost = false;
     cluster.injectFault = (_from, _to, request) => {
       if (isLost || request.kind !== 'stage') return undefined;
       isLost = true;
       return 'lose-request';
     };
-    expect(await countChunksInUse(cluster)).toBe(3);
+    expect(await countChunksInUse(cluster, 2)).toBe(3);
   });
 });
 

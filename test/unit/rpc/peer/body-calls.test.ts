@@ -11,7 +11,7 @@ import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { ABSENT_REPLY, buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
 import { encodeMessage } from '../../../../src/rpc/protocol/codec.ts';
-import type { PeerReply, StageRequest } from '../../../../src/rpc/protocol/message.ts';
+import { buildFault, type PeerReply, type StageRequest } from '../../../../src/rpc/protocol/message.ts';
 import { encodeFakeHello } from './hello-bytes.ts';
 import { CLUSTER_ID, runPeerSimulation } from './peer-simulation.ts';
 
@@ -115,6 +115,19 @@ describe('large body transfer', () => {
       await Promise.all(calls);
     });
     expect(countAllocatedChunks()).toBeLessThanOrEqual(before);
+  });
+
+  test('does not reuse the chunks of a failed request, which a write may still hold', async () => {
+    await runPeerSimulation(8, {}, async ({ startNode: node }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
+      const received: Buffer[] = [];
+      b.handle = (_from, request) => {
+        if (request.kind === 'stage') received.push(...request.chunks);
+        return Promise.resolve(buildFault('DHT_ERR_OVERLOADED', 'the disk is slow'));
+      };
+      for (const offset of [1, 2]) await a.client.call(B, stageRequest(1, offset, CHUNK_BYTES), 60_000);
+      expect(received.map((chunk) => chunk[0])).toEqual([1, 2]);
+    });
   });
 
   test('applies backpressure without failing calls or blocking other channels', async () => {

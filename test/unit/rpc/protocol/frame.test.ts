@@ -53,21 +53,21 @@ function buildHeader(mutate: (header: Buffer) => void, type = PING_TYPE): Buffer
   return bytes;
 }
 
+const STAGE = {
+  kind: 'stage',
+  name: 'a',
+  bodyId: '1'.repeat(32) as BodyId,
+  freesSpace: false,
+  offset: 0,
+  end: null,
+  chunks: [CHUNK_BYTES, CHUNK_BYTES, 40_000].map((length) => randomBytes(length)),
+} as const;
+
 describe('FrameDecoder', () => {
   test.each([100, 200_000, CHUNK_BYTES + 50_000])(
     'lets its caller fill a large body after reads of %i bytes',
     (readBytes) => {
-      const chunks = [CHUNK_BYTES, CHUNK_BYTES, 40_000].map((length) => randomBytes(length));
-      const stage = {
-        kind: 'stage',
-        name: 'a',
-        bodyId: '1'.repeat(32) as BodyId,
-        freesSpace: false,
-        offset: 0,
-        end: null,
-        chunks,
-      } as const;
-      const input = encodeAll([stage, stage]);
+      const input = encodeAll([STAGE, STAGE]);
       const decoder = new FrameDecoder(FRAME_LIMITS);
       const bodies: Buffer[] = [];
       let copiedBytes = 0;
@@ -81,10 +81,29 @@ describe('FrameDecoder', () => {
           bodies.push(Buffer.concat(frame.chunks));
         decoder.detach();
       }
-      expect(bodies.map((body) => body.equals(Buffer.concat(chunks)))).toEqual([true, true]);
+      expect(bodies.map((body) => body.equals(Buffer.concat(STAGE.chunks)))).toEqual([true, true]);
       expect(copiedBytes).toBeLessThanOrEqual(2 * readBytes + 100);
     },
   );
+
+  test('offers no memory to fill while earlier input is buffered', () => {
+    const input = encodeAll([STAGE]);
+    const decoder = new FrameDecoder(FRAME_LIMITS);
+    decoder.push(input.subarray(0, 1_000));
+    expect(decoder.next().kind).toBe('need-more');
+    expect(decoder.getMissingBytes()).not.toBeNull();
+    decoder.push(input.subarray(1_000, 2_000));
+    expect(decoder.getMissingBytes()).toBeNull();
+  });
+
+  test.each([0, 1, 2])('detects corruption %i chunks before the end of a body', (index) => {
+    const input = encodeAll([STAGE]);
+    const offset = input.length - 1 - index * CHUNK_BYTES;
+    input.writeUInt8(input.readUInt8(offset) ^ 1, offset);
+    const decoder = new FrameDecoder(FRAME_LIMITS);
+    decoder.push(input);
+    expect(decoder.next()).toMatchObject({ kind: 'invalid', reason: 'crc' });
+  });
 
   test('decodes the same messages wherever the input is split', () => {
     const messages: PeerMessage[] = [
