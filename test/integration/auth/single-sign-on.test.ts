@@ -519,7 +519,15 @@ describe('console sign-in', () => {
     clock.wallOffsetMs += 8 * DAY_MS;
     const liveCookie = getCookie(await signIn({ sub: 'bob', exp: Math.floor(clock.wallNow() / 1000) + 60 }));
     await first.singleSignOn.ssoSessions.deleteExpired();
-    expect(await new Documents(objects).listNames(SSO_SESSIONS_PREFIX)).toHaveLength(1);
+    const documents = new Documents(objects);
+    const [subjectHash = '', ...others] = await documents.listNames(SSO_SESSIONS_PREFIX);
+    expect(others).toEqual([]);
+    // A live session also keeps a record that has no retention time.
+    await documents.update(SSO_SESSIONS_PREFIX + subjectHash, ({ value }) => ({
+      ...(value as object),
+      retainUntilMs: undefined,
+    }));
+    await first.singleSignOn.ssoSessions.deleteExpired();
     expect(await read(liveCookie)).toBe(200);
   });
 

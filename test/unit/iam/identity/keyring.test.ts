@@ -100,7 +100,10 @@ test('a revoked secret does not return as the first line', async () => {
 test('a revoked secret does not return as the second line', async () => {
   const store = new MemoryObjects();
   await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
-  for (const keys of [[OLD_KEY, NEW_KEY], [NEW_KEY], [NEW_KEY, OLD_KEY]]) await createKeyring(store, ...keys).rewrap();
+  for (const keys of [[OLD_KEY, NEW_KEY], [NEW_KEY]]) await createKeyring(store, ...keys).rewrap();
+  const before = new Map(store.entries);
+  await createKeyring(store, NEW_KEY, OLD_KEY).rewrap();
+  expect(store.entries).toEqual(before);
   await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toThrow('has been revoked');
 });
 

@@ -10,6 +10,7 @@ import {
   findResumeRefusal,
 } from '../../../../../src/migration/conversion/conversion-rules.ts';
 import { createState, type ConversionState } from '../../../../../src/migration/conversion/conversion-state.ts';
+import { MAX_BATCHED_VERSION_BYTES } from '../../../../../src/migration/copy/version-batches.ts';
 import { createComparison } from '../../../../../src/migration/conversion/deletion/delete-command.ts';
 import { KeyDeletion } from '../../../../../src/migration/conversion/deletion/key-deletion.ts';
 import { Progress } from '../../../../../src/migration/conversion/progress.ts';
@@ -371,7 +372,8 @@ describe('once files are deleted', () => {
   const converted = { ...state, phase: 'converted' } as const;
   const drive = { directory: '/d0', failure: null, hasMinioFiles: true, hasNode: true, state };
 
-  test('the copy is never discarded', () => expect(decideAttempt(state, changed)).toBe('resume'));
+  test('the copy is never discarded', () =>
+    expect(decideAttempt({ ...state, hasObjects: false }, changed)).toBe('resume'));
 
   test('objects that a lost drive has damaged can still be healed', () =>
     expect(describeRefusal({ digest: 'd', counts: { damaged: 9 } }, 'list', state)).toMatch(
@@ -643,6 +645,17 @@ describe('with the import', () => {
         expect((await readBack(target, changed))[2]).toBe(result);
       }),
     );
+
+    test('includes a copy that an earlier run has verified', () =>
+      withGateway(async (target) => {
+        // A batch compares smaller objects without a download.
+        const data = 'x'.repeat(MAX_BATCHED_VERSION_BYTES + 1);
+        const volume = await convert((builder) => builder.putObject('bucket', 'large', data, IN_FILES));
+        await run(target, volume, 'keep');
+        cutOff(target, ({ path }) => path === 'bucket/large');
+        await run(target, volume, 'delete');
+        expect(volume.listKeys()).toEqual(['large']);
+      }));
 
     test('does not take a denial for a deletion', () =>
       withGateway(async (target) => {
