@@ -452,7 +452,16 @@ describe('policy conditions', () => {
       [`${SSE_C}-key`]: key,
       [`${SSE_C}-key-md5`]: md5,
     });
-    expect([...gateway.registers.entries.values()].filter(({ body }) => body.includes(key))).toEqual([]);
+    const stored = [...gateway.registers.entries.values()]
+      .map(({ record, body }) => JSON.stringify(record) + body.toString())
+      .join();
+    expect([stored.includes(`${SSE_C}-algorithm`), stored.includes(key)]).toEqual([true, false]);
+  });
+
+  test('a policy does not take the encoding of a copy source for its name', async () => {
+    await expectOk(putPolicy(deny('s3:PutObject', condition('StringEquals', 's3:x-amz-copy-source', 'files/%61'))));
+    await expectOk(olga('PUT', '/files/b', { 'x-amz-copy-source': 'files/%61' }));
+    await expectDenied(olga('PUT', '/files/b', { 'x-amz-copy-source': 'files/%2561' }));
   });
 
   test.each(['files/a', '/files/a', '%2Ffiles%2F%61', 'files/a?versionId=null'])(
