@@ -123,7 +123,7 @@ test('s3:x-amz-content-sha256 has the value that the signature covers, on every 
   expect(await getSignedStatus('POST', '/photos', { body: form, headers })).toBe(403);
 });
 
-test('an unverified x-amz-content-sha256 header satisfies no condition', async () => {
+test('an unsigned x-amz-content-sha256 header satisfies no condition', async () => {
   const headers = { 'x-amz-content-sha256': hash('sha256', 'approved') };
   const Condition = { StringEquals: { 's3:x-amz-content-sha256': headers['x-amz-content-sha256'] } };
   const body = toText({
@@ -137,7 +137,8 @@ test('an unverified x-amz-content-sha256 header satisfies no condition', async (
   expect((await gateway.send('PUT', '/photos?policy', { body })).status).toBe(204);
   for (const path of ['/photos/a', '/v1/objects/photos/a']) {
     expect((await gateway.send('PUT', path, { credential: anna, body: 'approved' })).status).toBe(200);
-    expect((await fetch(`http://${gateway.host}${path}`, { method: 'PUT', headers, body: 'other' })).ok).toBe(false);
+    for (const data of ['other', 'approved'])
+      expect((await fetch(`http://${gateway.host}${path}`, { method: 'PUT', headers, body: data })).ok).toBe(false);
   }
 });
 
