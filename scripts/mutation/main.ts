@@ -19,7 +19,7 @@ type TestResult = { readonly kind: 'passed' } | { readonly kind: 'failed' | 'err
 
 const ROOT = join(import.meta.dirname, '../..');
 const SUFFIX = '.mutants.ts';
-const TIMEOUT_MS = 180_000;
+const TIMEOUT_MS = 300_000;
 
 async function loadMutants(): Promise<Mutant[]> {
   const mutants: Mutant[] = [];

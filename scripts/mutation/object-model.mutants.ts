@@ -6,6 +6,8 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/simulation/must-fail/s3-rules.test.ts'];
+/** For races that few seeds reach. */
+const RACE_TESTS = ['test/unit/model/transaction/races.test.ts'];
 const BODY_IN_ROW_TESTS = ['test/unit/model/transaction/body-in-row.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -23,12 +25,6 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['a commit follows a failed archive', 'let mayPropose = archive === undefined;', 'let mayPropose = true;'],
     ['a null version is archived without being marked', 'change.archives && !head.isArchivable', 'false'],
-    ['rows are read while the key has no head', 'found === null && needsReads(this.#plan(head))', 'false'],
-    [
-      'a result that changes nothing is not revalidated',
-      'if (!(await this.#key.isHeadUnchanged(snapshot))) return CONFLICT;',
-      '',
-    ],
     ['a full outbox is not spilled', 'found !== null && isOutboxFull(head)', 'false'],
     [
       'an archive is undone after an unknown outcome',
@@ -45,6 +41,17 @@ export const MUTANTS: readonly Mutant[] = [
     ['a rejected retry does not look for its earlier attempt', 'if (this.#request.identity?.opId) {', 'if (false) {'],
     ['a rejected write keeps its staged body', 'body !== null && !this.#mayUseBody', 'false'],
   ]),
+  ...createMutants('src/model/transaction/transaction.ts', RACE_TESTS, [
+    ['rows are read while the key has no head', 'found === null && needsReads(this.#plan(head))', 'false'],
+    [
+      'a result that changes nothing is not revalidated',
+      'if (!(await this.#key.isHeadUnchanged(snapshot))) return CONFLICT;',
+      '',
+    ],
+  ]),
+  ...createMutants('src/model/transaction/key-registers.ts', RACE_TESTS, [
+    ['a tombstone can be older than its stamp', '{ above: headVersion,', '{'],
+  ]),
   ...createMutants('src/model/transaction/key-registers.ts', TESTS, [
     [
       'a paused writer applies an outdated change to a row',
@@ -59,7 +66,6 @@ export const MUTANTS: readonly Mutant[] = [
       'state.record?.version ?? state.watermark',
       'state.record?.version ?? { epoch: 0, hlc: 0 }',
     ],
-    ['a tombstone can be older than its stamp', '{ above: headVersion,', '{'],
   ]),
   ...createMutants('src/model/transaction/next-head.ts', TESTS, [
     [
@@ -104,7 +110,7 @@ export const MUTANTS: readonly Mutant[] = [
       'const put = { ...request, protection: source.version.protection,',
     ],
   ]),
-  ...createMutants('src/model/objects/object-reader.ts', TESTS, [
+  ...createMutants('src/model/objects/object-reader.ts', RACE_TESTS, [
     [
       'a read ignores pending changes',
       'overlayPending(head, row, decodeVersionRow(register.record).version)',

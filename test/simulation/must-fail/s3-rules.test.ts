@@ -1,15 +1,17 @@
 /**
- * The object model has no rule flags. Instead, each mutant in scripts/mutation/object-model.mutants.ts must make one of
- * these seeds fail. After a change to the model or the workload, a surviving mutant needs a new seed (README.md).
+ * The object model has no rule flags. Instead, a seed must fail for each mutant in
+ * scripts/mutation/object-model.mutants.ts that names this file (README.md).
  */
 import { expect, test } from '@jest/globals';
+import { IS_MUTATION_RUN } from '../../support/long-run.ts';
 import { runS3Simulation } from '../harness/s3/s3-run.ts';
 
-const SEEDS = [
-  1, 2, 3, 5, 7, 13, 14, 16, 21, 23, 30, 33, 41, 44, 49, 61, 65, 66, 72, 73, 83, 109, 110, 112, 117, 120, 123, 125, 136,
-  158, 168, 173, 201, 203, 227, 236, 260, 264, 319, 397, 477, 494, 903, 998, 1370853, 8433234,
+const KNOWN_SEEDS = [
+  1, 2, 3, 5, 21, 30, 31, 33, 49, 59, 61, 73, 83, 90, 93, 105, 120, 125, 127, 128, 203, 224, 227, 308, 319, 1370853,
 ];
+/** Any change to the model or the workload changes what a seed does, so a mutation run goes on searching. */
+const SEARCHED_SEEDS = Array.from({ length: IS_MUTATION_RUN ? 400 : 0 }, (_, i) => i + 1);
 
-test.each(SEEDS)('the S3 invariants hold for seed %i', async (seed) => {
+test.each([...new Set([...KNOWN_SEEDS, ...SEARCHED_SEEDS])])('the S3 invariants hold for seed %i', async (seed) => {
   expect((await runS3Simulation(seed)).violation).toBeNull();
 });

@@ -1,5 +1,6 @@
 /** Transactions that are retried, interrupted, or paused while another node changes the key. */
 import { describe, expect, test } from '@jest/globals';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { parseRowName } from '../../../../src/model/records/row-names.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
@@ -80,6 +81,16 @@ test('a write fails if its bucket was deleted after authorization', async () => 
   expect(fixture.registers.entries.has(AUTHZ.name)).toBe(false);
 });
 
+test('a re-created bucket does not return an object that a late write left in the deleted one', async () => {
+  const fixture = await StoreFixture.create();
+  await fixture.put('late');
+  const head = assertDefined(fixture.registers.entries.get(AUTHZ.name), 'head');
+  await fixture.delete();
+  await fixture.recreateBucket();
+  fixture.registers.entries.set(AUTHZ.name, head);
+  expect(await fixture.read()).toBeNull();
+});
+
 test('retried writes and deletes are idempotent in a versioned bucket', async () => {
   const fixture = await StoreFixture.create(VERSIONED);
   const { objects } = fixture.node;
@@ -151,6 +162,9 @@ describe.each([false, true])('a paused writer resurrects no deleted version (tom
         fixture,
         work: () => fixture.node.objects.put(AUTHZ, buildPut('late')),
         concurrent: async () => {
+          // The tombstone must outrank the head even if the deleting node's clock is behind.
+          fixture.registers.hasSharedClock = false;
+          fixture.registers.nowMs -= 1000;
           await fixture.deleteVersion(id);
           if (isPurged) fixture.registers.purgeTombstones();
         },
@@ -179,6 +193,24 @@ test('concurrent deletes of the two newest versions resurrect neither', () =>
       work: () => fixture.node.objects.deleteVersion(AUTHZ, third, NO_BYPASS),
       concurrent: () => fixture.deleteVersion(second),
       check: async () => expect(await fixture.listVersionBodies()).toEqual(['first']),
+    };
+  }));
+
+test('a paused abort fails if the upload was completed and its object deleted, which leaves no head', () =>
+  forEachInterleaving(async () => {
+    const fixture = await StoreFixture.create();
+    const upload = await fixture.startUpload('data');
+    let successCount = 0;
+    const count = (request: Promise<unknown>): Promise<unknown> =>
+      request.then(
+        () => successCount++,
+        () => undefined,
+      );
+    return {
+      fixture,
+      work: () => count(fixture.node.uploads.abort(upload)),
+      concurrent: () => count(fixture.complete(upload)).then(() => fixture.delete()),
+      check: () => Promise.resolve(expect(successCount).toBe(1)),
     };
   }));
 
