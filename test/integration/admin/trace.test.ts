@@ -128,6 +128,7 @@ test('no entry contains a secret or a signature', async () => {
   await call(`GET /vault/a?${presigned}`, null);
   await call(`GET /vault/a${encodeURIComponent(`?${presigned}`)}`, null);
   await call(`GET /vault?prefix=a?X-Amz-Signature=${SECRET}&${SECRET}&policy=${SECRET}`);
+  await call(`GET /vault?unknown=${SECRET}`);
   await call('GET /vault/a', null, { headers: Object.fromEntries(names.map((name) => [name, SECRET])) });
   await call(`POST /?Action=AssumeRoleWithWebIdentity&Version=2011-06-15&WebIdentityToken=${SECRET}`, null);
   await call(`GET /%3FAction=AssumeRoleWithWebIdentity&WebIdentityToken=${SECRET}`, null);
