@@ -378,6 +378,13 @@ export class MemoryObjects implements Registers {
     this.entries.set(name, { record, body });
   }
 
+  /** Returns all records and bodies as text, to search for what must not be stored. */
+  dump(): string {
+    return [...this.entries.values()]
+      .map(({ record, body }) => JSON.stringify(record) + body.toString('latin1'))
+      .join();
+  }
+
   #nextBallot(above: Ballot): Ballot {
     if (!this.hasSharedClock) this.#hybridTimestamp = 0;
     this.#hybridTimestamp = Math.max(this.#hybridTimestamp + 1, this.nowMs * HLC_STEPS_PER_MS, above.hlc + 1);

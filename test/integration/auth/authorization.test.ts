@@ -452,9 +452,7 @@ describe('policy conditions', () => {
       [`${SSE_C}-key`]: key,
       [`${SSE_C}-key-md5`]: md5,
     });
-    const stored = [...gateway.registers.entries.values()]
-      .map(({ record, body }) => JSON.stringify(record) + body.toString())
-      .join();
+    const stored = gateway.registers.dump();
     expect([stored.includes(`${SSE_C}-algorithm`), stored.includes(key)]).toEqual([true, false]);
   });
 

@@ -520,8 +520,9 @@ describe('console sign-in', () => {
     const liveCookie = getCookie(await signIn({ sub: 'bob', exp: Math.floor(clock.wallNow() / 1000) + 60 }));
     await first.singleSignOn.ssoSessions.deleteExpired();
     const documents = new Documents(objects);
-    const [subjectHash = '', ...others] = await documents.listNames(SSO_SESSIONS_PREFIX);
-    expect(others).toEqual([]);
+    const names = await documents.listNames(SSO_SESSIONS_PREFIX);
+    expect(names).toHaveLength(1);
+    const [subjectHash = ''] = names;
     // A live session also keeps a record that has no retention time.
     await documents.update(SSO_SESSIONS_PREFIX + subjectHash, ({ value }) => ({
       ...(value as object),

@@ -28,19 +28,13 @@ async function callApi(method: string, path: string, key = `${ROOT_KEY.id}:${ROO
   return response.ok ? body : response.status;
 }
 
-/** Returns every record and body that the registers hold. */
-function dumpStore(): string {
-  const { entries } = gateway.registers;
-  return [...entries.values()].map(({ record, body }) => JSON.stringify(record) + body.toString('latin1')).join();
-}
-
 describe.each<readonly [string, Headers, Headers]>([
   ['SSE-S3', { [SSE]: 'AES256' }, {}],
   ['SSE-KMS', { [SSE]: 'aws:kms' }, {}],
   ['SSE-C', SSE_C, SSE_C],
 ])('%s', (kind, writeHeaders, readHeaders) => {
   function expectNoDigests(body: string): void {
-    const stored = dumpStore();
+    const stored = gateway.registers.dump();
     for (const algorithm of ['md5', 'sha256'])
       for (const encoding of ['hex', 'base64'] as const)
         expect(stored.includes(hash(algorithm, body, encoding))).toBe(false);
@@ -73,7 +67,7 @@ describe.each<readonly [string, Headers, Headers]>([
     const document = `<CompleteMultipartUpload><Part>${part}</Part></CompleteMultipartUpload>`;
     expect((await gateway.send('POST', target, { body: document, headers: readHeaders })).code).toBeNull();
     expectNoDigests(body);
-    expect(dumpStore().includes(hash('md5', hash('md5', body, 'buffer'), 'hex'))).toBe(false);
+    expect(gateway.registers.dump().includes(hash('md5', hash('md5', body, 'buffer'), 'hex'))).toBe(false);
     expect((await gateway.send('GET', path, { headers: readHeaders })).text).toBe(body);
   });
 
@@ -102,7 +96,7 @@ describe('If-Match with the ETag of an SSE-S3 object', () => {
     const md5 = await putEncrypted(path, body);
     const condition = { 'if-match': `"${md5}"` };
     const { text } = await gateway.send('POST', `${path}?uploads`, { headers: { ...writeHeaders, ...condition } });
-    expect(dumpStore().includes(md5)).toBe(false);
+    expect(gateway.registers.dump().includes(md5)).toBe(false);
     const target = `${path}?uploadId=${/<UploadId>([^<]+)/.exec(text)?.[1] ?? ''}`;
     const part = await gateway.send('PUT', `${target}&partNumber=1`, { body: 'new', headers: partHeaders });
     const element = `<Part><PartNumber>1</PartNumber><ETag>${part.headers.etag ?? ''}</ETag></Part>`;
