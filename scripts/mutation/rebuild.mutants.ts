@@ -3,6 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const SIMULATION = ['test/simulation/swarm/damage.slow.test.ts'];
 const BATCHES = ['test/simulation/budgets/rebuild.slow.test.ts'];
+const LINKS = ['test/simulation/cluster/replication/linked-copies.test.ts'];
 const STORE = ['test/unit/storage/bodies/body-links.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -76,7 +77,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/bodies/copy-source.ts', SIMULATION, [
     ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
   ]),
-  ...createMutants('src/kv/bodies/download.ts', SIMULATION, [
+  ...createMutants('src/kv/bodies/download.ts', LINKS, [
     ['repair expands hard links', '(await store.linkIdenticalBody(key, body, origin))', 'false'],
     ['copies are downloaded concurrently', 'getLinkPrefix(bodyId) + task.body.digest', 'bodyId'],
   ]),
