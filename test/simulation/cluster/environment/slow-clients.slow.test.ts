@@ -5,17 +5,23 @@ import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
 
 const CHUNK_BYTES = 256 * 1024;
 
-test.each([1, 3])('an upload to %i nodes resumes while or after its idle sessions close', async (count) => {
+test.each([
+  [1, 'while'],
+  [1, 'after'],
+  [3, 'while'],
+  [3, 'after'],
+])('an upload to %i nodes resumes %s its idle sessions close', async (count, when) => {
   await runOnNodes(count, async (scenario, nodes) => {
     const isSuspended = (): boolean =>
       nodes.some(({ disk }) => disk.files().some(([path]) => path.includes('/staging/')));
+    // The pause precedes the last chunk, which is sent at once instead of waiting for the rest of a batch.
     const pauses = [
       () => Promise.resolve(),
       async () => {
         // Closing a session starts by moving its file, and ends only after the fsyncs.
         while (!isSuspended()) await scenario.sleep(0.5);
+        if (when === 'after') await scenario.sleep(70_000);
       },
-      () => scenario.sleep(70_000),
     ];
     const size = pauses.length * CHUNK_BYTES;
     const next = async (): Promise<Buffer | null> => {

@@ -386,11 +386,14 @@ test('repairs a record that is corrupt in most snapshots from an identical copy,
     for (const node of [first, second]) for (const name of ['repairable', 'superseded']) corruptRecords(node, name);
     for (const node of nodes) node.start();
     await waitUntil(scenario.sim, () => nodes.every((node) => node.instance()?.status().state === 'serving'));
-    expect([await read(first, 'repairable'), await read(stale, 'superseded')]).toEqual(['old', 'unavailable']);
+    expect(await read(stale, 'superseded')).toBe('unavailable');
     for (const node of nodes) {
       const listed = await Array.fromAsync(scanIncludingCorrupt(getNode(node).objects, 's'));
       expect(listed).toEqual([{ name: 'superseded', record: null }]);
     }
+    // The read must not be what repairs it.
+    await stale.stop();
+    expect(await read(first, 'repairable')).toBe('old');
   }));
 
 test('waits for space to copy a body, instead of skipping its record as corrupt', () =>
