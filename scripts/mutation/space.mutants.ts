@@ -103,7 +103,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/storage/tables/merge-policy.ts',
-    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    ['test/unit/storage/tables/merge-policy.test.ts'],
     [['runs pile up on a full disk', '  return best;', '  return null;']],
   ),
   ...createMutants(

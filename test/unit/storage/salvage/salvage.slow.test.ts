@@ -41,15 +41,23 @@ const EXPECTED = { kept: 'first', replaced: 'new value', deleted: null, last: 'l
 
 const toKey = (name: string) => objectKey(name, 48);
 
-async function put(store: LocalStore, hlc: number, name: string, value: string | Buffer): Promise<void> {
+async function put(
+  store: LocalStore,
+  hlc: number,
+  name: string,
+  value: string | Buffer,
+  beforeAccept?: () => Promise<void>,
+): Promise<void> {
   const [key, bytes, version] = [toKey(name), Buffer.from(value), { ...ballot(hlc), nodeId: store.nodeId }];
   const record = buildLiveRecord(version, bodyId(hlc), bytes.length);
   const where = value === LARGE ? 'file' : 'inline';
   const body = { ...record.body, digest: hash('sha256', bytes, 'hex'), where } as const;
   const writer = where === 'file' ? await store.openBody(key, body.bodyId, 'size') : 'busy';
   if (writer !== 'busy') await writer.append(bytes).then(() => writer.finish(body));
+  const promised = store.promise(key, name, version, where === 'file' ? null : { bodyId: body.bodyId, bytes });
+  if (beforeAccept !== undefined) await promised.then(beforeAccept);
   await Promise.all([
-    store.promise(key, name, version, where === 'file' ? null : { bodyId: body.bodyId, bytes }),
+    promised,
     store.accept(key, name, version, { ...record, body, meta: [['note', `record ${hlc}`]] }),
   ]);
 }
@@ -492,6 +500,13 @@ describe('the index of a compacted log', () => {
       expected[name] = String(value);
       if (i >= 4) await put(store, ++hlc, 'garbage', 'x'.repeat(1500));
     }
+    // Only this body is moved, because its record is in a later, dense segment. The name table misses such a move.
+    expected.moved = 'moved without its record';
+    await put(store, ++hlc, 'moved', expected.moved, async () => {
+      for (let i = 0; i < 4; i++) await put(store, ++hlc, 'garbage', 'x'.repeat(1500));
+      await put(store, ++hlc, 'dense before', 'x'.repeat(2500));
+    });
+    await put(store, ++hlc, 'dense after', 'x'.repeat(2500));
     for (const name of ['key 0', 'key 7']) {
       await store.accept(toKey(name), name, ballot(++hlc), tombstone(ballot(hlc)));
       await store.purgeTombstones([{ key: toKey(name), ballot: ballot(hlc) }]);

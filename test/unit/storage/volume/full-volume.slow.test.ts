@@ -664,8 +664,15 @@ describe('a volume that is full of small objects', () => {
     expect(disk.space().freeBytes + store.spaceView().ballastBytes).toBeGreaterThan(1.5 * MIB);
   });
 
-  test('does not copy tiny objects again and again', async () => {
-    const { store, pass } = await createFullStore(64 * 1024, 500);
+  test.each(['small', 'large'])('does not copy tiny objects again and again on a %s volume', async (size) => {
+    const { store, disk, count, pass } = await createFullStore(64 * 1024, 500);
+    if (size === 'large') {
+      // Under pressure, but with enough free bytes for the index rows of a compaction.
+      disk.setCapacity(512 * MIB);
+      await pass(1);
+      await putFile(store, count + 1, 64 * MIB);
+      disk.setUsedFraction(0.96);
+    }
     await pass(60);
     const { copiedBytes } = store.maintenanceStats();
     for (let n = 1; n <= 5; n++) {
