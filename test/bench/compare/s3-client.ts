@@ -104,6 +104,8 @@ export class S3Client {
       origin: `http://${host}`,
       method,
       path: query === '' ? path : `${path}?${query}`,
+      // By default, undici closes the connection after a HEAD.
+      reset: false,
       headers: buildSignedHeaders(this.#key, { method, host, path, query, headers, body: needsHash ? body : '' }),
       body: Array.isArray(body) ? Readable.from(body) : (body ?? null),
     };

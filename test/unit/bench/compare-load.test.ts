@@ -51,6 +51,20 @@ describe('S3Client', () => {
     }
   }
 
+  test.each(['GET', 'HEAD'] as const)('reuses its connections for %s, as the SDKs do', async (method) => {
+    let connections = 0;
+    const server = createServer((_, response) => response.writeHead(200, { 'content-length': 0 }).end());
+    await once(server.on('connection', () => connections++).listen(0, '127.0.0.1'), 'listening');
+    const client = new S3Client([`127.0.0.1:${(server.address() as AddressInfo).port}`], { id: 'id', secret: 's' });
+    try {
+      for (let i = 0; i < 20; i++) await client.send({ method, key: 'k' });
+    } finally {
+      await client.close();
+      server.close();
+    }
+    expect(connections).toBeLessThanOrEqual(2);
+  });
+
   test('accepts the expected body', async () => {
     await expect(receive(200, 'abc', 'abc')).resolves.toBeDefined();
   });
