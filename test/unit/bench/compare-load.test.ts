@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { describe, expect, test } from '@jest/globals';
 import { runClosedLoop } from '../../bench/compare/load.ts';
@@ -35,33 +35,31 @@ describe('runClosedLoop', () => {
 });
 
 describe('S3Client', () => {
-  async function receive(status: number, body: string, expected?: string): Promise<unknown> {
-    const server = createServer((_, response) => response.writeHead(status).end(body)).listen(0, '127.0.0.1');
-    await once(server, 'listening');
+  async function withClient<T>(server: Server, use: (client: S3Client) => Promise<T>): Promise<T> {
+    await once(server.listen(0, '127.0.0.1'), 'listening');
     const client = new S3Client([`127.0.0.1:${(server.address() as AddressInfo).port}`], { id: 'id', secret: 's' });
     try {
-      return await client.send({
-        method: 'GET',
-        key: 'k',
-        ...(expected !== undefined && { expected: Buffer.from(expected) }),
-      });
+      return await use(client);
     } finally {
       await client.close();
       server.close();
     }
   }
 
+  function receive(status: number, body: string, expected?: string): Promise<unknown> {
+    const server = createServer((_, response) => response.writeHead(status).end(body));
+    return withClient(server, (client) =>
+      client.send({ method: 'GET', key: 'k', ...(expected !== undefined && { expected: Buffer.from(expected) }) }),
+    );
+  }
+
   test.each(['GET', 'HEAD'] as const)('reuses its connections for %s, as the SDKs do', async (method) => {
     let connections = 0;
     const server = createServer((_, response) => response.writeHead(200, { 'content-length': 0 }).end());
-    await once(server.on('connection', () => connections++).listen(0, '127.0.0.1'), 'listening');
-    const client = new S3Client([`127.0.0.1:${(server.address() as AddressInfo).port}`], { id: 'id', secret: 's' });
-    try {
+    server.on('connection', () => connections++);
+    await withClient(server, async (client) => {
       for (let i = 0; i < 20; i++) await client.send({ method, key: 'k' });
-    } finally {
-      await client.close();
-      server.close();
-    }
+    });
     expect(connections).toBeLessThanOrEqual(2);
   });
 
