@@ -79,7 +79,7 @@ function reportScaling(constants: readonly ScaledConstant[], dayMs: number): voi
   console.error(
     `A day lasts ${dayMs} ms. Shorter periods last a day, or ${JOB_INTERVAL_DAYS} between the runs of a job. ` +
       'Timeouts are unchanged.\n' +
-      `Segments, checkpoint intervals and caches have 1/${SIZE_DIVISOR} of their size, so that they hide no trend.`,
+      `Segments, checkpoint intervals, caches and tombstone watermarks have 1/${SIZE_DIVISOR} of their size.`,
   );
   for (const { file, name, from, to } of constants)
     console.error(`  ${path.basename(file)} ${name}: ${from} -> ${Number(to.toFixed(2))}`);

@@ -93,7 +93,13 @@ export function scaleBundle(bundle: string, dayMs: number): { text: string; cons
     .join('')
     // The scan interval follows from the lifecycle day, whose setting cannot express fractions of a second.
     .replaceAll('dayMs / 4', `dayMs * ${JOB_INTERVAL_DAYS}`)
-    .replace('lifecycleDay * 1e3', `lifecycleDay * ${dayMs}`);
+    .replace('lifecycleDay * 1e3', `lifecycleDay * ${dayMs}`)
+    // Each checkpoint stores the tombstone watermarks, up to one per hash bucket. Unscaled, they would take years to
+    // reach that limit and would outweigh the log. Buckets can safely share a watermark, as the keys in a bucket do.
+    .replace(
+      'watermarks.raise({ first: bucket, last: bucket }',
+      `watermarks.raise({ first: bucket & -${SIZE_DIVISOR}, last: bucket | ${SIZE_DIVISOR - 1} }`,
+    );
   return { text, constants };
 }
 

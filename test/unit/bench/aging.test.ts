@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
@@ -76,6 +76,8 @@ describe('scaling', () => {
       expect(names).toEqual(
         expect.arrayContaining([...Object.keys(RULES), 'minSinceAcceptMs', 'passDurationMs', 'GARBAGE_RETENTION_MS']),
       );
+      const sources = globSync(path.join(target, 'dist/app/*.js')).map((file) => readFileSync(file, 'utf8'));
+      expect(sources.some((source) => source.includes('first: bucket & -256, last: bucket | 255'))).toBe(true);
     } finally {
       rmSync(target, { recursive: true });
     }
