@@ -1,0 +1,84 @@
+/**
+ * Stores the runs that must-fail tests replay, in `cases/SIMULATION/RULE.json`. With `UPDATE_CASES=1`, a test first
+ * searches for a failing run and records it.
+ */
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { expect } from '@jest/globals';
+
+const IS_UPDATING = process.env['UPDATE_CASES'] === '1';
+const SALTS_MAX = 20;
+
+/** The timeout for a test that uses a stored case. A search takes much longer than a replay. */
+export const CASE_TIMEOUT_MS = IS_UPDATING ? 3_600_000 : 240_000;
+
+/** Everything that a simulation draws before it starts, as JSON data. `salt` varies only the timing. */
+interface SaltedCase {
+  readonly salt: number;
+}
+
+export interface ViolationTest<Case extends SaltedCase> {
+  /** `SIMULATION/RULE`. */
+  readonly name: string;
+  readonly expected: RegExp;
+  /** Runs a case with the rule disabled, and returns its first violation. */
+  readonly findViolation: (runCase: Case) => Promise<string | null>;
+  /** Generates a candidate for recording. */
+  readonly drawCase: (seed: number) => Case;
+  /** The number of candidates to try. */
+  readonly seedsMax: number;
+  /** Minimizes a failing candidate before it is recorded. Returns null to reject it. */
+  readonly shrink?: (runCase: Case) => Promise<Case | null>;
+}
+
+/** Returns the advice for a case of the current test that is missing or outdated. */
+export function formatUpdateAdvice(): string {
+  const { testPath = '', currentTestName = '' } = expect.getState();
+  // Jest reads the title as a regular expression, after the shell has read its quotes.
+  const title = currentTestName.replace(/[^\w ,:-]/g, '.');
+  return `Record it again: UPDATE_CASES=1 npm run jest -- ${path.relative(process.cwd(), testPath)} -t '${title}'`;
+}
+
+/** Reads the case `SIMULATION/RULE`. With `UPDATE_CASES=1`, first replaces it with the result of `search`. */
+export async function loadCase<Case>(name: string, search: () => Case | Promise<Case>): Promise<Case> {
+  const file = path.join(import.meta.dirname, 'cases', `${name}.json`);
+  if (IS_UPDATING) await writeCase(file, await search());
+  if (!existsSync(file)) throw new Error(`The case ${name} does not exist. ${formatUpdateAdvice()}`);
+  return JSON.parse(readFileSync(file, 'utf8')) as Case;
+}
+
+async function writeCase(file: string, runCase: unknown): Promise<void> {
+  // Imported here because Prettier is slow to load, and a replay does not need it.
+  const { format, resolveConfig } = await import('prettier');
+  mkdirSync(path.dirname(file), { recursive: true });
+  writeFileSync(file, await format(JSON.stringify(runCase), { ...(await resolveConfig(file)), filepath: file }));
+}
+
+/**
+ * Asserts that a stored case produces the expected violation. Unrelated code changes shift the timing of a run, so the
+ * case is retried with other salts.
+ */
+export async function expectStoredViolation<Case extends SaltedCase>(test: ViolationTest<Case>): Promise<void> {
+  const storedCase = await loadCase(test.name, () => searchSeeds(test));
+  const outcomes = new Set<string>();
+  for (let attempt = 0; attempt < SALTS_MAX; attempt++) {
+    const violation = await test.findViolation({ ...storedCase, salt: storedCase.salt + attempt });
+    if (violation !== null && test.expected.test(violation)) return;
+    outcomes.add(violation ?? 'no violation');
+  }
+  throw new Error(
+    `The case ${test.name} did not produce ${test.expected} with ${SALTS_MAX} salts. ${formatUpdateAdvice()}\n` +
+      `Outcomes:\n${[...outcomes].join('\n')}`,
+  );
+}
+
+async function searchSeeds<Case extends SaltedCase>(test: ViolationTest<Case>): Promise<Case> {
+  for (let seed = 1; seed <= test.seedsMax; seed++) {
+    const candidate = test.drawCase(seed);
+    const violation = await test.findViolation(candidate);
+    if (violation === null || !test.expected.test(violation)) continue;
+    const runCase = test.shrink === undefined ? candidate : await test.shrink(candidate);
+    if (runCase !== null) return runCase;
+  }
+  throw new Error(`None of ${test.seedsMax} seeds produced ${test.expected} for ${test.name}`);
+}
