@@ -109,19 +109,18 @@ const SUITES: Readonly<Record<string, Suite>> = {
   fuzz: {
     description: 'the fuzzers with more inputs and random seeds',
     commands: [[...JEST, 'test/integration/fuzz', 'test/integration/migration/import.slow']],
-    environment: { FUZZ_RUNS: '3000', FUZZ_SEED: 'random', PROPERTY_SEED: 'random', HTTP_FUZZ_CLIENTS: '20000' },
+    environment: { LONG_RUN: '1', PROPERTY_SEED: 'random' },
   },
   differential: {
     description: '200 seeds of requests, policies, lifecycle rules and URLs compared with MinIO; needs minio',
     checkPrerequisites: () => void requireProgram('minio'),
     commands: [[...JEST, 'differential.clients']],
-    environment: { DIFFERENTIAL_SEEDS: '0-199' },
+    environment: { LONG_RUN: '1' },
   },
   'minio-policies': {
     description: '20 seeds of converted and newly written policies compared with MinIO; needs minio and mc',
     checkPrerequisites: () => void [requireProgram('minio'), requireProgram('mc')],
     commands: [[...JEST, 'minio-volume/policies.release']],
-    environment: { DIFFERENTIAL_SEEDS: '0-19' },
   },
   swarm: {
     description: 'every deterministic simulation, with thousands of new seeds; -- --from N fixes the first seed',
@@ -140,24 +139,9 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ...Object.entries(COMPONENT_SEEDS).map(([part, seeds]) => [...SWARM, '--part', part, '--seeds', String(seeds)]),
     ],
   },
-  'restore-search': {
-    description: 'snapshot restores of random key histories, replicated and coded',
-    commands: [[...JEST, 'cluster/recovery/restore-search']],
-    environment: { RESTORE_SEEDS: '1-100' },
-  },
   shrinking: {
     description: 'the minimization of a failing simulation',
     commands: [[...JEST, 'must-fail/shrinking']],
-  },
-  declarations: {
-    description: 'concurrent reconciliation of declarations under pauses, crashes and late writes',
-    commands: [[...JEST, 'cluster/model/declarations.slow.test']],
-    environment: { DECLARATION_SEEDS: '1000' },
-  },
-  topology: {
-    description: 'changes of the replication factor and the weights under faults, and the balance of weighted clusters',
-    commands: [[...JEST, 'cluster/membership/topology.slow', 'token-balancing.slow']],
-    environment: { TOPOLOGY_SEEDS: '200', WEIGHT_SEEDS: '100' },
   },
   chaos: {
     description: 'every local chaos scenario, replicated and coded; needs root, and an idle machine',
@@ -250,11 +234,6 @@ const SUITES: Readonly<Record<string, Suite>> = {
       requireOldCommit();
     },
     commands: [['test/e2e/power-cuts/main.ts']],
-  },
-  salvage: {
-    description: 'simulated log damage on any number of replicas, followed by dht salvage',
-    commands: [[...JEST, 'cluster/damage/salvage.slow']],
-    environment: { SALVAGE_SEEDS: '40' },
   },
   kube: {
     description:

@@ -1,23 +1,23 @@
 /**
  * Sends the same random request sequences to a real MinIO server and to dht, and compares the responses. Object
  * requests go to a three-node cluster, and policies, lifecycle documents and presigned URLs to `dht server`.
- * Each seed determines one sequence. Set DIFFERENTIAL_SEEDS=FIRST-LAST to select the seeds.
+ * Each seed determines one sequence.
  */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { scaled } from '../../support/long-run.ts';
 import { reservePorts } from '../../support/real-cluster.ts';
 import { startDhtServer, startServer, type DhtServer } from './background-server.ts';
 import { compare } from './differential/compare.ts';
 import { findUnexplainedFields, type Comparison } from './differential/differences.ts';
 import { LifecycleWorkload, PolicyWorkload, PresignedWorkload } from './differential/document-workloads.ts';
 import { Endpoint } from './differential/endpoint.ts';
-import { readSeeds } from './differential/seeded-workload.ts';
 import { Workload } from './differential/workload.ts';
 import { requireProgram } from './installed.ts';
 import { S3Cluster } from './s3-cluster.ts';
 
 const REQUESTS_PER_SEED = 150;
 const MINIO_KEY = { id: 'minio-root', secret: 'minio-root-secret' };
-const SEEDS = readSeeds();
+const SEEDS = Array.from({ length: scaled(1, 200) }, (_, seed) => seed);
 
 let runningCluster: S3Cluster | undefined;
 let server: DhtServer | undefined;

@@ -1,4 +1,4 @@
-/** Disk use and replica failures during large uploads, on real processes. UPLOAD_MIB shortens the uploads. */
+/** Disk use and replica failures during large uploads, on real processes. */
 import { execFileSync } from 'node:child_process';
 import { Readable } from 'node:stream';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
@@ -7,7 +7,7 @@ import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
 import { BUCKET, generateHugeBody, hashStream, type Source } from '../demo/sources.ts';
 import { getDigest, putSource } from '../demo/transfer.ts';
 
-const UPLOAD_MIB = Number(process.env['UPLOAD_MIB'] ?? 1024);
+const UPLOAD_MIB = 1024;
 const HEALTH_TIMEOUT_MS = 300_000;
 /** The client hears nothing while the body is restaged, which can take long on a busy machine. */
 const IDLE_TIMEOUT_MS = 180_000;

@@ -1,4 +1,4 @@
-/** Converts nearly full volumes of a real MinIO on tmpfs with DHT_MINIO_FILES=delete, under KILLS kills. Needs root. */
+/** Converts nearly full volumes of a real MinIO on tmpfs with DHT_MINIO_FILES=delete, under many kills. Needs root. */
 import { execFileSync } from 'node:child_process';
 import { hash, randomBytes, randomInt } from 'node:crypto';
 import * as fs from 'node:fs';
@@ -10,7 +10,7 @@ import { reservePortRange } from '../../support/real-cluster.ts';
 import { RealMinio } from './real-minio.ts';
 
 const RELEASES_DIRECTORY = process.env['MINIO_RELEASES_DIR'] ?? '';
-const KILLS = Number(process.env['KILLS'] ?? 300);
+const KILLS = 300;
 const CONVERSION_TIMEOUT_MS = 900_000;
 const MIB = 2 ** 20;
 const VERSIONING = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';

@@ -1,7 +1,7 @@
 /**
  * Gives a real MinIO generated policies, and records which generated requests it denies. dht must deny the same ones,
  * apart from the table of differences: after converting the volume, after the same policies are written again, and
- * when they are new to the running server. Set DIFFERENTIAL_SEEDS=FIRST-LAST to select the seeds.
+ * when they are new to the running server.
  */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -12,7 +12,6 @@ import { directory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { findUnexplainedFields } from '../clients/differential/differences.ts';
 import { Endpoint, type Request } from '../clients/differential/endpoint.ts';
-import { readSeeds } from '../clients/differential/seeded-workload.ts';
 import { requireProgram, run } from '../clients/installed.ts';
 import { listFolders, OBJECT_NAMES, PolicyGenerator, TAGGED, VERSIONING } from './policy-generator.ts';
 import { RealMinio, ROOT_KEY, RootClient } from './real-minio.ts';
@@ -105,7 +104,7 @@ class Server extends RootClient {
   }
 }
 
-test.each(readSeeds())(
+test.each(Array.from({ length: 20 }, (_, seed) => seed))(
   'seed %i: dht denies what MinIO denies, and allows the rest, except for known differences',
   async (seed) => {
     const drives = [path.join(directory, 'drive')];

@@ -1,6 +1,6 @@
 /**
  * Repeatedly sends SIGKILL to a real process writing to the real disk. Every acknowledged write must be intact or
- * superseded. For a longer run: `KILL_ROUNDS=500 npm run jest -- test/integration/crash/kill`.
+ * superseded.
  */
 import { afterAll, expect, test } from '@jest/globals';
 import { spawn } from 'node:child_process';
@@ -8,10 +8,11 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { scaled } from '../../support/long-run.ts';
 import { buildKeyAt } from '../../unit/storage/store-fixture.ts';
 import { createCrashTestBody, openCrashTestStore } from './kill-store.ts';
 
-const ROUNDS = Number(process.env['KILL_ROUNDS'] ?? 8);
+const ROUNDS = scaled(8, 100);
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-kill-'));
 afterAll(() => {
   rmSync(directory, { recursive: true, force: true });

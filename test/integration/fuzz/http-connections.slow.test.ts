@@ -2,8 +2,6 @@
  * Fuzzes the gateway and admin ports of an in-process node with valid and invalid requests that are pipelined,
  * truncated, fragmented, half-closed or reset. The node must not return 500, log an error, raise an unhandled
  * rejection, or leak a connection or request slot, and must keep serving normal requests.
- *
- * Set HTTP_FUZZ_CLIENTS (for example to 20000) for a longer run.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import * as net from 'node:net';
@@ -21,6 +19,7 @@ import { NodeNetwork } from '../../../src/platform/runtime/network/node-network.
 import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
 import { SIM_METER } from '../../simulation/harness/sim-meter.ts';
 import { chance, pick, SimRandom } from '../../simulation/harness/sim-random.ts';
+import { scaled } from '../../support/long-run.ts';
 import { HttpFixture } from '../http-fixture.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { generateFuzzedRequest, generateRangeRequest, type Port } from '../../support/fuzz-requests.ts';
@@ -28,7 +27,7 @@ import { waitUntil } from '../../support/real-cluster.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 
-const CLIENT_COUNT = Number(process.env['HTTP_FUZZ_CLIENTS'] ?? 300);
+const CLIENT_COUNT = scaled(300, 20_000);
 const CONCURRENCY = 12;
 /** Time after which a client that does not half-close disconnects. */
 const LINGER_MS = 40;

@@ -2,14 +2,13 @@
  * Fuzzes signatures, aws-chunked bodies, forms, XML, policies and headers against a real node with the Helm chart's
  * heap limit. No request may crash the node, cause an internal error, or exceed a CPU and memory budget that is linear
  * in the request size. Wall time is not measured.
- *
- * FUZZ_RUNS sets the number of requests per fuzz target. FUZZ_SEED sets the seed, as a number or "random".
  */
 import { createHmac } from 'node:crypto';
 import { expect, test } from '@jest/globals';
+import { scaled } from '../../support/long-run.ts';
 import { readPeakRssMiB, resetPeakRss, readRssMiB } from '../../support/process-memory.ts';
 import { readCpuSeconds } from '../../support/process-time.ts';
-import { fc } from '../../support/property-testing.ts';
+import { fc, PROPERTY_SEED } from '../../support/property-testing.ts';
 import {
   encodeChunks,
   encodeForm,
@@ -21,8 +20,8 @@ import {
 import { NODE_KEY, signRequest, startSecuredNode, type SecuredNode } from '../../support/secured-node.ts';
 import { buildPresignedQuery } from '../../support/sign-request.ts';
 
-const RUNS = Number(process.env['FUZZ_RUNS'] ?? 100);
-const SEED = process.env['FUZZ_SEED'] === 'random' ? Date.now() % 2 ** 31 : Number(process.env['FUZZ_SEED'] ?? 1);
+/** Requests per fuzz target. */
+const RUNS = scaled(100, 3000);
 const HEAP_LIMIT = '--max-old-space-size=512';
 const cpuBudgetMs = (bytes: number): number => 250 + bytes / 500;
 const memoryBudgetMiB = (bytes: number): number => 64 + (16 * bytes) / 2 ** 20;
@@ -323,7 +322,7 @@ async function createFixtures({ send }: SecuredNode): Promise<void> {
 
 // CPU time and memory are read from /proc.
 (process.platform === 'linux' ? test : test.skip)(
-  `no request exceeds its budget (FUZZ_SEED=${SEED}, FUZZ_RUNS=${RUNS})`,
+  `no request exceeds its budget (PROPERTY_SEED=${PROPERTY_SEED})`,
   async () => {
     const node = await startSecuredNode([], { NODE_OPTIONS: HEAP_LIMIT });
     await createFixtures(node);
@@ -343,7 +342,7 @@ async function createFixtures({ send }: SecuredNode): Promise<void> {
     for (let runsDone = 0; runsDone < RUNS; runsDone += 100)
       for (const [name, arbitrary] of Object.entries(TARGETS)) {
         const fuzzRequests = fc.sample(fc.noBias(arbitrary()), {
-          seed: SEED + runsDone,
+          seed: PROPERTY_SEED + runsDone,
           numRuns: Math.min(100, RUNS - runsDone),
         });
         for (const fuzzRequest of fuzzRequests) await check(name, fuzzRequest);

@@ -4,8 +4,6 @@
  *
  * Stalled transfers start first and stay open. Started together with the other attacks, they would use less memory,
  * because the node queues new requests while its CPU is saturated.
- *
- * ATTACK_SECONDS sets the duration of the second phase.
  */
 import { readFile } from 'node:fs/promises';
 import { connect, type Socket } from 'node:net';
@@ -13,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import aws4 from 'aws4';
 import pMap from 'p-map';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { scaled } from '../../support/long-run.ts';
 import { readPeakRssMiB, readRssMiB } from '../../support/process-memory.ts';
 import {
   encodeChunks,
@@ -25,7 +23,7 @@ import {
 } from '../../support/raw-request.ts';
 import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
 
-const ATTACK_MS = 1000 * Number(process.env['ATTACK_SECONDS'] ?? (IS_LONG_RUN ? 30 : 10));
+const ATTACK_MS = scaled(10_000, 30_000);
 const MEMORY_LIMIT_MIB = 1024;
 const HEAP_LIMIT = '--max-old-space-size=512';
 /** Each connection is abandoned after this long on average, and replaced. */

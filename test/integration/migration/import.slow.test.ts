@@ -12,6 +12,7 @@ import { encodeComponent } from '../../../src/common/s3-client/signing.ts';
 import { USER_PERMISSIONS } from '../../../src/common/domain/identity/permissions.ts';
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../../src/platform/runtime/http/node-http-client.ts';
+import { scaled } from '../../support/long-run.ts';
 import { fc } from '../../support/property-testing.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../../support/s3-gateway.ts';
 import { PROGRAM_OPTIONS } from '../../unit/cli/commands/fake-adapters.ts';
@@ -146,7 +147,7 @@ describe('operations', () => {
       const { status, code } = await send(target, method, `${path}&versionId=${encodeComponent(id)}`, '', headers);
       expect(status < 500 || code === 'NotImplemented').toBe(true);
     });
-    await fc.assert(property, { numRuns: Number(process.env['FUZZ_RUNS'] ?? 150) });
+    await fc.assert(property, { numRuns: scaled(150, 3000) });
     const ids = await listIds();
     expect(ids).toEqual([...new Set(ids)]);
   });

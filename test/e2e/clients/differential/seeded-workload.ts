@@ -3,13 +3,6 @@ import type { Fields, Request, Result } from './endpoint.ts';
 
 export const toXml = (name: string, content: string | number): string => `<${name}>${content}</${name}>`;
 
-/** Returns the seeds that DIFFERENTIAL_SEEDS=FIRST-LAST selects. */
-export function readSeeds(): readonly number[] {
-  const [, first, last = first] = /^(\d+)(?:-(\d+))?$/.exec(process.env['DIFFERENTIAL_SEEDS'] ?? '0') ?? [];
-  if (first === undefined) throw new Error('DIFFERENTIAL_SEEDS must be a seed or a range such as 0-199.');
-  return Array.from({ length: Number(last) - Number(first) + 1 }, (_, i) => Number(first) + i);
-}
-
 export class SeededRandom {
   readonly #seed: number;
   #drawCount = 0;

@@ -5,6 +5,7 @@ import type { SalvageFinding } from '../../../../src/common/ports/offline-salvag
 import type { Random } from '../../../../src/common/ports/random.ts';
 import { salvageNode } from '../../../../src/kv/offline/salvage.ts';
 import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';
+import { IS_LONG_RUN, scaled } from '../../../support/long-run.ts';
 import type { Scenario } from '../../../support/scenario.ts';
 import { corruptCell } from '../../../support/shard-damage.ts';
 import { silentLog } from '../../../support/silent-log.ts';
@@ -13,7 +14,7 @@ import type { ShardFile } from '../../harness/shard-files.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { runOnNodes } from '../run-scenario.ts';
 
-const SEEDS = Number(process.env['SALVAGE_SEEDS'] ?? 1);
+const SEEDS = scaled(1, 40);
 const KEY_COUNT = 8;
 /** The number of bytes that each kind of damage overwrites. */
 const DAMAGE_BYTES = { bit: 0, burst: 6, sector: 512 };
@@ -22,7 +23,7 @@ const CLUSTERS = [
   { size: 2, damaged: 1 },
   { size: 3, damaged: 1 },
   { size: 3, damaged: 3 },
-  ...(SEEDS > 1 ? [{ size: 3, damaged: 2 }] : []),
+  ...(IS_LONG_RUN ? [{ size: 3, damaged: 2 }] : []),
 ];
 const CASES = CLUSTERS.flatMap((cluster) =>
   (['bit', 'burst', 'sector'] as const).flatMap((kind) =>
@@ -108,7 +109,7 @@ test.each(CASES)('$kind damage on $damaged of $size nodes, seed $seed', async ({
 
 const CODED_CASES = [
   { code: '2+1', damaged: 1 },
-  ...(SEEDS > 1 ? ['4+1', '4+2'].map((code) => ({ code, damaged: 2 })) : []),
+  ...(IS_LONG_RUN ? ['4+1', '4+2'].map((code) => ({ code, damaged: 2 })) : []),
 ].flatMap((cluster) => Array.from({ length: SEEDS }, (_, seed) => ({ ...cluster, seed })));
 
 test.each(CODED_CASES)('$damaged of $code rejoin with shards that are needed, seed $seed', async (parameters) => {

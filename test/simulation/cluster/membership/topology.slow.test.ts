@@ -2,14 +2,16 @@
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { NodeService } from '../../../../src/node/status/node-service.ts';
+import { scaled } from '../../../support/long-run.ts';
 import type { Scenario } from '../../../support/scenario.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { createCaseRun, seedToTopologyCase } from '../../harness/swarm-run.ts';
 import { runOnNodes } from '../run-scenario.ts';
 
-/** The release suites set TOPOLOGY_SEEDS. */
-const SEED_COUNT = process.env['TOPOLOGY_SEEDS'];
-const SEEDS = SEED_COUNT === undefined ? [2] : Array.from({ length: Number(SEED_COUNT) }, (_, i) => i + 1);
+const SEEDS = scaled(
+  [2],
+  Array.from({ length: 200 }, (_, i) => i + 1),
+);
 const KEYS = Array.from({ length: 10 }, (_, i) => `file ${i}`);
 
 type Steps = (scenario: Scenario, service: NodeService, node: SimNode) => Promise<void>;

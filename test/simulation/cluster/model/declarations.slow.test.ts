@@ -1,19 +1,20 @@
 /**
  * Nodes reconcile a series of revisions concurrently. Their files lag or go back, they pause and crash at any step, and
  * writes fail or take effect late. Once a revision is applied, and until the next one is published, the cluster must
- * have exactly its effects. DECLARATION_SEEDS sets the number of seeds.
+ * have exactly its effects.
  */
 import { expect, test } from '@jest/globals';
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { readRevision } from '../../../../src/services/declaration/revision-record.ts';
 import { allow, DeclarationNode, declareUser, type Files } from '../../../support/declaration-node.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { ProcessClock } from '../../harness/process-clock.ts';
 import { ProcessGate } from '../../harness/process-gate.ts';
 import { FaultyRegisters } from '../../harness/s3/faulty-registers.ts';
 import { between, chance, pick, type SimRandom } from '../../harness/sim-random.ts';
 import { Simulation } from '../../harness/simulation.ts';
 
-const SEEDS = Number(process.env['DECLARATION_SEEDS'] ?? 5);
+const SEEDS = scaled(5, 1000);
 const NODES = 3;
 const REVISIONS = 6;
 /** Longer than any pause or late write. */

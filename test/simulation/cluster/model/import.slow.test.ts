@@ -5,6 +5,7 @@
 import { expect, test } from '@jest/globals';
 import { readAllBytes } from '../../../../src/model/uploads/upload-data.ts';
 import type { ObjectModel } from '../../../../src/model/object-model.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { MemoryReplica } from '../../../support/memory-replica.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, PLAIN_OBJECT } from '../../../support/store-fixture.ts';
@@ -15,7 +16,7 @@ import { S3Workload } from '../../harness/s3/s3-workload.ts';
 import { between, chance, pick, type SimRandom } from '../../harness/sim-random.ts';
 import { Simulation } from '../../harness/simulation.ts';
 
-const SEEDS = Number(process.env['IMPORT_SEEDS'] ?? 16);
+const SEEDS = scaled(16, 100);
 const IMPORTERS = 3;
 const AUTHZ = authorizeOwner(BUCKET, 'a');
 const IMPORTED = { ...PLAIN_OBJECT, protection: { ...PLAIN_OBJECT.protection, origin: 'imported' } } as const;

@@ -1,7 +1,6 @@
 /**
  * Searches for a history of one object key that a restore gets wrong (erasure-coding.md#snapshot-restore). Many
  * keys share each cluster and its snapshots. Each has its own bucket, random requests and a replica that misses some.
- * RESTORE_SEEDS=FIRST-LAST selects other seeds.
  */
 import { expect, test } from '@jest/globals';
 import type { Authorization } from '../../../../src/iam/access/decision.ts';
@@ -11,13 +10,13 @@ import type { Version } from '../../../../src/model/records/object-version.ts';
 import { readAllBytes } from '../../../../src/model/uploads/upload-data.ts';
 import { runWithBackup, toLabel, type Backup } from '../../../support/coded-backup.ts';
 import { generateText } from '../../../support/coded-scenario.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { buildPut, PLAIN_OBJECT } from '../../../support/store-fixture.ts';
 import { chance, pick, SimRandom } from '../../harness/sim-random.ts';
 import { FAST_SWEEPERS } from '../../harness/sim-tuning.ts';
 
-const [FIRST_SEED = 1, LAST_SEED = FIRST_SEED] = (process.env.RESTORE_SEEDS ?? '1').split('-').map(Number);
 const KEY_COUNT = 30;
 const ACTIONS = [
   ...['small', 'small', 'coded', 'coded', 'coded', 'multipart', 'multipart'],
@@ -202,7 +201,7 @@ async function search(backup: Backup, random: SimRandom): Promise<string[]> {
   return (await Promise.all(keys.map((key) => key.check(restored, mayLose(key))))).flat();
 }
 
-const SEEDS = Array.from({ length: LAST_SEED - FIRST_SEED + 1 }, (_, i) => FIRST_SEED + i);
+const SEEDS = Array.from({ length: scaled(1, 100) }, (_, i) => i + 1);
 
 test.each(SEEDS.flatMap((seed) => [['coded', seed] as const, ['replicated', seed] as const]))(
   'a %s restore keeps the versions of the first snapshot (seed %i)',

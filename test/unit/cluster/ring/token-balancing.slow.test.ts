@@ -1,11 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { MAX_TOKENS_PER_MEMBER } from '../../../../src/cluster/ring/token-allocation.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { buildJoiningNode, toHashedNodeId } from './ring-fixture.ts';
 import { bootstrap, buildNodes, getMaxDeviation, join, update } from './weights-fixture.ts';
 
-/** The release suites set WEIGHT_SEEDS. */
-const SEEDS = Array.from({ length: Number(process.env['WEIGHT_SEEDS'] ?? 2) }, (_, seed) => seed);
+const SEEDS = Array.from({ length: scaled(1, 100) }, (_, seed) => seed);
 const repeat = (count: number, weight: number): number[] => Array.from({ length: count }, () => weight);
 const getKeys = ({ members }: Layout) => members.map(({ tokens }) => tokens[0]);
 
