@@ -140,10 +140,8 @@ test.each([true, false])('a socket of release 0.5.0 needs a takeover only if the
   expect(lock.shared !== undefined).toBe(isBusy);
 });
 
-/** The next test uses sysfs, which lacks fsync. It needs root, or a permission error would come first. */
-const isRootOnLinux = process.platform === 'linux' && process.getuid?.() === 0;
-
-(isRootOnLinux ? test : test.skip)('rejects a directory that does not support fsync', async () => {
+// Uses sysfs, which lacks fsync.
+(process.platform === 'linux' ? test : test.skip)('rejects a directory that does not support fsync', async () => {
   await expect(new NodeDisk().syncDirectory('/sys/kernel')).rejects.toMatchObject({
     code: 'DHT_ERR_SETTING_INVALID',
     message: expect.stringMatching(
