@@ -6,11 +6,25 @@ kube_state="${KUBE_STATE:-/var/lib/devkube}"
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/dht-ci"
 reports="$PWD/coverage/ci"
 
+# Only the cluster steps export these, because a local node rejects unknown DHT_* variables.
+cluster_variables=(DHT_TEST_{IMAGE,OLD_IMAGE,CONTAINER_KILL} DHT_TEST_NODE_{CUT,HEAL,KILL,START})
+export -n "${cluster_variables[@]}"
+
 has() { command -v "$1" >/dev/null; }
+
+is_long_run() { [ "${LONG_RUN:-}" = 1 ]; }
+
+uses_cluster_tooling() { [ -z "${TEST_KUBE_CONTEXT:-}" ] && [ -x "$kube/up" ]; }
 
 die() {
   echo "error: $*" >&2
   exit 1
+}
+
+# exit_as_not_run REASON. Ends the current step, which neither passes nor fails.
+exit_as_not_run() {
+  echo "$1" >"$reports/$step.not-run"
+  exit 0
 }
 
 # apt_install PROGRAM PACKAGE. Does not start the package's service.
@@ -42,6 +56,10 @@ conda_install() {
   for entry; do has "${entry%%:*}" || die "${entry%%:*} is missing; install ${entry#*:} from conda-forge"; done
 }
 
+install_kubernetes_clients() {
+  conda_install kubernetes helm:kubernetes-helm kubectl:kubernetes-client
+}
+
 install_k6() {
   k6 version 2>/dev/null | grep -qE ' v([2-9]|[1-9][0-9])\.' && return
   [ -x "$kube/tools" ] || die "k6 2 or later is missing; see loadtest/README.md"
@@ -52,7 +70,7 @@ install_k6() {
 # Compiles the cluster tooling with the CPU time that the steps leave unused. It starts and installs no service, and may
 # fail: the steps build whatever is missing. With the tooling's own flags, `go list -export` fills Go's build cache.
 start_precompiling() {
-  [ -x "$kube/tools" ] && has go && has chrt || return 0
+  uses_cluster_tooling && has go && has chrt || return 0
   # shellcheck disable=SC2016
   timeout 3000 chrt --idle 0 bash -c '
     "$1/tools" k6 helm
@@ -103,16 +121,44 @@ build_image() {
   timeout 3000 "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
 }
 
-# Starts the cluster unless it is running, and loads the image once per run.
+# Starts the tooling's cluster unless it is running.
 start_cluster() {
-  [ -x "$kube/up" ] || die "no cluster tooling in $kube; set KUBE_DIR, or add this step to CI_SKIP"
-  if [ ! -e "$reports/image-loaded" ]; then
-    "$kube/up"
-    build_image
-    touch "$reports/image-loaded"
+  "$kube/up"
+  build_image
+}
+
+load_image_into_kind() {
+  [[ $TEST_KUBE_CONTEXT == kind-* ]] || die "set DHT_TEST_IMAGE to an image that $TEST_KUBE_CONTEXT can run"
+  { has docker && has kind; } || die "docker or kind is missing; install them, or set DHT_TEST_IMAGE"
+  docker build --tag dht:ci .
+  kind load docker-image dht:ci --name "${TEST_KUBE_CONTEXT#kind-}"
+}
+
+# run_once FUNCTION. Does nothing if the function has already succeeded in this run.
+run_once() {
+  [ ! -e "$reports/$1.done" ] || return 0
+  "$1"
+  touch "$reports/$1.done"
+}
+
+# Provides the current step with a cluster and an image, or ends it.
+select_cluster() {
+  if [ -z "${TEST_KUBE_CONTEXT:-}" ] && ! uses_cluster_tooling; then
+    local advice="no cluster; run .ci/create-kind-cluster and set TEST_KUBE_CONTEXT (see test/README.md)"
+    [ "${CI:-}" != true ] || die "$advice"
+    exit_as_not_run "$advice"
   fi
-  PATH="$kube_state/bin:$PATH"
-  export KUBECONFIG="$kube_state/kubeconfig" DHT_TEST_IMAGE=docker.io/library/dht:ci
+  install_kubernetes_clients
+  export "${cluster_variables[@]}"
+  if uses_cluster_tooling; then
+    run_once start_cluster
+    export KUBECONFIG="$kube_state/kubeconfig" TEST_KUBE_CONTEXT=devkube DHT_TEST_IMAGE=docker.io/library/dht:ci
+    export DHT_TEST_NODE_CUT="$kube/node-cut" DHT_TEST_NODE_HEAL="$kube/node-heal"
+    export DHT_TEST_CONTAINER_KILL="$kube/container-kill"
+  elif [ -z "${DHT_TEST_IMAGE:-}" ]; then
+    run_once load_image_into_kind
+    export DHT_TEST_IMAGE=docker.io/library/dht:ci
+  fi
 }
 
 install_python_requests() {
@@ -121,30 +167,59 @@ install_python_requests() {
   export PYTHONPATH="$cache/python"
 }
 
-# run_suite SECONDS JEST_PROJECT [JEST_OPTION...]
-run_suite() {
-  timeout "$1" npm run --silent test:suite -- "$2" --json --outputFile="$reports/$step.json" "${@:3}"
+# run_with_limit SECONDS COMMAND... The limit applies only to the short form.
+run_with_limit() {
+  if is_long_run; then "${@:2}"; else timeout "$@"; fi
 }
 
-# count_results EXIT_CODE. Prints "PASSED FAILED" for the current step; one without a Jest report counts as one test.
-# Appends the tests that did not pass to failures.txt.
+# run_suite SECONDS JEST_PROJECT [JEST_OPTION...]
+run_suite() {
+  run_with_limit "$1" npm run --silent test:suite -- "$2" --json --outputFile="$reports/$step.json" "${@:3}"
+}
+
+# count_results EXIT_CODE. Prints "PASSED FAILED NOT_RUN" for the current step; one without a Jest report counts as one
+# test. Appends the tests that did not pass to not-passed.txt.
 count_results() {
-  node - "$reports/$step.json" "$1" "$reports/failures.txt" <<'JS'
+  node - "$reports/$step.json" "$1" "$reports/not-passed.txt" <<'JS'
 const { appendFileSync, existsSync, readFileSync } = require('node:fs');
-const [file, exitCode, failuresFile] = process.argv.slice(2);
-let [passed, failed] = [exitCode === '0' ? 1 : 0, 0];
+const [file, exitCode, notPassedFile] = process.argv.slice(2);
+let [passed, failed, notRun] = [exitCode === '0' ? 1 : 0, 0, 0];
 if (existsSync(file)) {
   const report = JSON.parse(readFileSync(file, 'utf8'));
   const tests = report.testResults.flatMap(({ assertionResults }) => assertionResults);
-  const notPassed = tests.filter(({ status }) => status !== 'passed');
-  for (const { status, fullName, failureMessages } of notPassed) {
-    const reason = (failureMessages?.[0] ?? '').replace(/\s+/g, ' ').slice(0, 400);
-    appendFileSync(failuresFile, `${status === 'failed' ? 'FAILED' : 'SKIPPED'}: ${fullName}\n  ${reason}\n`);
+  [passed, failed] = [0, report.numRuntimeErrorTestSuites];
+  for (const { status, fullName, failureMessages } of tests) {
+    if (status === 'passed') {
+      passed++;
+    } else if (status === 'todo' && fullName.includes('(not run: needs DHT_TEST_NODE_')) {
+      // See test/deploy/kube/host-test.ts.
+      notRun++;
+      appendFileSync(notPassedFile, `NOT RUN: ${fullName}\n`);
+    } else {
+      failed++;
+      const reason = (failureMessages?.[0] ?? '').replace(/\s+/g, ' ').slice(0, 400);
+      appendFileSync(notPassedFile, `${status === 'failed' ? 'FAILED' : 'SKIPPED'}: ${fullName}\n  ${reason}\n`);
+    }
   }
-  [passed, failed] = [tests.length - notPassed.length, notPassed.length + report.numRuntimeErrorTestSuites];
 }
-console.log(passed, failed === 0 && (exitCode !== '0' || passed === 0) ? 1 : failed);
+if (failed === 0 && (exitCode !== '0' || passed === 0)) failed = 1;
+console.log(`${passed} ${failed} ${notRun}`);
 JS
+}
+
+# record_result EXIT_CODE. Adds the current step to `passed` and `failed`, and sets `step_failed` and `result`.
+record_result() {
+  local step_passed step_not_run
+  if [ -e "$reports/$step.not-run" ]; then
+    step_failed=0
+    result="not run: $(cat "$reports/$step.not-run")"
+    return
+  fi
+  read -r step_passed step_failed step_not_run < <(count_results "$1" || echo 0 1 0)
+  passed=$((passed + step_passed))
+  failed=$((failed + step_failed))
+  result="$step_passed ok, $step_failed failing"
+  [ "$step_not_run" = 0 ] || result+=", $step_not_run not run"
 }
 
 # run_steps [STEP...]
@@ -183,11 +258,7 @@ run_steps() {
         set -e
         "step_${step//-/_}"
       )
-      status=$?
-      read -r step_passed step_failed < <(count_results "$status") || { step_passed=0 step_failed=1; }
-      passed=$((passed + step_passed))
-      failed=$((failed + step_failed))
-      result="$step_passed ok, $step_failed failing"
+      record_result $?
       if [ "$step" = test ]; then
         # The slower suites would only repeat the failure.
         if [ "$step_failed" = 0 ]; then start_preparations "${steps[@]}"; else blocker=$step; fi
@@ -200,7 +271,7 @@ run_steps() {
   wait_for_preparations "${steps[@]}"
 
   # Last, because CI services truncate long logs.
-  [ ! -e "$reports/failures.txt" ] || cat "$reports/failures.txt"
+  [ ! -e "$reports/not-passed.txt" ] || cat "$reports/not-passed.txt"
   printf '%s\n' "" "${summary[@]}" "$(printf '%-14s %5d s' total "$SECONDS")"
   echo "$passed passed, $failed failed"
   [ "$failed" = 0 ] && [ "$passed" -gt 0 ]

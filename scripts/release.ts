@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { findK6 } from '../loadtest/runner/k6-binary.ts';
 import { checkDrivePrerequisites } from '../test/bench/hardware/model-drive.ts';
+import { requireKubeContext } from '../test/deploy/kube/kube-context.ts';
 import { requireProgram } from '../test/e2e/clients/installed.ts';
 import { BROWSER_PATH } from '../test/e2e/console/console-fixture.ts';
 import { requireOldCommit } from '../test/e2e/upgrade/old-build.ts';
@@ -17,8 +18,13 @@ interface Suite {
   /** The commands to run, each as a list of arguments to `node`. */
   readonly commands: readonly (readonly string[])[];
   readonly environment?: Readonly<Record<string, string>>;
-  /** Passes the `DHT_TEST_*` variables on. Other suites start local nodes, which reject unknown `DHT_*` variables. */
+  /**
+   * Requires TEST_KUBE_CONTEXT, and passes the `DHT_TEST_*` variables on. Other suites start local nodes, which reject
+   * unknown `DHT_*` variables.
+   */
   readonly usesKubernetes?: boolean;
+  /** The variables without which the suite's tests that cut off a host are not run. */
+  readonly hooks?: readonly string[];
 }
 
 const ROOT = path.resolve(import.meta.dirname, '..');
@@ -246,6 +252,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       if ((process.env['DHT_TEST_OLD_IMAGE'] ?? '') === '')
         throw new Error('Set DHT_TEST_OLD_IMAGE to an image of release 0.5.0.');
     },
+    hooks: ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'],
     commands: [
       [...JEST, '--selectProjects', 'kube'],
       [...JEST, 'snapshot-restore.release'],
@@ -261,7 +268,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     usesKubernetes: true,
     checkPrerequisites: () => {
       requireCommand('helm', 'version');
-      requireCommand('kubectl', 'version');
+      requireCommand('kubectl', 'version', '--client');
     },
     commands: [['test/deploy/kube/drill-main.ts']],
   },
@@ -275,9 +282,8 @@ const SUITES: Readonly<Record<string, Suite>> = {
       requireProgram('aws');
       const k6 = findK6(process.env);
       if (k6.kind === 'missing') throw new Error(k6.reason);
-      if (['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'].some((name) => (process.env[name] ?? '') === ''))
-        throw new Error('Set DHT_TEST_NODE_KILL and DHT_TEST_NODE_START; see test/e2e/chaos/README.md.');
     },
+    hooks: ['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'],
     commands: [[...JEST, 'kube/guide.release']],
   },
   'coded-kube': {
@@ -437,8 +443,9 @@ const SUITES: Readonly<Record<string, Suite>> = {
 const USAGE = `Usage: npm run test:release -- [SUITE...]
        npm run test:release -- SUITE -- ARGUMENT...
 
-Runs the given suites, or all of them, which takes hours. Nothing is skipped: if a prerequisite of a selected suite is
-missing, the command fails before it runs anything. Arguments after a second -- are passed to the suite.
+Runs the given suites, or all of them, which takes hours. If a prerequisite of a selected suite is missing, the command
+fails before it runs anything. Arguments after a second -- are passed to the suite. The Kubernetes suites need
+TEST_KUBE_CONTEXT, and report tests that lack a hook to cut off a host as not run.
 
 ${Object.entries(SUITES)
   .map(([name, { description }]) => `  ${name.padEnd(17)}${description}`)
@@ -467,6 +474,11 @@ function requireDebianRoot(...programs: readonly string[]): void {
   for (const program of ['apt-get', 'curl', ...programs]) requireCommand(program, '--version');
 }
 
+function describeTestsNotRun({ hooks = [] }: Suite): string {
+  const unset = hooks.filter((name) => (process.env[name] ?? '') === '');
+  return unset.length === 0 ? '' : `; not run: the tests that need ${unset.join(' and ')}`;
+}
+
 function runNode(args: readonly string[], { environment, usesKubernetes = false }: Partial<Suite> = {}): boolean {
   console.log(`=== node ${args.join(' ')}`);
   const inherited = Object.entries(process.env).filter(([name]) => usesKubernetes || !name.startsWith('DHT_TEST_'));
@@ -482,8 +494,9 @@ const selected = (positionals.length > 0 ? positionals : Object.keys(SUITES)).ma
     exitWithUsage(USAGE, `Unknown suite "${name}".`),
 );
 
-const missing = selected.flatMap(([name, { checkPrerequisites }]) => {
+const missing = selected.flatMap(([name, { checkPrerequisites, usesKubernetes = false }]) => {
   try {
+    if (usesKubernetes) requireKubeContext();
     checkPrerequisites?.();
     return [];
   } catch (error) {
@@ -499,11 +512,13 @@ if (!runNode(['scripts/build.ts'])) process.exit(1);
 const results = selected.map(([name, suite]) => {
   const startedAt = performance.now();
   const isPassed = suite.commands.map((args) => runNode([...args, ...suiteArguments], suite)).every(Boolean);
-  return { name, isPassed, seconds: Math.round((performance.now() - startedAt) / 1000) };
+  return { name, suite, isPassed, seconds: Math.round((performance.now() - startedAt) / 1000) };
 });
 console.log();
-for (const { name, isPassed, seconds } of results)
-  console.log(`${name.padEnd(17)}${String(seconds).padStart(6)} s  ${isPassed ? 'ok' : 'FAILED'}`);
+for (const { name, suite, isPassed, seconds } of results)
+  console.log(
+    `${name.padEnd(17)}${String(seconds).padStart(6)} s  ${isPassed ? 'ok' : 'FAILED'}${describeTestsNotRun(suite)}`,
+  );
 const failed = results.filter(({ isPassed }) => !isPassed).length;
 console.log(`${results.length - failed} passed, ${failed} failed`);
 process.exitCode = failed === 0 ? 0 : 1;

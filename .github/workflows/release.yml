@@ -4,15 +4,19 @@ on:
   push:
     tags: ['v[0-9]+.[0-9]+.[0-9]+']
 permissions:
-  contents: write
-  packages: write
+  contents: read
 env:
   REGISTRY: ghcr.io
 jobs:
   audit:
     uses: ./.github/workflows/audit.yml
+  tests:
+    uses: ./.github/workflows/ci.yml
   release:
-    needs: audit
+    needs: [audit, tests]
+    permissions:
+      contents: write
+      packages: write
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:

@@ -4,6 +4,7 @@
  */
 import { spawn } from 'node:child_process';
 import { getHelmFullName, KubeClient } from '../../test/deploy/kube/kube-client.ts';
+import { runInKubeContext } from '../../test/deploy/kube/kube-context.ts';
 import { reservePorts, waitUntil } from '../../test/support/real-cluster.ts';
 import { fetchBuildInfo, describeMachine, type Faults, type Target } from './target.ts';
 
@@ -36,7 +37,7 @@ export async function createClusterTarget(release: string, namespace: string, al
   const faults = allowFaults ? createClusterFaults(client, release, replicas) : null;
   if (isReachable)
     return { baseUrls: [serviceUrl], adminUrls, token, environment, faults, stop: () => Promise.resolve() };
-  const { url, stop } = await portForward(release, namespace);
+  const { url, stop } = await runInKubeContext((env) => portForward(release, namespace, env));
   return { baseUrls: [url], adminUrls: [], token, environment, faults, stop };
 }
 
@@ -69,12 +70,13 @@ async function isResponding(url: string): Promise<boolean> {
 async function portForward(
   release: string,
   namespace: string,
+  env: NodeJS.ProcessEnv,
 ): Promise<{ readonly url: string; readonly stop: () => Promise<void> }> {
   const [port = 0] = await reservePorts(1);
   const child = spawn(
     'kubectl',
     ['--namespace', namespace, 'port-forward', `service/${getHelmFullName(release)}`, `${port}:http`],
-    { stdio: ['ignore', 'ignore', 'inherit'] },
+    { env, stdio: ['ignore', 'ignore', 'inherit'] },
   );
   const exited = new Promise<void>((resolve) => {
     child.once('close', () => {

@@ -15,7 +15,7 @@ export const USAGE = `npm run loadtest -- SCENARIO [options]
   --nodes COUNT            size of the local cluster (default 3)
   --url URL                existing gateways to use instead of a local cluster; repeatable or comma-separated
   --admin-url URL          their admin URLs, to scrape memory usage and event loop delay
-  --release NAME           Helm release to test, in the cluster selected by KUBECONFIG
+  --release NAME           Helm release to test, in the kubeconfig context that TEST_KUBE_CONTEXT names
   --namespace NAME         namespace of the release (default "default")
   --faults                 allow during-chaos to kill a pod of the release, and scale-out to add two
   --rate, --seconds        override the profile's request rate and duration

@@ -12,7 +12,7 @@ const PRINTED_FAILURES = 10;
 const USAGE = `Usage: npm run test:release -- kube-drill -- [OPTION...]
 
 Runs the maintenance procedures of the Kubernetes guide in random order under verified load. Needs three hosts that it
-may cordon, expandable local volumes, and routable pod and Service addresses.
+may cordon, expandable local volumes, and routable pod and Service addresses. TEST_KUBE_CONTEXT names the cluster.
 
   --seeds 1,2,3      odd seeds use three copies, even seeds 4+2 (default: 1 to 10)
   --pool KEY=VALUE   use only hosts with this label, and tolerate taints with this key

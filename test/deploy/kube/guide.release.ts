@@ -2,7 +2,7 @@
  * Runs docs/operations/kubernetes.md, one test per section; select with `-t`. Needs a disposable cluster with three
  * schedulable hosts and expandable local volumes, and the local ports 8080 and 9080. It cordons and powers off hosts.
  */
-import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, expect } from '@jest/globals';
 import type { V1Container } from '@kubernetes/client-node';
 import { build } from 'esbuild-wasm';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -30,7 +30,8 @@ import {
   writeObjects,
 } from './guide-fixture.ts';
 import { readCommands } from './guide.ts';
-import { findMissingPrerequisite, isCommandSet, runCommand, toNodeArgument } from './kube-client.ts';
+import { testWithHooks } from './host-test.ts';
+import { findMissingPrerequisite, runCommand, toNodeArgument } from './kube-client.ts';
 
 /** Returns the next code block of the section under test. */
 type NextBlock = () => string;
@@ -62,7 +63,6 @@ async function borrowHost(pod: string): Promise<string> {
 }
 
 async function runHostCommand(variable: string, host: string): Promise<void> {
-  if (!isCommandSet(variable)) throw new Error(`${variable} is not set`);
   await runCommand(process.env[variable] ?? '', [toNodeArgument(host)]);
 }
 
@@ -337,7 +337,12 @@ afterAll(async () => {
   await rm(directory, { recursive: true });
 });
 
-test.each(Object.keys(TESTED_SECTIONS) as Section[])('%s', async (section) => {
+for (const section of Object.keys(TESTED_SECTIONS) as Section[]) {
+  const hooks = section === 'Recover from a failed host' ? ['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'] : [];
+  testWithHooks(section, hooks, () => checkSection(section));
+}
+
+async function checkSection(section: Section): Promise<void> {
   if (section !== 'Install' && section !== 'GitOps' && (await listPods()).length === 0) {
     await run(INSTALL);
     await writeObjects();
@@ -349,4 +354,4 @@ test.each(Object.keys(TESTED_SECTIONS) as Section[])('%s', async (section) => {
   if (section === 'Uninstall') return;
   await waitUntilHealthy();
   await expectObjects();
-});
+}

@@ -2,6 +2,7 @@ import { expect, test } from '@jest/globals';
 import { listRunnableBlocks, TESTED_SECTIONS, UNTESTED_STEPS } from './guide-coverage.ts';
 import { Guide, listCodeBlocks, readCommands } from './guide.ts';
 
+process.env['TEST_KUBE_CONTEXT'] = 'unused';
 const guide = new Guide('unused');
 
 test('every code block of the Kubernetes guide is either tested or listed as untested', () => {

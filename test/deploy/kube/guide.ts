@@ -1,8 +1,9 @@
-/** Runs the commands of the Kubernetes guide on the cluster of the current kubeconfig. Needs Bash, Helm and kubectl. */
+/** Runs the commands of the Kubernetes guide on the test cluster. Needs Bash, Helm and kubectl. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import path from 'node:path';
 import { HELM, readText, ROOT } from '../chart/chart-files.ts';
+import { runInKubeContext } from './kube-context.ts';
 
 export const GUIDE_PATH = path.join(ROOT, 'docs/operations/kubernetes.md');
 const NAMESPACE_LABEL = 'dht-test-namespace';
@@ -67,7 +68,11 @@ export class Guide {
    *
    * @throws Error with the output if a command fails or the time limit expires.
    */
-  async runBlocks(blocks: readonly string[], options: RunOptions = {}): Promise<string> {
+  runBlocks(blocks: readonly string[], options: RunOptions = {}): Promise<string> {
+    return runInKubeContext((env) => this.#runShell(blocks, options, env));
+  }
+
+  async #runShell(blocks: readonly string[], options: RunOptions, env: NodeJS.ProcessEnv): Promise<string> {
     const { directory = ROOT, timeoutMs = TIMEOUT_MS } = { ...this.#defaults, ...options };
     const variables = { ...this.#defaults.variables, ...options.variables };
     const commands = blocks
@@ -76,7 +81,7 @@ export class Guide {
       .join('')
       .replace(/^(\w+)=.*/gm, (line, name: string) => (name in variables ? '' : line));
     // The CLI rejects unknown DHT_* variables.
-    const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('DHT_TEST_'));
+    const inherited = Object.entries(env).filter(([name]) => !name.startsWith('DHT_TEST_'));
     const shell = spawn('bash', ['-euo', 'pipefail', '-c', this.#buildWrappers(options) + commands], {
       cwd: directory,
       env: { ...Object.fromEntries(inherited), ...variables },

@@ -1,15 +1,19 @@
 /**
- * Client for the Kubernetes test cluster in the current kubeconfig. Installing the chart requires Helm on the PATH and
- * the image loaded into the cluster. See test/e2e/chaos/README.md for the DHT_TEST_* variables.
+ * Client for the cluster that TEST_KUBE_CONTEXT names. Installing the chart requires Helm on the PATH and the image
+ * loaded into the cluster. See test/e2e/chaos/README.md for the DHT_TEST_* variables.
  */
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as k8s from '@kubernetes/client-node';
 import { CHART, HELM } from '../chart/chart-files.ts';
+import { requireKubeContext, runInKubeContext } from './kube-context.ts';
 
 /** Image under test. Empty selects the chart default. */
 export const IMAGE = process.env['DHT_TEST_IMAGE'] ?? '';
 const IMAGE_NAME = /^(.+):([^:/]+)$/;
+const CONNECT_TIMEOUT_MS = 10_000;
 
 /** Returns why the chart cannot be installed from this machine, or null if it can. */
 export function findMissingPrerequisite(): string | null {
@@ -41,10 +45,27 @@ export class KubeClient {
 
   constructor(namespace: string) {
     const { config } = this;
+    const context = requireKubeContext();
     config.loadFromDefault();
+    if (!config.getContexts().some(({ name }) => name === context))
+      throw new Error(`The kubeconfig has no context "${context}"; check TEST_KUBE_CONTEXT.`);
+    config.setCurrentContext(context);
     this.namespace = namespace;
     this.core = config.makeApiClient(k8s.CoreV1Api);
     this.apps = config.makeApiClient(k8s.AppsV1Api);
+  }
+
+  /** Fails with advice if this machine cannot reach Service addresses, where each test would otherwise time out. */
+  async requireServiceRoute(): Promise<void> {
+    const { spec } = await this.core.readNamespacedService({ namespace: 'default', name: 'kubernetes' });
+    const socket = connect(443, spec?.clusterIP ?? '');
+    try {
+      await once(socket, 'connect', { signal: AbortSignal.timeout(CONNECT_TIMEOUT_MS) });
+    } catch (error) {
+      throw new Error('This machine needs routes to pod and Service addresses; see test/README.md.', { cause: error });
+    } finally {
+      socket.destroy();
+    }
   }
 
   /** Creates the namespace with the restricted Pod Security Standard enforced. */
@@ -172,9 +193,14 @@ export function buildImageArguments(image = IMAGE): readonly string[] {
   return ['--set', `image.registry=,image.repository=${repository},image.tag=${tag}`];
 }
 
+/** Runs a program with the named Kubernetes context, and returns its output. */
 export function runCommand(program: string, args: readonly string[]): Promise<string> {
+  return runInKubeContext((env) => collectOutput(program, args, env));
+}
+
+function collectOutput(program: string, args: readonly string[], env: NodeJS.ProcessEnv): Promise<string> {
   return new Promise((resolve, reject) => {
-    const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(program, args, { env, stdio: ['ignore', 'pipe', 'pipe'] });
     let text = '';
     child.stdout.on('data', (bytes: Buffer) => {
       text += bytes.toString();

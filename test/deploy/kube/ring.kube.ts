@@ -15,7 +15,6 @@ import {
   runHelm,
   buildImageArguments,
   install,
-  isCommandSet,
   toNodeArgument,
   uninstall,
   pollUntil,
@@ -30,6 +29,7 @@ import {
 } from '../../support/retrying-load.ts';
 import { CHART } from '../chart/chart-files.ts';
 import { fetchAdminJson, adminUrl, ClusterMonitor } from './cluster-monitor.ts';
+import { testWithHooks } from './host-test.ts';
 
 const RELEASE = 'dht';
 const READY_TIMEOUT_MS = 120_000;
@@ -63,6 +63,7 @@ describe('Helm chart on Kubernetes', () => {
   let url = '';
 
   beforeAll(async () => {
+    await client.requireServiceRoute();
     await client.createNamespace();
   });
   afterAll(async () => {
@@ -550,8 +551,8 @@ describe('Helm chart on Kubernetes', () => {
       await uninstall(client, 'hung');
     });
 
-  const testWithPartitions = isCommandSet('DHT_TEST_NODE_CUT') && isCommandSet('DHT_TEST_NODE_HEAL') ? test : test.skip;
-  testWithPartitions('stays available while a Kubernetes node is partitioned, and recovers after healing', async () => {
+  const hooks = ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'];
+  testWithHooks('stays available while a Kubernetes node is partitioned, and then recovers', hooks, async () => {
     const pods = await client.listPods(RELEASE);
     const victim = pods[1];
     const survivor = pods[0];

@@ -31,8 +31,9 @@ const USAGE = `Usage: npm run chaos:cluster -- --scenario NAME [OPTION...]
        npm run chaos:cluster -- --random [--minutes 10] [OPTION...]
        npm run chaos:cluster -- --list
 
-Installs the chart in a new namespace of the kubeconfig's cluster and runs scenarios against it. The namespace is
-deleted if all scenarios pass. Exits with a nonzero code if a check fails or a requested scenario cannot run.
+Installs the chart in a new namespace of the context that TEST_KUBE_CONTEXT names, and runs scenarios against it. The
+namespace is deleted if all scenarios pass. Exits with code 1 if a check fails, and with code 2, before running anything,
+if a requested scenario cannot run.
 
   --scenario NAME   may be repeated
   --release NAME --namespace NAME   use an existing release, and keep it
@@ -105,11 +106,11 @@ const seed = Number(values.seed);
 const directory = values.directory ?? (await mkdtemp(path.join(os.tmpdir(), 'dht-chaos-')));
 await mkdir(directory, { recursive: true });
 const release = values.release ?? 'dht';
-const client = new KubeClient(values.namespace ?? `dht-chaos-${randomBytes(3).toString('hex')}`);
+const client = createClient(values.namespace ?? `dht-chaos-${randomBytes(3).toString('hex')}`);
 const { gitVersion } = await client.config
   .makeApiClient(VersionApi)
   .getCode()
-  .catch((error: unknown) => fail(`Cannot reach the cluster of the kubeconfig: ${String(error)}`));
+  .catch((error: unknown) => fail(`Cannot reach the cluster: ${String(error)}`));
 const setupText = `Kubernetes ${gitVersion}, namespace ${client.namespace}${IMAGE === '' ? '' : `, image ${IMAGE}`}`;
 const startedAt = new Date().toISOString();
 const results: ScenarioResult[] = [];
@@ -206,6 +207,14 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
       ...load.summary,
     ],
   };
+}
+
+function createClient(namespace: string): KubeClient {
+  try {
+    return new KubeClient(namespace);
+  } catch (error) {
+    return fail(String(error));
+  }
 }
 
 function fail(message: string): never {

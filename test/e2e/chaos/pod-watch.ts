@@ -8,7 +8,7 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { PassThrough, type Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { KubeConfig, Log, type V1Pod } from '@kubernetes/client-node';
+import { Log, type V1Pod } from '@kubernetes/client-node';
 import type { KubeClient } from '../../deploy/kube/kube-client.ts';
 
 const POLL_INTERVAL_MS = 1_000;
@@ -25,7 +25,6 @@ export class PodWatch {
   readonly #client: KubeClient;
   readonly #releaseName: string;
   readonly #directory: string;
-  readonly #config = new KubeConfig();
   readonly #unexpectedExits: { readonly uid: string; readonly code: number; readonly text: string }[] = [];
   /**
    * Pods that found their data directory locked. After a forced deletion the old process may still be running, so the
@@ -41,7 +40,6 @@ export class PodWatch {
     this.#client = client;
     this.#releaseName = releaseName;
     this.#directory = directory;
-    this.#config.loadFromDefault();
     this.#loop = this.#run();
   }
 
@@ -134,7 +132,7 @@ export class PodWatch {
         this.#streamedContainers.delete(id);
       });
     });
-    new Log(this.#config).log(namespace, name, 'dht', logStream, { follow: true }).catch(() => {
+    new Log(this.#client.config).log(namespace, name, 'dht', logStream, { follow: true }).catch(() => {
       this.#streamedContainers.delete(id);
     });
   }

@@ -1,10 +1,11 @@
 /** PodWatch must follow a pod's log for the lifetime of the pod, even if the log stream is interrupted. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { KubeConfig } from '@kubernetes/client-node';
 import { PodWatch } from '../../e2e/chaos/pod-watch.ts';
 import type { KubeClient } from '../../deploy/kube/kube-client.ts';
 import { waitUntil } from '../../support/real-cluster.ts';
@@ -14,7 +15,6 @@ const POD = {
   status: { containerStatuses: [{ name: 'dht', restartCount: 0, state: { running: {} } }] },
 };
 const RECONNECT_TIMEOUT_MS = 15_000;
-const kubeConfig = process.env['KUBECONFIG'];
 
 let directory = '';
 let server: Server;
@@ -36,32 +36,9 @@ beforeEach(async () => {
   await new Promise<void>((resolve) => {
     server.listen(0, '127.0.0.1', resolve);
   });
-  const file = path.join(directory, 'kubeconfig');
-  writeFileSync(
-    file,
-    JSON.stringify({
-      apiVersion: 'v1',
-      kind: 'Config',
-      'current-context': 'c',
-      clusters: [
-        {
-          name: 'c',
-          cluster: {
-            server: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-            'insecure-skip-tls-verify': true,
-          },
-        },
-      ],
-      contexts: [{ name: 'c', context: { cluster: 'c', user: 'u' } }],
-      users: [{ name: 'u', user: {} }],
-    }),
-  );
-  process.env['KUBECONFIG'] = file;
 });
 
 afterEach(async () => {
-  if (kubeConfig === undefined) delete process.env['KUBECONFIG'];
-  else process.env['KUBECONFIG'] = kubeConfig;
   server.closeAllConnections();
   await new Promise((resolve) => {
     server.close(resolve);
@@ -70,7 +47,10 @@ afterEach(async () => {
 });
 
 test('rereads the log after a stream error without duplicating lines', async () => {
-  const client = { namespace: 'store', core: { listNamespacedPod: () => Promise.resolve({ items: [POD] }) } };
+  const config = new KubeConfig();
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  config.loadFromClusterAndUser({ name: 'cluster', server: url, skipTLSVerify: true }, { name: 'user' });
+  const client = { config, namespace: 'store', core: { listNamespacedPod: () => Promise.resolve({ items: [POD] }) } };
   const logs = path.join(directory, 'logs');
   const watch = await PodWatch.start(client as unknown as KubeClient, 'dht', logs);
   const readLogs = (): string =>
