@@ -44,11 +44,6 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/kv/bodies/legacy-stage.ts',
-    ['test/unit/kv/bodies/legacy-stage.test.ts'],
-    [['only the last reply of an older replica counts', 'outcomes.at(index)', 'outcomes.at(-1)']],
-  ),
-  ...createMutants(
     'src/rpc/protocol/frame.ts',
     ['test/unit/rpc/protocol/frame.test.ts'],
     [

@@ -16,7 +16,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['an older node can join', 'min > versions.min', 'false'],
   ]),
   ...createMutants('src/node/lifecycle/client-operations.ts', CLUSTER, [
-    ['a node writes beside a member of version 10', ' && node.getUpgradeObstacle() === null', ''],
+    ['a node writes beside an unsupported member', ' && node.getUpgradeObstacle() === null', ''],
   ]),
   ...createMutants('src/node/lifecycle/startup/open-store.ts', CLUSTER, [
     [

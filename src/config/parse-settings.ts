@@ -5,7 +5,7 @@
 import { parseArgs } from 'node:util';
 import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import { formatAddress, isLoopback, type NodeAddress } from '../common/domain/cluster/node-address.ts';
-import { UNGATED_VERSION } from '../common/domain/cluster/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../common/domain/cluster/protocol-versions.ts';
 import { describeRemovedSetting } from '../common/domain/legacy/removed-settings.ts';
 import { findWebsiteConflict } from '../common/domain/http/website-hosts.ts';
 import { findDirectoryOverlap, listDataDirectories } from './data-directories.ts';
@@ -149,10 +149,10 @@ function parseValues(environment: Environment): NodeSettings {
 }
 
 function rejectValue({ key, allowedValues }: Setting, name: string, text: string | undefined): never {
-  if (key === 'protocolMax' && Number(text) === UNGATED_VERSION)
+  if (key === 'protocolMax' && Number(text) === PROTOCOL_VERSIONS.min - 1)
     fail(
-      `${name}=${UNGATED_VERSION} is no longer supported. Nothing has been changed. First remove the setting on ` +
-        'release 0.5.0, and restart every node without it. Then upgrade; see docs/operations/upgrade.md',
+      `${name}=${Number(text)} is no longer supported. Nothing has been changed. First remove the setting on ` +
+        'release 0.6.0, and restart every node without it. Then upgrade; see docs/operations/upgrade.md',
     );
   return fail(`invalid ${name} ${formatValue(name, text)}: expected ${allowedValues}`);
 }

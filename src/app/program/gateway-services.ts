@@ -9,7 +9,7 @@ import { Documents } from '../../documents/documents.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import { formatAddress, isSameHost } from '../../common/domain/cluster/node-address.ts';
-import { KEY_PROTECTION_VERSION, POLICY_ORIGIN_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
+import { POLICY_ORIGIN_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { AuditLog } from '../../api/http/telemetry/audit-log.ts';
 import { Tracer } from '../../api/trace/tracer.ts';
@@ -323,7 +323,6 @@ function createIdentityServices(
     requirement: authRequirement,
     random: random.fork('root key exchange'),
     isSender: deps.mayReuseRootKey === true,
-    findOutdated: async (names) => (await node()?.versionGate.findOutdated(KEY_PROTECTION_VERSION, names)) ?? [],
   });
   const secretProtection = new SecretProtection({
     ...{ documents, keyring, log, deriveWrappingKey, getMembers },

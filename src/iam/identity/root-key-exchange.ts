@@ -3,7 +3,7 @@
  *
  * A deleted record stays in the log until compaction, so the key is not stored under the master key. Each process
  * publishes an ECDH public key instead, whose private key exists only in its memory, and the nodes that have the root
- * key encrypt it for that. Only a member of release 0.5.0 still needs the stored key.
+ * key encrypt it for that. A key that an earlier release has stored is deleted.
  *
  * @see docs/internals/protocol.md#root-key-exchange
  */
@@ -21,7 +21,7 @@ import { deriveKey, unwrap, wrap } from './key-wrapping.ts';
 export interface RootKeyExchangeDeps {
   readonly documents: Documents;
   readonly requirement: AuthRequirement;
-  readonly identities: Pick<Identities, 'shareRootKey' | 'deleteSharedRootKeys'>;
+  readonly identities: Pick<Identities, 'deleteSharedRootKeys'>;
   readonly clock: Clock;
   readonly random: Random;
   /** The root key in this node's configuration. */
@@ -29,8 +29,6 @@ export interface RootKeyExchangeDeps {
   /** Whether the command is `dht server`. Other nodes only receive. */
   readonly isSender: boolean;
   readonly getMembers: () => Members;
-  /** Returns those of the members that respond, and are too old to receive. */
-  readonly findOutdated: (members: readonly string[]) => Promise<readonly string[]>;
 }
 
 /** One per member. All property names are part of the stored format, and keys are in base64. */
@@ -84,7 +82,7 @@ export class RootKeyExchange {
 
   /** Call periodically, after `AuthRequirement.enable`. Does no I/O while all members have the same root key. */
   async reconcile(): Promise<void> {
-    const { requirement, identities, rootKey, isSender, getMembers, findOutdated } = this.#deps;
+    const { requirement, identities, rootKey, isSender, getMembers } = this.#deps;
     const { self, all } = getMembers();
     if (this.needsKey || (isSender && all.length > 1)) await this.#publish(ROOT_KEY_PREFIX + self);
     if (!isSender) return;
@@ -97,12 +95,7 @@ export class RootKeyExchange {
     if (key !== rootKey) return;
     // The node was the only member when it started, or has been renamed since.
     if (all.length > 1 && !holders.includes(self)) await requirement.enable(null);
-    if (recipients.length > 0 && (await findOutdated(recipients)).length > 0) {
-      this.#mayBeStored = true;
-      // The stored key may be a newer one.
-      await requirement.refresh();
-      if (!requirement.isRootKeyRevoked) await identities.shareRootKey(null);
-    } else if (this.#mayBeStored) {
+    if (this.#mayBeStored) {
       await identities.deleteSharedRootKeys();
       this.#mayBeStored = false;
     }

@@ -21,7 +21,6 @@ import type { Timer } from '../../common/ports/clock.ts';
 import { getReply, type CallOutcome, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { StageReply, StageRequest } from '../../rpc/protocol/message.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
-import { callStage } from './legacy-stage.ts';
 import { parseOutOfSpace, type WriteRejection } from './rejection.ts';
 
 export interface UploadSenderDeps {
@@ -179,7 +178,7 @@ export class UploadSender {
     this.#inFlight++;
     const request = { kind: 'stage', name, bodyId, freesSpace, offset, end, chunks } as const;
     const sentAt = sleeper.clock.monotonicNow();
-    void callStage(caller, target, request, this.#options.callTimeoutMs).then((outcome) => {
+    void caller.call<'stage'>(target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
       const msPerChunk = elapsedMs(sentAt, sleeper.clock.monotonicNow()) / Math.max(1, chunksInFlight);
       const reply = getReply(outcome, 'stage-reply');

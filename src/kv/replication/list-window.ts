@@ -55,7 +55,7 @@ export class WindowReader {
   readonly #context: OperationContext;
   readonly #view: ClusterView;
   readonly #quorum: RingQuorum;
-  /** Includes the nodes of 0.5.0, which lack the request, and those in another epoch. */
+  /** Includes the nodes in another epoch. */
   readonly #failedNodes: Set<NodeId>;
   readonly #callsInFlight = new Map<NodeId, number>();
   #scanLimit = MAX_SCAN_LIMIT;

@@ -6,7 +6,6 @@ import { DIRECT_READ_RESULTS, DirectReads } from '../bodies/direct-reads.ts';
 import type { Transfers } from '../bodies/transfers.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
-import { handleLegacyStage, type LegacyStageKind } from '../bodies/legacy-stage.ts';
 import { UploadSessions, type UploadSessionsOptions } from '../bodies/upload-sessions.ts';
 import { assertNever } from '../../common/domain/errors/assert.ts';
 import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
@@ -69,7 +68,6 @@ export type ReplicationRequest = RequestOf<
   | 'shard-read'
   | 'body-states'
   | 'stage'
-  | LegacyStageKind
   | 'stage-abort'
   | 'link'
   | 'turn'
@@ -219,11 +217,6 @@ export class Replication {
         return this.#replica.inspect(request, remainingMs);
       case 'stage':
         return this.#uploadSessions.stage(request);
-      case 'stage-chunk':
-      case 'stage-freeing':
-      case 'stage-end':
-      case 'shard-end':
-        return handleLegacyStage(this.#uploadSessions, request);
       case 'stage-abort':
         return this.#uploadSessions.stageAbort(request);
       case 'link':

@@ -18,7 +18,6 @@ import type { RecordBody } from '../../common/domain/registers/stored-object.ts'
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import { findUsableIndex } from '../../rpc/peer/node-cells.ts';
 import { getReply, type CallOutcome } from '../../rpc/peer/peer-caller.ts';
 import { isShortRange } from '../bodies/direct-reads.ts';
@@ -146,13 +145,7 @@ export class ShardPrefetch {
     for (const nodeId of sources) {
       const target = toTarget(view.layout, nodeId);
       const call = caller.call<'shard-read'>(target, request, timeoutMs);
-      // Release 0.5.0 ignores the range, and replies as to a probe.
-      const fetchRange = (outcome: CallOutcome<'chunk-fetch'>): typeof call | typeof outcome => {
-        const reply = getReply(outcome, 'chunk-fetch-reply');
-        const isIgnored = range !== undefined && reply !== null && reply.state !== 'absent' && reply.body.length === 0;
-        return isIgnored ? fetchChunks(caller, target, { key, bodyId, shardBytes, ...range }, timeoutMs) : outcome;
-      };
-      this.calls.set(nodeId, range === undefined ? call : call.then(fetchRange));
+      this.calls.set(nodeId, call);
       void call.then((outcome) => {
         const reply = getReply(outcome, 'chunk-fetch-reply');
         const index = reply && findUsableIndex(reply, dataShards, shardBytes, false);

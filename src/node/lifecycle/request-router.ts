@@ -154,10 +154,6 @@ export class RequestRouter implements RequestHandler {
       case 'shard-read':
       case 'body-states':
       case 'stage':
-      case 'stage-chunk':
-      case 'stage-freeing':
-      case 'stage-end':
-      case 'shard-end':
       case 'stage-abort':
       case 'link':
       case 'turn':

@@ -1,5 +1,4 @@
 /** Messages of `dht drive`, and the one that ends a standby. Source: protocol#drive-service, protocol#standby. */
-import { STANDBY_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import { DRIVE_ACTIONS, SERVICE_STATES } from '../../common/domain/drives/drive-control.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
@@ -33,10 +32,9 @@ export const DRIVE_MESSAGES = defineMessages({
   },
   wake: {
     type: 0xca,
-    minVersion: STANDBY_VERSION,
     channel: 'control',
     replies: ['wake-reply'],
     fields: { isMaintenance: field.bool },
   },
-  'wake-reply': { type: 0xcb, minVersion: STANDBY_VERSION, fields: {} },
+  'wake-reply': { type: 0xcb, fields: {} },
 });

@@ -2,7 +2,6 @@
  * Peer RPC messages for object listing. A full page of long keys may not fit in one frame, so a reply can be shorter
  * than requested. `name` is an object key, and `accepted` is the Paxos ballot at which a replica accepted its record.
  */
-import { LIST_WINDOW_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import type { ListedLocation, ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { defineMessages } from './message-entry.ts';
@@ -107,7 +106,6 @@ export const LIST_MESSAGES = defineMessages({
   /** Like `list`, but the reply has digests in place of the invisible entries. Source: protocol R18. */
   'list-window': {
     type: 0xd0,
-    minVersion: LIST_WINDOW_VERSION,
     channel: 'data',
     replies: ['list-window-reply', 'stale-epoch'],
     fields: {
@@ -122,7 +120,6 @@ export const LIST_MESSAGES = defineMessages({
   },
   'list-window-reply': {
     type: 0xd1,
-    minVersion: LIST_WINDOW_VERSION,
     metadataBytesMax: MAX_FRAME_BODY_BYTES,
     fields: {
       epoch: field.u64,

@@ -1,6 +1,5 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
 import { MAX_CODE_WIDTH } from '../../common/domain/bodies/erasure-code.ts';
-import { CHUNK_BATCH_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { bodyDigest } from '../../common/encoding/body-digest.ts';
 import { defineMessages } from './message-entry.ts';
@@ -9,15 +8,6 @@ import { writeOrigin } from './register-messages.ts';
 
 /** All messages of one body share a connection, so they arrive in order. */
 const ORDERED_BY_BODY = { channel: 'body', orderingKey: ({ bodyId }: { bodyId: string }) => bodyId } as const;
-
-const LEGACY_CHUNK = {
-  ...ORDERED_BY_BODY,
-  replies: ['stage-reply'],
-  freesBody: true,
-  fields: { name: field.name, bodyId: field.bodyId, offset: field.u64, body: field.rawBody },
-} as const;
-
-const END_FIELDS = { name: field.name, bodyId: field.bodyId, size: field.u64, digest: bodyDigest };
 
 const shard = field.struct({
   dataShards: field.checked(field.u8, 'number of data shards', (k) => k >= 2 && k < MAX_CODE_WIDTH),
@@ -45,7 +35,6 @@ export const STAGE_MESSAGES = defineMessages({
    */
   stage: {
     type: 0x5e,
-    minVersion: CHUNK_BATCH_VERSION,
     ...ORDERED_BY_BODY,
     replies: ['stage-reply', 'stage-end-reply'],
     freesBody: true,
@@ -73,11 +62,6 @@ export const STAGE_MESSAGES = defineMessages({
       length: field.u64,
     },
   },
-  /** The forms of `stage` in release 0.5.0: one chunk, or the end (bodies/legacy-stage.ts). */
-  'stage-chunk': { type: 0x60, ...LEGACY_CHUNK },
-  'stage-freeing': { type: 0x6d, ...LEGACY_CHUNK },
-  'stage-end': { type: 0x62, ...ORDERED_BY_BODY, replies: ['stage-end-reply'], fields: END_FIELDS },
-  'shard-end': { type: 0x6c, ...ORDERED_BY_BODY, replies: ['stage-end-reply'], fields: { ...END_FIELDS, shard } },
   /** `stage` and `prepare` in one message, for a shard of at most one chunk. */
   'prepare-shard': {
     type: 0x7e,

@@ -27,14 +27,12 @@ import { checkLinearizability } from './checkers/linearizability.ts';
 import { checkListing } from './checkers/listings.ts';
 import { findUnsettledLogs } from './checkers/log-space.ts';
 import { OBJECT_MODEL } from './checkers/object-model.ts';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import { checkNeighbors } from './checkers/neighbors.ts';
 import { findMissingShards } from './checkers/shards.ts';
 import { LivenessCore } from './liveness-core.ts';
 import { DisasterRun } from './disaster.ts';
 import type { LivenessPlan, Disaster, FaultPlan, FaultPlanOptions } from './fault-plan.ts';
 import { drawDisaster, createFaultPlan } from './fault-plan.ts';
-import type { MixedVersions } from './mixed-versions.ts';
 import { FaultRunner } from './fault-runner.ts';
 import { History } from './history.ts';
 import type { MessageChart } from './message-chart.ts';
@@ -65,8 +63,6 @@ export interface FullNodeRunOptions {
   readonly convergeMsMax: number;
   /** A fault plan and operations to replay, or null to derive both from the seed. */
   readonly runCase: Pick<RunCase, 'salt' | 'plan' | 'operations'> | null;
-  /** Null if all nodes run the same version. */
-  readonly versions: MixedVersions | null;
   /** Virtual milliseconds allowed for tombstone GC after quiescence. Null if tombstones outlive the run. */
   readonly tombstoneGcTimeoutMs: number | null;
 }
@@ -76,7 +72,6 @@ export interface FullNodeRunResult extends SimulationResult {
   readonly counts: ReadonlyMap<string, number>;
 }
 
-const UPGRADE_DOWNTIME_MS = 300;
 const MAX_SEARCH_STEPS = 1_000_000;
 /**
  * A partitioned sender can delay the deletion of a partial file by up to 15 s (a 10 s stall timeout and a 5 s retry).
@@ -105,7 +100,6 @@ export class FullNodeRun {
   /** The healthy majority during liveness mode, otherwise null. */
   #livenessCore: LivenessCore | null = null;
   #purgedTombstones = 0;
-  #upgrades = 0;
   #livenessRuns = 0;
   #disasters = 0;
 
@@ -193,7 +187,6 @@ export class FullNodeRun {
       ['layouts', this.#cluster.layouts.count()],
       ['liveness mode runs', this.#livenessRuns],
       ['disasters', this.#disasters],
-      ['upgrades at the end', this.#upgrades],
     ]);
     if (faults.has('crash') || faults.has('crash-all')) counts.set('runs with a crash', 1);
     if (faults.has('join') || faults.has('leave')) counts.set('runs with a layout change', 1);
@@ -211,7 +204,6 @@ export class FullNodeRun {
     this.#faults.finish();
     if (plan.livenessMode !== null) await this.#runLivenessMode(plan.livenessMode);
     if (this.#sim.hasFailed()) return;
-    await this.#upgrade();
     this.#sim.note('run', 'all faults have ended');
     if (!(await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced'))) return;
     if (!(await this.#cluster.waitForRecoding())) return;
@@ -225,20 +217,6 @@ export class FullNodeRun {
     if (this.#sim.hasFailed()) return;
     this.#cluster.finishChecks();
     await Promise.all(this.#cluster.nodes().map((node) => node.stop()));
-  }
-
-  /** Restarts the nodes that still run an older version, one at a time. */
-  async #upgrade(): Promise<void> {
-    const { versions } = this.#options;
-    if (versions === null || !versions.isMixed) return;
-    versions.end();
-    for (const node of this.#cluster.nodes()) {
-      if (!node.isUp() || node.protocolMax() === PROTOCOL_VERSIONS.max) continue;
-      this.#upgrades++;
-      node.kill();
-      await this.#sim.clock.sleep(UPGRADE_DOWNTIME_MS);
-      node.start();
-    }
   }
 
   /** Starts the initial nodes, which either bootstrap together or join through an earlier node. */

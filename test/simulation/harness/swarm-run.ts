@@ -14,7 +14,6 @@ import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
 import { createDhtInstance } from './dht-program.ts';
 import { addTopologyChanges, type FaultPlanOptions } from './fault-plan.ts';
-import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
 import {
   drawTinyIndex,
@@ -109,7 +108,6 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
   const removalDelayMs = pick(random, REMOVAL_DELAYS_MS);
   const keyBits = pick(random, [16, 48]);
   const tombstoneAgeMs = pick(random, TOMBSTONE_AGES_MS);
-  const versions = code === null ? new MixedVersions(new SimRandom(`seed ${seed}`).fork('versions')) : null;
   const instance = createDhtInstance({
     ring: { keyBits, ...toRingOptions(initialCode), tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
     tuning: {
@@ -135,7 +133,7 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
       tombstoneGc: { ...NODE_TUNING.tombstoneGc, ...FAST_TOMBSTONE_GC, ageMs: tombstoneAgeMs },
     },
     outAfterMs: removalDelayMs,
-    getVersions: (_name, processRandom) => versions?.drawVersions(processRandom) ?? PROTOCOL_VERSIONS,
+    getVersions: () => PROTOCOL_VERSIONS,
     rules,
   });
   return new FullNodeRun(instance, {
@@ -165,7 +163,6 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
     quiesceMsMax: 90_000,
     convergeMsMax: 90_000,
     runCase,
-    versions,
     tombstoneGcTimeoutMs: tombstoneAgeMs <= 3_000 ? 30_000 : null,
   });
 }

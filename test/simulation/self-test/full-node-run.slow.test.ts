@@ -35,7 +35,6 @@ function run(seed: number, bug: InjectedBug): Promise<FullNodeRunResult> {
     quiesceMsMax: 60_000,
     convergeMsMax: 30_000,
     runCase: null,
-    versions: null,
     tombstoneGcTimeoutMs: null,
   }).run();
 }

@@ -102,7 +102,7 @@ describe('parseSettings', () => {
     [['--code', '2+3'], 'invalid --code "2+3": expected K+M'],
     [['--code', '4+2', '--replicas', '6'], '--code and --replicas are mutually exclusive'],
     [['--protocol-max', '9'], 'invalid --protocol-max "9"'],
-    [['--protocol-max', '10'], 'First remove the setting on release 0.5.0'],
+    [['--protocol-max', '11'], 'First remove the setting on release 0.6.0'],
     [['--host', 'n1.example'], '--cluster-secret-file is required'],
     [['--listen', '0.0.0.0'], '--cluster-secret-file is required'],
     [['--advertise', 'a:1'], '--advertise "a" is not a loopback address, so --cluster-secret-file is required'],

@@ -3,8 +3,8 @@
  * upgrades and rollbacks. A new version only adds message kinds. If the negotiated version does not support a request,
  * the request fails as `not-sent`, and the caller must fall back or treat the peer as unreachable.
  *
- * The minimum is the version of the previous release, 0.5.0. The version gate (ports/version-gate.ts) guards the stored
- * formats of later versions.
+ * The minimum is the version of the previous release, 0.6.0. The version gate (ports/version-gate.ts) guards a stored
+ * format while the layout still admits members that would misread it.
  */
 
 /** An inclusive range of versions. */
@@ -14,22 +14,13 @@ export interface VersionSpan {
 }
 
 /** The versions that this build supports. */
-export const PROTOCOL_VERSIONS: VersionSpan = { min: 11, max: 12 };
+export const PROTOCOL_VERSIONS: VersionSpan = { min: 12, max: 12 };
 
 /** The minimum version of a layout that states none. See node/lifecycle/legacy/ungated-layout.ts. */
 export const UNGATED_VERSION = 10;
 
 /** The first version whose nodes use several master keys, an encrypted cluster secret, and the root key exchange. */
 export const KEY_PROTECTION_VERSION = 12;
-
-/** The first version whose replicas can omit deleted keys from a listing. */
-export const LIST_WINDOW_VERSION = 12;
-
-/** The first version whose nodes accept several chunks of an upload, and its end, in one message. */
-export const CHUNK_BATCH_VERSION = 12;
-
-/** The first version whose nodes let their drives spin down. */
-export const STANDBY_VERSION = 12;
 
 /** The first version whose nodes keep their index on disk. */
 export const INDEX_TABLES_VERSION = 12;

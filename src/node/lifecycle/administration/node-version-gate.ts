@@ -38,20 +38,12 @@ export class NodeVersionGate implements VersionGate {
     return (await this.#fetchVersions()).filter(({ versionMax = 0 }) => versionMax < version).map(({ name }) => name);
   }
 
-  /** Like `findBlockers`, but only among these members, and without those that do not reply. */
-  async findOutdated(version: number, names: readonly string[]): Promise<readonly string[]> {
-    if (this.isEnabled(version)) return [];
-    const members = await this.#fetchVersions(names);
-    return members.filter(({ versionMax = version }) => versionMax < version).map(({ name }) => name);
-  }
-
-  async #fetchVersions(names?: readonly string[]): Promise<{ name: string; versionMax?: number | undefined }[]> {
+  async #fetchVersions(): Promise<{ name: string; versionMax?: number | undefined }[]> {
     const { driver, caller } = this.#deps;
     const view = driver.current();
     if (view === null) return [];
-    const members = view.layout.members.filter(({ name }) => names?.includes(name) ?? true);
     return await Promise.all(
-      members.map(async (member) => {
+      view.layout.members.map(async (member) => {
         if (view.unreachable.has(member.nodeId)) return { name: member.name };
         const outcome = await caller.call<'version-check'>(member, { kind: 'version-check' }, CHECK_TIMEOUT_MS);
         return { name: member.name, versionMax: getReply(outcome, 'version-check-reply')?.versionMax };

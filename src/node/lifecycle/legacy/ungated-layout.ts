@@ -1,10 +1,10 @@
 /**
- * Release 0.5.0 enabled version 11 only on demand, so its layouts may still admit members of version 10. This release
- * writes the formats of version 11 unconditionally. With such a layout, a node therefore serves no client until it has
- * found no such member running, and then enables the version. Source: protocol#version-gate.
+ * Release 0.6.0 enabled version 12 only on demand, so its layouts may still admit older members, which this release
+ * cannot reach. With such a layout, a node serves no client until it has found no such member running, and then
+ * enables the version. Source: protocol#version-gate.
  */
 import type { Layout } from '../../../common/domain/cluster/layout.ts';
-import { getMinVersion, UNGATED_VERSION } from '../../../common/domain/cluster/protocol-versions.ts';
+import { getMinVersion } from '../../../common/domain/cluster/protocol-versions.ts';
 import type { VersionGate } from '../../../common/ports/version-gate.ts';
 import type { NodeContext } from '../node-context.ts';
 
@@ -72,7 +72,7 @@ export class UngatedLayout {
 
 function describeOutdated(names: readonly string[]): string {
   return (
-    `some members still use peer protocol version ${UNGATED_VERSION} (${names.join(', ')}). Restart them on ` +
-    'release 0.5.0 without DHT_PROTOCOL_MAX. See docs/operations/upgrade.md'
+    `some members still use an unsupported peer protocol version (${names.join(', ')}). Restart them on ` +
+    'release 0.6.0 without DHT_PROTOCOL_MAX. See docs/operations/upgrade.md'
   );
 }

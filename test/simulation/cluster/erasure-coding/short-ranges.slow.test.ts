@@ -126,15 +126,3 @@ test('the lookup fails in time if too few shards reply', () =>
     expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(OPERATION_DEADLINE_MS + 5_000);
     replies.release();
   }));
-
-test('a replica of release 0.5.0, which ignores the range, is asked for it again', () =>
-  run(async ({ replicas: [reader], calls, get }) => {
-    const readShard = Reflect.get(Replica.prototype, 'readShard');
-    jest.spyOn(Replica.prototype, 'readShard').mockImplementation(function (this: Replica, request, remainingMs) {
-      return readShard.call(this, { ...request, range: undefined }, remainingMs);
-    });
-    const served = jest.spyOn(Replica.prototype, 'readChunks');
-    await expectRange(await get(reader));
-    // Decoding would also have read the local shard.
-    expect([calls, served.mock.calls.length]).toEqual([['shard-read', 'fetch'], 1]);
-  }));

@@ -1,5 +1,5 @@
 /** A version is enabled only if every member supports it, and then keeps older nodes out. */
-import { describe, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { PROTOCOL_VERSIONS, UNGATED_VERSION } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
@@ -7,7 +7,13 @@ import { Scenario } from '../../../support/scenario.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
 
-const { min: OLD, max: NEW } = PROTOCOL_VERSIONS;
+const OLD = PROTOCOL_VERSIONS.min;
+const NEW = OLD + 1;
+const UNSUPPORTED = OLD - 1;
+
+// Emulates the next protocol version.
+beforeEach(() => void jest.replaceProperty(PROTOCOL_VERSIONS, 'max', NEW));
+afterEach(() => void jest.restoreAllMocks());
 
 const getNode = (scenario: Scenario, node: SimNode): DhtNode => scenario.getInstance(node).service as DhtNode;
 const getGate = (scenario: Scenario, node: SimNode) => getNode(scenario, node).versionGate;
@@ -85,8 +91,9 @@ test('a new cluster requires the oldest supported version from its first layout'
   });
 });
 
-describe('a cluster that release 0.5.0 left at version 10', () => {
-  const createUngated = (): Scenario => Object.assign(new Scenario(ALL_RULES), { protocolMin: UNGATED_VERSION });
+describe('a cluster that release 0.6.0 left at an older version', () => {
+  const createUngated = (protocolMin = UNSUPPORTED): Scenario =>
+    Object.assign(new Scenario(ALL_RULES), { protocolMin });
 
   async function restart(scenario: Scenario, node: SimNode, min: number, max: number): Promise<void> {
     await node.stop();
@@ -96,13 +103,17 @@ describe('a cluster that release 0.5.0 left at version 10', () => {
     await scenario.sleep(12_000);
   }
 
-  test.each([1, 3])('enables version 11 when one of its %d nodes is upgraded', async (count) => {
+  test.each([
+    [1, UNSUPPORTED],
+    [3, UNSUPPORTED],
+    [3, UNGATED_VERSION],
+  ])('enables version 12 when one of its %d nodes is upgraded (from %d)', async (count, version) => {
     const steps = async (scenario: Scenario): Promise<void> => {
-      expect(scenario.cluster.newestLayout()?.minVersion).toBe(UNGATED_VERSION);
+      expect(scenario.cluster.newestLayout()?.minVersion).toBe(version);
       await restart(scenario, scenario.getNode('node:1'), OLD, NEW);
       expect(scenario.cluster.newestLayout()?.minVersion).toBe(OLD);
     };
-    await runOnNodes(count, steps, createUngated());
+    await runOnNodes(count, steps, createUngated(version));
   });
 
   test('serves while a member is down, and enables the version when it returns', async () => {
@@ -111,36 +122,36 @@ describe('a cluster that release 0.5.0 left at version 10', () => {
       await restart(scenario, a, OLD, NEW);
       await scenario.put(a, 'x', 'text');
       expect(await scenario.get(b, 'x')).toBe('text');
-      expect(scenario.cluster.newestLayout()?.minVersion).toBe(UNGATED_VERSION);
-      scenario.protocolMin = UNGATED_VERSION;
+      expect(scenario.cluster.newestLayout()?.minVersion).toBe(UNSUPPORTED);
+      scenario.protocolMin = UNSUPPORTED;
       c.start();
       await scenario.sleep(12_000);
       expect(scenario.cluster.newestLayout()?.minVersion).toBe(OLD);
     }, createUngated());
   });
 
-  test('names the members of version 10 that start after the upgraded node', async () => {
+  test('names the members of release 0.5.0 that start after the upgraded node', async () => {
     await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await Promise.all([b.stop(), c.stop()]);
       await restart(scenario, a, OLD, NEW);
-      for (const node of [b, c]) await restart(scenario, node, UNGATED_VERSION, UNGATED_VERSION);
-      expect(getNode(scenario, a).readiness().reason).toContain('version 10 (node:2, node:3)');
+      for (const node of [b, c]) await restart(scenario, node, UNSUPPORTED, UNSUPPORTED);
+      expect(getNode(scenario, a).readiness().reason).toContain('protocol version (node:2, node:3)');
     }, createUngated());
   });
 
-  test('gets no write from an upgraded node while a member of version 10 runs', async () => {
+  test('gets no write from an upgraded node while a member of release 0.5.0 runs', async () => {
     await runOnThreeNodes(async (scenario, [a, , c]) => {
-      await restart(scenario, c, UNGATED_VERSION, UNGATED_VERSION);
+      await restart(scenario, c, UNSUPPORTED, UNSUPPORTED);
       await restart(scenario, a, OLD, NEW);
       const node = getNode(scenario, a);
-      expect(node.readiness()).toEqual({ isOk: false, reason: expect.stringContaining('version 10 (node:3)') });
+      expect(node.readiness()).toEqual({ isOk: false, reason: expect.stringContaining('protocol version (node:3)') });
       // The member only seems to be down, so nothing may advise replacing it.
       expect(node.ring()).toMatchObject({
-        safety: expect.stringMatching(/^Unavailable: .*version 10 \(node:3\).*DHT_PROTOCOL_MAX/),
+        safety: expect.stringMatching(/^Unavailable: .*protocol version \(node:3\).*DHT_PROTOCOL_MAX/),
         causes: [{ code: 'maintenance' }],
       });
       expect(await node.objects.stage('x', Buffer.from('text'), 'BLAKE3')).toMatchObject({ code: 'DHT_ERR_NOT_READY' });
-      await restart(scenario, c, UNGATED_VERSION, OLD);
+      await restart(scenario, c, UNSUPPORTED, OLD);
       expect([node.readiness().isOk, node.view().protocolMin]).toEqual([true, OLD]);
     }, createUngated());
   });

@@ -4,8 +4,6 @@ import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import { createGatewayServices, type GatewayServices } from '../../../../src/app/program/gateway-services.ts';
 import { provisionKeys, watchKeys } from '../../../../src/app/program/provision-server.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
-import { KEY_PROTECTION_VERSION } from '../../../../src/common/domain/cluster/protocol-versions.ts';
-import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
 import { KEYRING_NAME } from '../../../../src/documents/reserved-names.ts';
@@ -14,11 +12,12 @@ import { toKeyParent } from '../../../../src/iam/sts/sessions.ts';
 import type { ManagedKey } from '../../../../src/model/encryption/object-cipher.ts';
 import { EMPTY_SSE_KEY } from '../../../../src/model/encryption/sse-key.ts';
 import { readAllBytes } from '../../../../src/model/uploads/upload-data.ts';
+import { NodeVersionGate } from '../../../../src/node/lifecycle/administration/node-version-gate.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { parseClusterSecret } from '../../../../src/platform/runtime/secrets/cluster-secret.ts';
 import { recoverSecrets } from '../../../support/drive-secrets.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
-import { Scenario } from '../../../support/scenario.ts';
+import type { Scenario } from '../../../support/scenario.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { BUCKET, buildPut } from '../../../support/store-fixture.ts';
 import { SIM_METER } from '../../harness/sim-meter.ts';
@@ -122,10 +121,9 @@ interface Fixture {
 
 afterEach(() => void jest.restoreAllMocks());
 
-/** @param isMixed - Whether the third node supports only the protocol of release 0.5.0. */
-function run(steps: (fixture: Fixture) => Promise<void>, isMixed = false): Promise<void> {
-  const base = new Scenario(ALL_RULES);
-  if (isMixed) base.protocolMax.set('node:3', KEY_PROTECTION_VERSION - 1);
+/** @param isUngated - Whether the layout admits release 0.5.0, and cannot be raised until `upgrade`. */
+function run(steps: (fixture: Fixture) => Promise<void>, isUngated = false): Promise<void> {
+  if (isUngated) jest.spyOn(NodeVersionGate.prototype, 'enable').mockResolvedValue(false);
   const { mock } = jest.spyOn(Documents.prototype, 'write');
   return runOnThreeNodes(async (scenario, [a, b, c]) => {
     const servers = [new Server(scenario, a), new Server(scenario, b), new Server(scenario, c)] as const;
@@ -140,12 +138,11 @@ function run(steps: (fixture: Fixture) => Promise<void>, isMixed = false): Promi
     await Promise.all([servers[0].put('plain', null), servers[0].put('s3', SSE_S3), servers[0].put('kms', SSE_KMS)]);
     const recover = (...ids: string[]) => recoverSecrets(JSON.stringify(mock.calls.map((it) => it[1])), [OLD], ids);
     await steps({ scenario, servers, restartAll, recover });
-  }, base);
+  });
 }
 
-async function upgrade({ scenario, servers }: Fixture): Promise<void> {
-  scenario.protocolMax.clear();
-  await scenario.restartAll([servers[2].node]);
+async function upgrade({ scenario }: Fixture): Promise<void> {
+  jest.spyOn(NodeVersionGate.prototype, 'enable').mockRestore();
   await scenario.sleep(SETTLE_MS);
 }
 
@@ -167,18 +164,16 @@ test('one restart rotates the root key on all members, and no record ever yields
     expect(recover('admin', 'early')).toEqual(['early-secret']);
   }));
 
-test('the root key is stored only while a member of release 0.5.0 lacks it', () =>
-  run(async ({ scenario, servers: [a, b, c] }) => {
+test('a root key that an earlier release has stored is deleted', () =>
+  run(async ({ scenario, servers: [a] }) => {
     const readStored = async () => (await a.services.identities.readKey('admin'))?.secret;
     await scenario.sleep(SETTLE_MS);
-    expect(await readStored()).toBeUndefined();
-    await a.restart({ password: 'second-password' });
-    await b.services.identities.deleteSharedRootKeys();
-    expect(await readStored()).toBe('second-password');
-    await c.restart({ password: 'second-password' });
+    await a.services.identities.shareRootKey(null);
+    expect(await readStored()).toBe('first-password');
+    await a.restart();
     await scenario.sleep(SETTLE_MS);
-    expect([await readStored(), await b.findSecret('admin')]).toEqual([undefined, 'second-password']);
-  }, true));
+    expect(await readStored()).toBeUndefined();
+  }));
 
 test.each([false, true])('a revoked secret leaves the drives and protects nothing new (SSE key: %s)', (hasSseKey) =>
   run(async ({ servers, servers: [a, b], restartAll, recover }) => {

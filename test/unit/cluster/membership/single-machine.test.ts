@@ -459,11 +459,11 @@ describe('a leader that is asked to raise the minimum version', () => {
   const layout = bootstrapLayout('a:1');
   const leader = NAMES.find((name) => toNodeId(name) === layout.voters[0]) ?? '';
   const peer = NAMES.find((name) => name !== leader) ?? '';
-  const { min, max } = PROTOCOL_VERSIONS;
+  const { max } = PROTOCOL_VERSIONS;
 
   test.each([
     ['proposes it once every member supports it', [max, max], 0, true],
-    ['waits for an older member', [max, min], 0, false],
+    ['waits for an older member', [max, max - 1], 0, false],
     ['waits for a silent member', [max], 0, false],
     ['distrusts old reports', [max, max], MEMBERSHIP_TIMES.pendingChangeTtlMs + 1, false],
   ])('%s', (_title, reported, ageMs, isProposed) => {

@@ -95,9 +95,9 @@ describe('mixed protocol versions', () => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.versions = { min: OLD_VERSION, max: OLD_VERSION };
       expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
-      b.self.versions = { min: max, max };
+      b.self.versions = { min: max + 1, max: max + 1 };
       expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 1000)).toMatchObject({
-        detail: expect.stringContaining(`requires at least version ${max}`),
+        detail: expect.stringContaining(`requires at least version ${max + 1}`),
       });
     });
   });

@@ -505,13 +505,11 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     end: orNull(uploadEnd),
     chunks: body.map((bytes) => (bytes.length === 0 ? [] : [bytes])),
   }),
-  'stage-chunk': fc.record({ kind: literal('stage-chunk'), name, bodyId, offset: u64, body }),
   'stage-reply': fc.record({
     kind: literal('stage-reply'),
     state: fc.constantFrom('ok' as const, 'out-of-order' as const, 'rejected' as const, 'full' as const),
     length: u64,
   }),
-  'stage-freeing': fc.record({ kind: literal('stage-freeing'), name, bodyId, offset: u64, body }),
   'prepare-shard': fc.record({
     kind: literal('prepare-shard'),
     epoch,
@@ -524,15 +522,6 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     shard: shardId,
     body,
   }),
-  'shard-end': fc.record({
-    kind: literal('shard-end'),
-    name,
-    bodyId,
-    size: u64,
-    digest,
-    shard: shardId,
-  }),
-  'stage-end': fc.record({ kind: literal('stage-end'), name, bodyId, size: u64, digest }),
   'stage-end-reply': fc.record({
     kind: literal('stage-end-reply'),
     state: fc.constantFrom('stored' as const, 'mismatch' as const, 'rejected' as const),
