@@ -8,14 +8,6 @@ const GAP_TESTS = ['test/simulation/cluster/damage/index-gaps.slow.test.ts'];
 const PIN_TESTS = ['test/unit/storage/pinned-records.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants(
-    'src/storage/volume/identity-file.ts',
-    ['test/unit/golden/checkpoint-format.test.ts'],
-    [
-      ['a directory of release 0.2 is opened', 'format < IDENTITY_FORMAT_VERSION || ', ''],
-      ['a half-migrated directory is opened', ' || legacyFormat !== undefined', ''],
-    ],
-  ),
   ...createMutants('src/kv/offline/stopped-nodes.ts', TESTS, [
     ['a running node is read', 'await deps.isLocked(directory)', 'false'],
     ['a restart is ignored', 'await store.hasRestarted()', 'false'],

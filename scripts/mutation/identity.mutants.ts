@@ -53,18 +53,6 @@ export const MUTANTS: readonly Mutant[] = [
     [['upgrade: a root key replaces unmigrated tokens', 'tokensMigrated !== null', 'true']],
   ),
   ...createMutants(
-    'src/app/program/legacy/token-volume.ts',
-    ['test/unit/app/program/legacy/token-volume.test.ts'],
-    [
-      [
-        'upgrade: a directory with tokens is opened',
-        'await needsTokenMigration(disk, directory).catch(() => false)',
-        'false',
-      ],
-      ['upgrade: a directory of release 0.4.0 is refused', 'outcome.identity.members === undefined', 'true'],
-    ],
-  ),
-  ...createMutants(
     'src/iam/identity/stored-keyring.ts',
     ['test/unit/iam/identity/keyring.test.ts'],
     [

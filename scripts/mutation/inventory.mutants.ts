@@ -25,9 +25,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['a search reuses an outdated pass', 'if (location !== undefined)', 'if (false)'],
     ['a failed pass finds nothing', 'throw error;', ''],
   ]),
-  ...createMutants('src/storage/volume/identity-file.ts', STORE, [
-    ['release 0.5.0 starts after a torn write', 'Math.max(format, INDEX_TABLES_VERSION)', 'format'],
-  ]),
   ...createMutants(
     'src/migration/minio-files.ts',
     ['test/unit/migration/conversion/deletion/reclaim.test.ts'],

@@ -107,11 +107,6 @@ export const MUTANTS: readonly Mutant[] = [
     [['runs pile up on a full disk', '  return best;', '  return null;']],
   ),
   ...createMutants(
-    'src/storage/store-recovery.ts',
-    ['test/unit/storage/log/shrink.test.ts'],
-    [['an upgrade forgets the deleted bytes', 'start?.debt === null', 'false']],
-  ),
-  ...createMutants(
     'src/storage/log/log-maintenance.ts',
     ['test/unit/storage/log/shrink.test.ts'],
     [['churn shrinks the log after every burst', ' && !mustWaitForQuiet(recentBytes, log.bytes, quietIntervals)', '']],
@@ -127,7 +122,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/checkpoint/checkpoint-reader.ts',
     [SHRINK],
-    [['a restart forgets the deleted bytes', 'this.#target.state.debt.load(outcome.debt)', '']],
+    [['a restart forgets the deleted bytes', 'target.state.debt.load(debt)', '']],
   ),
   ...createMutants(
     'src/storage/volume/space-guard.ts',

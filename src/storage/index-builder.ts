@@ -1,6 +1,6 @@
 /**
- * Builds the index tables of a log that has none: one of release 0.5.0, one that salvage has rewritten, or one that is
- * younger than its first checkpoint. Full memtables are flushed without a manifest, so an interrupted build leaves
+ * Builds the index tables of a log that has none: one that has lost them, one that salvage has rewritten, or one that
+ * is younger than its first checkpoint. Full memtables are flushed without a manifest, so an interrupted build leaves
  * only garbage, and the next start begins again.
  *
  * Source: protocol#index.
@@ -13,7 +13,7 @@ import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import { isOutOfSpace } from './bodies/disk-errors.ts';
 import { writeCheckpoint, type CheckpointWriterOptions } from './checkpoint/checkpoint-writer.ts';
-import { estimateIndexBytes, toShortageError } from './index-space.ts';
+import { estimateIndexBytes } from './index-space.ts';
 import { listRecordKeys, type LogRecord } from './log/log-record.ts';
 import type { LogRecoveryOptions } from './log/log-recovery.ts';
 import type { LogSegments } from './log/log-segments.ts';
@@ -37,6 +37,7 @@ export interface IndexBuilderOptions extends LogRecoveryOptions {
   readonly needsCommit: boolean;
 }
 
+const MIB = 2 ** 20;
 const PROGRESS_INTERVAL_MS = 5_000;
 /** What is asked for, relative to the free space, if that should have sufficed but did not. */
 const RETRY_SPACE_FACTOR = 1.5;
@@ -64,24 +65,21 @@ export class IndexBuilder {
     return this.#options.needsCommit;
   }
 
-  announce(): void {
+  #announce(): void {
     if (this.#isAnnounced) return;
     this.#isAnnounced = true;
     this.#deps.onIndexBuild?.();
     this.#reportedAt = null;
   }
 
-  /** Flushes, reports progress and yields when due. `totalKeys` is known only for a checkpoint. */
-  pace(totalKeys?: number): Promise<void> | null {
+  /** Flushes, reports progress and yields when due. */
+  pace(): Promise<void> | null {
     const { clock, log } = this.#deps;
     const { tables, totals } = this.#state.index;
     if (tables.memtableBytes >= this.#options.memtableBytesMax) return this.#flush();
     if (this.#reportedAt === null || elapsedMs(this.#reportedAt, clock.monotonicNow()) >= PROGRESS_INTERVAL_MS) {
       this.#reportedAt = clock.monotonicNow();
-      const keys = totals.registers;
-      const progress =
-        totalKeys === undefined ? {} : { totalKeys, percent: Math.floor((100 * keys) / Math.max(1, totalKeys)) };
-      log.info('Building the index', { directory: this.#options.directory, keys, ...progress });
+      log.info('Building the index', { directory: this.#options.directory, keys: totals.registers });
     }
     return yieldIfDue(clock);
   }
@@ -89,11 +87,11 @@ export class IndexBuilder {
   /** Applies a replayed record. Unlike `StoreState.replay`, it does not rely on base entries. */
   async apply(record: LogRecord, at: AppendResult, bodyBytes: number): Promise<void> {
     const state = this.#state;
-    if (this.needsCommit) this.announce();
+    if (this.needsCommit) this.#announce();
     const apply = (): void => state.apply(record, at, bodyBytes, this.#deps.clock.monotonicNow());
     if (this.#hasRuns) await state.index.hold(listRecordKeys(record), apply);
     else state.index.runOnMemtables(apply);
-    // Release 0.5.0 staged the discarded bodies at once, and its later records rely on that.
+    // A converted log still has records of release 0.5.0, which staged the discarded bodies at once.
     if (record.kind === 'adopt-layout') await state.dropDiscarded((drop) => this.apply(drop, at, 0));
     const pause = this.pace();
     if (pause !== null) await pause;
@@ -110,14 +108,7 @@ export class IndexBuilder {
     await writeCheckpoint(deps, options, { position, sequence, obsoleteSegments: [], measuredPosition: 0 });
   }
 
-  /** @throws DHT_ERR_DISK_FULL if less is free than the index takes, so that deletes and merges could lack room. */
-  async checkReserve(): Promise<void> {
-    await this.#prepareWrite();
-    if (this.#freeBytes < this.#state.index.tables.diskBytes)
-      throw new DhtError('DHT_ERR_DISK_FULL', 'the volume has no reserve for the index');
-  }
-
-  /** Deletes what has been written. The identity file must not refer to it yet. */
+  /** Deletes what has been written. */
   async abort(): Promise<void> {
     if (this.#hasRuns) await this.#state.index.tables.destroy().catch(() => undefined);
   }
@@ -130,7 +121,11 @@ export class IndexBuilder {
     const estimate = await estimateIndexBytes(this.#deps.disk, this.#options);
     const { freeBytes } = await this.#deps.disk.getSpace(volume);
     const neededBytes = estimate > freeBytes ? estimate : RETRY_SPACE_FACTOR * freeBytes;
-    throw toShortageError([{ directories: [volume], neededBytes, freeBytes }]);
+    throw new DhtError(
+      'DHT_ERR_DISK_FULL',
+      `building the index in ${volume} needs ${Math.ceil(neededBytes / MIB)} MiB of free space, but the volume has ` +
+        `${Math.floor(freeBytes / MIB)} MiB. The data is unchanged`,
+    );
   }
 
   async #flush(): Promise<void> {

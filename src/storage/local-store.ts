@@ -375,8 +375,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#maintenance.checkpointer.deleteLeftovers();
     this.whenInventoryEnds = this.#bodies.start(listing, corruptInline);
     space.setReclaimer(this.#maintenance);
-    const { lostBodies } = recovered;
-    if (lostBodies > 0) this.#deps.onCorruption(`missing bodies in the log: ${lostBodies}`, null);
     this.#dropDiscarded();
   }
 

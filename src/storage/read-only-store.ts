@@ -41,6 +41,7 @@ import { SystemCopyFile } from './system-copy-file.ts';
 import { catchDamaged, catchUnreadable, readWithRetry } from './unreadable.ts';
 import { hasIdentityFile, readIdentity, type Identity } from './volume/identity-file.ts';
 import { readMinLogEnd } from './volume/log-end-file.ts';
+import { isOlderDirectory } from './volume/older-directory.ts';
 
 export interface ReadOnlyStoreDeps {
   readonly disk: Disk;
@@ -54,7 +55,7 @@ export interface ReadOnlyStoreDeps {
 
 export type ReadOnlyOutcome =
   | { readonly kind: 'opened'; readonly store: ReadOnlyStore }
-  | { readonly kind: 'unmigrated' }
+  | { readonly kind: 'older' }
   | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
 
@@ -122,7 +123,8 @@ export class ReadOnlyStore {
     const deps = { ...writableDeps, disk: toReadOnlyDisk(writableDeps.disk, corrections) };
     if (await hasIdentityFile(deps.disk, directory)) await findIdentityCorrection(deps.disk, directory, corrections);
     const found = await readIdentity(deps.disk, directory);
-    if (found.kind === 'unmigrated' || found.kind === 'unsupported-version') return found;
+    if (found.kind === 'unsupported-version') return found;
+    if (found.kind !== 'identity' && (await isOlderDirectory(deps.disk, directory))) return { kind: 'older' };
     const identity = found.kind === 'identity' ? found.identity : await reconstructIdentity(deps.disk, directory);
     if (identity === null) return { kind: 'corrupt', file: directory, detail: IDENTITY_LOST };
     const { keyBits, logName, logSalt } = identity;
@@ -135,7 +137,6 @@ export class ReadOnlyStore {
       keyBits,
       salt: Buffer.from(logSalt, 'hex'),
       minEnd,
-      hasIndexTables: identity.hasIndexTables === true,
       indexBytesMax: INDEX_BYTES,
       scratch,
     };

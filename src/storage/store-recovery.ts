@@ -2,9 +2,8 @@
  * Recovers the store's state at startup from its checkpoint and the log after it.
  *
  *   the tables have a valid checkpoint   load it and replay the log, without reading any table
- *   checkpoint files of release 0.5.0    build the tables from the newest valid one and the log after it
- *   neither, log complete                build the tables from the entire log
- *   neither, log trimmed                 fail as corrupt, rather than start with missing data
+ *   no checkpoint, log complete          build the tables from the entire log
+ *   no checkpoint, log trimmed           fail as corrupt, rather than start with missing data
  *   a newer format                       fail
  *
  * Every segment that the index references must exist. Recovery writes nothing except new, uncommitted tables.
@@ -12,21 +11,14 @@
  * Source: protocol#checkpoints.
  */
 import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
-import type { BodyId } from '../common/domain/ids.ts';
 import type { Clock } from '../common/ports/clock.ts';
-import { isUnfinishedCheckpoint } from './checkpoint/checkpoint-format.ts';
-import {
-  listLegacyCheckpoints,
-  loadCheckpoint,
-  loadLegacyCheckpoint,
-  type LoadedCheckpoint,
-} from './checkpoint/checkpoint-reader.ts';
+import { isOlderCheckpoint } from './checkpoint/checkpoint-format.ts';
+import { loadCheckpoint, type LoadedCheckpoint } from './checkpoint/checkpoint-reader.ts';
 import type { Checkpoint } from './checkpoint/checkpoint-writer.ts';
 import { IndexBuilder, type IndexBuilderDeps } from './index-builder.ts';
 import { buildTableOptions, getIndexDirectory, getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
-import { ALL_POSITIONS } from './index/key-index.ts';
 import type { LogEnd } from './log/write-ahead-log.ts';
-import { BODY_IN_FILE, parseSegmentName } from './log/log-format.ts';
+import { parseSegmentName } from './log/log-format.ts';
 import { recoverLog, type ApplyRecord, type BatchBytes, type LogCorruption } from './log/log-recovery.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import { measureSegmentUsage } from './log/segment-usage.ts';
@@ -46,8 +38,6 @@ export interface StoreRecoveryOptions extends IndexTuning {
   readonly salt: Buffer;
   /** The log is known to have been durable up to this position. */
   readonly minEnd: number;
-  /** See `Identity.hasIndexTables`. */
-  readonly hasIndexTables: boolean;
   /** Where to build tables if the directory is read-only. Null keeps them in memory. */
   readonly scratch?: ScratchSpace | null;
 }
@@ -61,8 +51,6 @@ export interface RecoveredStore {
   readonly checkpoint: Checkpoint | null;
   /** Set if the tables are new. */
   readonly builder: IndexBuilder | null;
-  /** Number of inline bodies that accepted records reference but that are missing. */
-  readonly lostBodies: number;
   /** Log positions of the corrupt inline bodies that the replay has found. Accepted records keep theirs. */
   readonly corruptBodies: ReadonlyMap<number, ObjectKey | null>;
   /** Length to truncate the last segment to, or null if its tail is not torn. */
@@ -87,18 +75,12 @@ export interface ReplayBase {
   /** Null to replay from the start of the log. */
   readonly start: LoadedCheckpoint | null;
   readonly builder: IndexBuilder | null;
-  /** Why a newer checkpoint could not be used. */
+  /** Why the checkpoint could not be used. */
   readonly corruption: LogCorruption | null;
-  /** Whether release 0.5.0 may have deleted segments after a newer checkpoint. It kept two, so a single one counts. */
-  readonly mayHaveLostBodies: boolean;
 }
 
 /** Delay before retrying a failed read. */
 const READ_RETRY_MS = 1000;
-/** The rest of the cache's memory holds the entries of the checkpoint file. */
-const CONVERSION_CACHE_FRACTION = 1 / 4;
-/** Flushed memtables await garbage collection, so a conversion shrinks them too, down to this size. */
-const MIN_CONVERSION_MEMTABLE_BYTES = 2 * 1024 * 1024;
 
 /**
  * Recovers the store. Unreadable sectors are treated as corruption; other disk errors propagate.
@@ -120,7 +102,7 @@ export async function recoverStore(
       throw error;
     }));
   if (outcome.kind !== 'recovered') await (builder?.abort() ?? state.index.tables.close());
-  if (outcome.kind !== 'corrupt' || corruption === null || start !== null) return outcome;
+  if (outcome.kind !== 'corrupt' || corruption === null) return outcome;
   return {
     ...corruption,
     detail: `${corruption.detail}; full log replay also failed: ${outcome.file}: ${outcome.detail}`,
@@ -132,7 +114,7 @@ async function checkBeforeRebuild(
   { disk, clock }: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
 ): Promise<StoreRecoveryOutcome | null> {
-  if (!options.hasIndexTables || (await disk.list(getIndexDirectory(options.directory))).length === 0) return null;
+  if ((await disk.list(getIndexDirectory(options.directory))).length === 0) return null;
   const log = await recoverLog({ disk, retryDelay: createRetryDelay(clock) }, options, null, () => undefined);
   if (log.kind !== 'recovered') return log;
   await log.segments.close();
@@ -146,36 +128,15 @@ export async function closeRecovered({ segments, state }: Pick<RecoveredStore, '
   await segments.close();
 }
 
-/** Loads the newest valid checkpoint, if there is one. */
+/** Loads the checkpoint, if there is a valid one. */
 export async function loadReplayBase(
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
 ): Promise<ReplayBase | UnsupportedVersion> {
-  const { disk, log, clock } = deps;
-  let corruption = options.hasIndexTables ? await openTables(deps, options) : null;
-  if (corruption !== null && corruption.kind !== 'corrupt') return corruption;
-  const files = await listLegacyCheckpoints(disk, options.directory);
-  for (const file of files) {
-    const { state, builder } = createTables(deps, options, true, CONVERSION_CACHE_FRACTION);
-    builder.announce();
-    const target = { state, now: clock.monotonicNow(), pace: (totalKeys: number) => builder.pace(totalKeys) };
-    const start = await loadLegacyCheckpoint(
-      { disk, retryDelay: createRetryDelay(clock) },
-      file,
-      options,
-      target,
-    ).catch((error: unknown) => builder.fail(error));
-    if (start.kind === 'unsupported-version') return start;
-    const mayHaveLostBodies = corruption !== null || files.length === 1;
-    if (start.kind === 'valid') return { kind: 'loaded', state, start, builder, corruption, mayHaveLostBodies };
-    await builder.abort();
-    corruption ??= { ...start, file };
-    const { offset, detail } = start;
-    log.error('Unreadable checkpoint; falling back to an older one and a longer log replay', { file, offset, detail });
-  }
+  const opened = await openTables(deps, options);
+  if (opened !== null && opened.kind !== 'corrupt') return opened;
   // Tables that are ignored now must never be used later, because the log will lack the base entries for them.
-  const tables = createTables(deps, options, !options.hasIndexTables || corruption !== null);
-  return { kind: 'loaded', ...tables, start: null, corruption, mayHaveLostBodies: false };
+  return { kind: 'loaded', ...createTables(deps, options, opened !== null), start: null, corruption: opened };
 }
 
 /** Returns null if there are none. */
@@ -187,13 +148,8 @@ async function openTables(
   const opened = await TableSet.open(deps, tableOptions);
   if (opened.kind !== 'opened') return opened.kind === 'missing' ? null : opened;
   const state = deps.newState(opened.tables);
-  const start = await loadCheckpoint(opened.state, options, {
-    state,
-    now: deps.clock.monotonicNow(),
-    pace: () => null,
-  });
-  if (start.kind === 'valid')
-    return { kind: 'loaded', state, start, builder: null, corruption: null, mayHaveLostBodies: false };
+  const start = loadCheckpoint(opened.state, options, { state, now: deps.clock.monotonicNow() });
+  if (start.kind === 'valid') return { kind: 'loaded', state, start, builder: null, corruption: null };
   await opened.tables.close();
   return start.kind === 'corrupt' ? { ...start, file: tableOptions.directory } : start;
 }
@@ -202,17 +158,13 @@ export function createTables(
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
   needsCommit: boolean,
-  cacheFraction = 1,
 ): { readonly state: StoreState; readonly builder: IndexBuilder } {
   const { directory, salt, scratch } = options;
   const tableOptions = buildTableOptions(directory, salt, options);
-  const cacheBytes = Math.floor(tableOptions.cacheBytes * cacheFraction);
   const buildDeps = { ...deps, disk: scratch?.disk ?? deps.disk };
   const location = scratch?.directory ?? tableOptions.directory;
-  const state = deps.newState(TableSet.create(buildDeps, { ...tableOptions, directory: location, cacheBytes }));
-  const limit = getMemtableLimit(options);
-  const minLimit = Math.min(limit, MIN_CONVERSION_MEMTABLE_BYTES);
-  const memtableBytesMax = scratch === null ? Infinity : Math.max(minLimit, limit * cacheFraction);
+  const state = deps.newState(TableSet.create(buildDeps, { ...tableOptions, directory: location }));
+  const memtableBytesMax = scratch === null ? Infinity : getMemtableLimit(options);
   const target = scratch ? { volume: scratch.parent, needsCommit: true } : { volume: directory, needsCommit };
   return { state, builder: new IndexBuilder(buildDeps, { ...options, ...target, memtableBytesMax }, state) };
 }
@@ -240,42 +192,30 @@ async function replayLog(
   if (end.position < minEnd && segments.last() !== null)
     return fail(end.position, `the log ends at position ${end.position}, but had reached ${minEnd}`);
   state.markStagedBodiesLost((at) => corruptBodies.has(at));
-  const { lostBodies, danglingAt } = await checkMissingSegments(base, segments, new Set(names.map(parseSegmentName)));
+  const danglingAt = await checkMissingSegments(base, segments, new Set(names.map(parseSegmentName)));
   if (danglingAt !== null)
     return fail(danglingAt, `the segment containing referenced log position ${danglingAt} is missing`);
-  const { logBytes, registers } = state.index.totals;
-  if (start?.debt === null) state.debt.estimate(segments.bytes(end.position) - logBytes, registers);
-  const temporary = names.filter((name) => isUnfinishedCheckpoint(name) || isSpoolName(name));
+  // Release 0.6.0 deletes the checkpoint files only after it has committed their conversion.
+  const temporary = names.filter((name) => isOlderCheckpoint(name) || isSpoolName(name));
   const leftovers = [...recovered.orphanedFiles, ...temporary.map((name) => `${directory}/${name}`)];
   const tail = { end, corruptBodies, truncateTo, lastBatch };
-  return { kind: 'recovered', state, segments, checkpoint: start, builder, lostBodies, leftovers, ...tail };
+  return { kind: 'recovered', state, segments, checkpoint: start, builder, leftovers, ...tail };
 }
 
-/** Passes over the index only if the checkpoint lists a segment that is gone. Those of release 0.5.0 normally do. */
+/**
+ * Passes over the index only if the checkpoint lists a segment that is gone.
+ *
+ * @returns A referenced log position that no segment holds, or null.
+ */
 async function checkMissingSegments(
-  { state, start, mayHaveLostBodies }: ReplayBase,
+  { state, start }: ReplayBase,
   segments: LogSegments,
   present: ReadonlySet<number | null>,
-): Promise<{ readonly lostBodies: number; readonly danglingAt: number | null }> {
+): Promise<number | null> {
   const missing = start?.segments.filter(({ number }) => !present.has(number)) ?? [];
-  if (missing.length === 0) return { lostBodies: 0, danglingAt: null };
+  if (missing.length === 0) return null;
   for (const { position, end } of missing) state.debt.onSegmentRemoved(end - position);
-  const lostBodies = mayHaveLostBodies ? await markBodiesLost(state, (at) => segments.find(at) === null) : 0;
-  return { lostBodies, danglingAt: (await measureSegmentUsage(state, segments, 0)).danglingPosition };
-}
-
-/** Returns how many of the inline bodies were committed. */
-async function markBodiesLost(state: StoreState, isLost: (at: number) => boolean): Promise<number> {
-  state.markStagedBodiesLost(isLost);
-  const lost: { readonly key: ObjectKey; readonly bodyId: BodyId; readonly at: number }[] = [];
-  await state.index.walk(ALL_POSITIONS, null, (entry) => {
-    const at = entry.bodyAt;
-    if (at > BODY_IN_FILE && isLost(at) && entry.bodyId !== null)
-      lost.push({ key: entry.key, bodyId: entry.bodyId, at });
-    return 'continue';
-  });
-  for (const { key, bodyId, at } of lost) await state.index.hold(key, () => state.markBodyLost(key, bodyId, at));
-  return lost.length;
+  return (await measureSegmentUsage(state, segments, 0)).danglingPosition;
 }
 
 function createRetryDelay(clock: Clock): () => Promise<void> {

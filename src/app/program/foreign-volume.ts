@@ -2,6 +2,7 @@
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { isSystemEntry } from '../../common/domain/drives/system-entries.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
 import { CONVERSION_FILE, rejectNestedVolume, rejectServerVolume } from '../../compat/minio/server/server-volume.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import {
@@ -15,33 +16,54 @@ import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
 import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
 import { hasIdentityFile } from '../../storage/volume/identity-file.ts';
+import { rejectOlderDirectory } from '../../storage/volume/older-directory.ts';
 import { listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { parseManifest } from '../../host/drives/drive-plan.ts';
 import { readMembers } from '../../host/drives/drive-platform.ts';
 import { DRIVE_TIMEOUT_MS } from '../../host/drives/drive.ts';
 import { rejectLoneDrive } from '../../host/drives/host-rename.ts';
-import { rejectTokenVolume } from './legacy/token-volume.ts';
 
 /**
  * @param isSupervisor - A supervisor finds the node of each drive itself.
- * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN, or DHT_ERR_DATA_DIR_OLDER (token-volume.ts).
+ * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN, or DHT_ERR_DATA_DIR_OLDER.
  */
 export async function rejectForeignVolumes(settings: NodeSettings, isSupervisor: boolean): Promise<void> {
   const isDirectory = (path: string): Promise<boolean> =>
     withFileTimeout(new NodeLocalFiles().isDirectory(path), new NodeClock(), DRIVE_TIMEOUT_MS, path);
   const check = async (directory: string): Promise<void> => {
-    const listing = withFileTimeout(new NodeDisk().list(directory), new NodeClock(), DRIVE_TIMEOUT_MS, directory);
-    // The node itself reports an unusable directory.
-    const names = await listing.catch((): string[] => []);
+    const names = await listVolume(directory);
     if (listNodeDirectories(names).length === 0) rejectServerVolume(directory, names);
     if (names.every(isSystemEntry)) await rejectNestedVolume(isDirectory, directory);
     if (names.includes(CONVERSION_FILE)) await rejectPartialCopy(directory);
     if (!isSupervisor && names.includes(MANIFEST_FILE)) await rejectFormerDrive(settings, names);
-    if (!isSupervisor && names.length > 0)
-      await rejectTokenVolume(new NodeDisk(), getNodeDirectory(directory, settings));
+    if (isSupervisor) await rejectOlderNodes(directory, names);
+    else if (names.length > 0) await rejectOlderNode(getNodeDirectory(directory, settings));
   };
   await Promise.all(listDataDirectories(settings.dataDir).map(check));
+}
+
+/**
+ * For volumes that no other node shares. Call it before anything is written to any of them.
+ *
+ * @throws DhtError DHT_ERR_DATA_DIR_OLDER
+ */
+export async function rejectOlderVolumes({ dataDir }: NodeSettings): Promise<void> {
+  await Promise.all(listDataDirectories(dataDir).map(async (path) => rejectOlderNodes(path, await listVolume(path))));
+}
+
+async function rejectOlderNodes(directory: string, names: readonly string[]): Promise<void> {
+  for (const name of listNodeDirectories(names)) await rejectOlderNode(`${directory}/${name}`);
+}
+
+/** A hung drive must not keep the others from starting. */
+async function rejectOlderNode(directory: string): Promise<void> {
+  await new Sleeper(new NodeClock()).withTimeout(rejectOlderDirectory(new NodeDisk(), directory), DRIVE_TIMEOUT_MS);
+}
+
+/** Returns no names for an unusable directory, which the node itself reports. */
+function listVolume(directory: string): Promise<readonly string[]> {
+  return withFileTimeout(new NodeDisk().list(directory), new NodeClock(), DRIVE_TIMEOUT_MS, directory).catch(() => []);
 }
 
 /**

@@ -13,7 +13,7 @@ import { getRuntimeWarning } from '../../platform/runtime/program/patched-runtim
 import { onHangUp } from '../../platform/runtime/process/process-signals.ts';
 import { needsSupervisor, supervise } from './supervise.ts';
 import type { SupervisorLink } from '../../host/drives/supervisor-link.ts';
-import { rejectForeignVolumes } from './foreign-volume.ts';
+import { rejectForeignVolumes, rejectOlderVolumes } from './foreign-volume.ts';
 import { RefusalError } from '../../host/refusal.ts';
 import { serve } from './serve.ts';
 
@@ -37,12 +37,16 @@ export function warnIfRuntimeUnpatched(log: Log): void {
 /** Runs the node of one drive, in a process that the supervisor has started. */
 export async function runDriveNode(link: SupervisorLink): Promise<void> {
   const { settings } = link;
-  await runProcess(settings, { node: formatAddress(settings), drive: settings.dataDir }, (log) =>
-    serve(settings, log, link, link.minio ?? undefined).catch((error: unknown) => {
+  await runProcess(settings, { node: formatAddress(settings), drive: settings.dataDir }, async (log) => {
+    try {
+      // The drive may have been mounted after the supervisor's own check.
+      await rejectOlderVolumes(settings);
+      await serve(settings, log, link, link.minio ?? undefined);
+    } catch (error) {
       link.reportStartupFailure(getErrorMessage(error), error instanceof RefusalError);
       throw error;
-    }),
-  );
+    }
+  });
 }
 
 export async function runProcess(

@@ -22,6 +22,7 @@ import type { NodeSettings } from '../../config/settings.ts';
 import type { ServerSetup } from '../../migration/conversion/private-cluster.ts';
 import { supervise } from './supervise.ts';
 import { locateHost, prepareEnrollment } from './enrolling-server.ts';
+import { rejectOlderVolumes } from './foreign-volume.ts';
 import { announceServer } from './local-server.ts';
 import { runProcess, warnIfRuntimeUnpatched } from './run-node.ts';
 import { serve, StalePlanError } from './serve.ts';
@@ -40,6 +41,7 @@ export async function runServer(args: readonly string[]): Promise<void> {
     const run = async (log: Log): Promise<void> => {
       warnIfRuntimeUnpatched(log);
       for (const detail of plan.warnings) log.warn('MinIO compatibility', { detail });
+      await rejectOlderVolumes(settings);
       await runPlan(plan, createPlan, log);
     };
     await runProcess(settings, getLogFields(settings, plan), run);

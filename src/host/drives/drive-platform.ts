@@ -1,5 +1,4 @@
 /** The files and processes of the drive supervisor, which the simulator replaces. */
-import { Sleeper } from '../../common/pacing/sleeper.ts';
 import {
   readDrive,
   readVolumeDrive,
@@ -9,9 +8,7 @@ import {
 } from '../../platform/runtime/disk/drive-files.ts';
 import { isDirectoryLocked, revalidate } from '../../platform/runtime/disk/directory-lock.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
-import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { SupervisedProcess } from '../../platform/runtime/process/supervised-process.ts';
-import { checkIndexSpace } from '../../storage/index-space.ts';
 import { readIdentity } from '../../storage/volume/identity-file.ts';
 import { lockStartupDirectory } from '../startup-lock.ts';
 import type { NodeCommand, NodeReport } from './drive-state.ts';
@@ -20,9 +17,6 @@ export type NodeProcess = Pick<
   SupervisedProcess<NodeCommand, NodeReport>,
   'pid' | 'exited' | 'send' | 'kill' | 'dropQueuedConnections'
 >;
-
-/** A hung drive must not keep the others from starting. */
-const INDEX_SPACE_TIMEOUT_MS = 60_000;
 
 export const DRIVE_PLATFORM = {
   readDrive,
@@ -35,10 +29,6 @@ export const DRIVE_PLATFORM = {
   isDirectoryLocked,
   lockStartupDirectory,
   readMembers,
-  checkIndexSpace: async (volumes: readonly (readonly string[])[], onMeasure: () => void): Promise<void> => {
-    const checking = checkIndexSpace(new NodeDisk(), volumes, onMeasure);
-    await new Sleeper(new NodeClock()).withTimeout(checking, INDEX_SPACE_TIMEOUT_MS);
-  },
   spawn: (args: readonly string[], onReport: (report: NodeReport) => void): NodeProcess =>
     new SupervisedProcess<NodeCommand, NodeReport>(args, onReport),
 };

@@ -208,7 +208,6 @@ export class Supervisor implements EnrollingDrives {
     await this.#startupLock.acquire(this.#listLockable(prepared), isUnusedHost(prepared));
     // Another server may have changed the drives.
     const current = await this.#inspectWhenUnlocked();
-    await this.#checkIndexSpace(current);
     if (this.#scope.isStopped) return;
     await this.#reconcile(this.#restoreOffline(current), ports);
     if (this.#drives.every(({ state, hasPendingIo }) => state === 'offline' || (state === 'failed' && !hasPendingIo))) {
@@ -253,19 +252,6 @@ export class Supervisor implements EnrollingDrives {
       .filter((it) => it.kind === 'readable' && (it.volume?.existing ?? it.directory) === it.directory)
       .map(({ directory }) => directory)
       .filter((directory) => !offline.includes(directory));
-  }
-
-  async #checkIndexSpace(inspections: readonly Inspection[]): Promise<void> {
-    const { platform = DRIVE_PLATFORM, onWait = () => undefined } = this.#deps;
-    const starting = this.isStopping ? [] : this.#listLockable(inspections);
-    const drives = inspections.filter((it) => it.kind === 'readable').filter((it) => starting.includes(it.directory));
-    const volumes = [...Map.groupBy(drives, ({ device }) => device).values()].map((group) =>
-      group.flatMap(({ directory, nodeDirectories }) => nodeDirectories.map((name) => `${directory}/${name}`)),
-    );
-    await platform.checkIndexSpace(volumes, onWait).catch(async (error: unknown) => {
-      await this.#releaseStartupLock();
-      throw error;
-    });
   }
 
   async #releaseStartupLock(): Promise<void> {

@@ -42,12 +42,13 @@ import { ScratchFullError } from '../../storage/salvage/scratch-space.ts';
 import { findUnexplainedBodies } from '../../storage/salvage/unexplained-bodies.ts';
 import {
   raiseFormat,
-  describeUnmigrated,
+  createOlderError,
   getIdentityPath,
   hasIdentityFile,
   writeIdentity,
   type Identity,
 } from '../../storage/volume/identity-file.ts';
+import { rejectOlderDirectory } from '../../storage/volume/older-directory.ts';
 import { removeBallast } from '../../storage/volume/store-directory.ts';
 import { buildAuthRequiredRecord } from '../../common/encoding/auth-fallback.ts';
 import { addRecovery, findSoleLayout } from './salvaged-layout.ts';
@@ -73,6 +74,7 @@ export async function salvageNode(
   directory: string,
   options: SalvageOptions,
 ): Promise<SalvageResult> {
+  await rejectOlderDirectory(deps.disk, directory);
   const lock = options.isDryRun ? null : await deps.disk.lock(directory);
   try {
     const store = await openStore(deps, directory);
@@ -95,8 +97,8 @@ async function openStore(deps: SalvageDeps, directory: string): Promise<ReadOnly
   switch (outcome.kind) {
     case 'opened':
       return outcome.store;
-    case 'unmigrated':
-      throw new DhtError('DHT_ERR_SETTING_INVALID', describeUnmigrated(directory));
+    case 'older':
+      throw createOlderError(directory);
     case 'unsupported-version':
       throw new DhtError('DHT_ERR_SETTING_INVALID', `${directory} has format ${outcome.version}`);
     case 'corrupt':

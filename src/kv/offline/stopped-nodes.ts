@@ -15,7 +15,7 @@ import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
 import { ScratchFullError } from '../../storage/salvage/scratch-space.ts';
 import { catchDamaged } from '../../storage/unreadable.ts';
-import { describeUnmigrated, hasIdentityFile, listLogs } from '../../storage/volume/identity-file.ts';
+import { createOlderError, hasIdentityFile, listLogs } from '../../storage/volume/identity-file.ts';
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { isSystemEntry } from '../../common/domain/drives/system-entries.ts';
 import { findSoleLayout } from './salvaged-layout.ts';
@@ -206,7 +206,7 @@ async function openStore(deps: StoppedNodesDeps, directory: string): Promise<Rea
     if (error instanceof ScratchFullError) throw error;
     return { kind: 'corrupt', file: directory, detail: formatDiskError(error) } as const;
   });
-  if (outcome.kind === 'unmigrated') throw createInvalidError(describeUnmigrated(directory));
+  if (outcome.kind === 'older') throw createOlderError(directory);
   if (outcome.kind === 'unsupported-version')
     throw createInvalidError(`${directory} has format ${outcome.version}; use the release that wrote it`);
   if (outcome.kind === 'corrupt') {

@@ -69,7 +69,17 @@ export const STAGE_MESSAGES = defineMessages({
     replies: ['prepare-reply', 'stale-epoch'],
     bodyBytesMax: CHUNK_BYTES,
     freesBody: true,
-    fields: { epoch: field.u64, ballot: field.ballot, origin: writeOrigin, ...END_FIELDS, shard, body: field.rawBody },
+    fields: {
+      epoch: field.u64,
+      ballot: field.ballot,
+      origin: writeOrigin,
+      name: field.name,
+      bodyId: field.bodyId,
+      size: field.u64,
+      digest: bodyDigest,
+      shard,
+      body: field.rawBody,
+    },
   },
   /** `stored` is reported only once the file is durable. */
   'stage-end-reply': { type: 0x63, fields: { state: field.oneOf(['stored', 'mismatch', 'rejected']) } },

@@ -4,7 +4,7 @@
  *
  *   file        = header (64) block*                    the last block has type `end`
  *   header      = magic 8 | crc 4 | version 4 | key bits 4 | log position 8 | sequence 8 | nodeId 16 | debt
- *   debt        = (garbage bytes + 1) 6 | allowance bytes 6     see compaction-debt.ts; zeros if unknown
+ *   debt        = (garbage bytes + 1) 6 | allowance bytes 6     see compaction-debt.ts
  *   block       = crc 4 | type 1 | payload length 4 | payload
  *
  *   records     = (type 1 | length 4 | log record)*     node state and pins, as log records
@@ -16,8 +16,8 @@
  *   segments    = (number 4 | position 8 | end 8)*      log segments that start before the checkpoint
  *   end         = preceding block count 4 | key count 8
  *
- * Versions 1 to 3 are files in the log directory, named `<log position, 16 digits>.ckpt`. They have the whole index
- * instead of the `index` block (legacy-index.ts), and their `end` block continues with records.
+ * Versions 1 to 3 were files in the log directory, which release 0.6.0 converts. Only they use block types 4, 5 and
+ * 9 to 11.
  *
  * CRCs are CRC32, salted as in the log. Integers are big-endian.
  *
@@ -39,33 +39,15 @@ const CRC_DATA_OFFSET = 12;
 const DEBT_OFFSET = 52;
 const DEBT_FIELD_BYTES = 6;
 
-export type BlockKind =
-  | 'records'
-  | 'watermarks'
-  | 'node-ids'
-  | 'buckets'
-  | 'names'
-  | 'staged'
-  | 'segments'
-  | 'end'
-  | 'entries'
-  | 'name-blocks'
-  | 'work-names'
-  | 'index'
-  | 'mismatches';
+export type BlockKind = 'records' | 'watermarks' | 'node-ids' | 'staged' | 'segments' | 'end' | 'index' | 'mismatches';
 
 const BLOCK_TYPES: Readonly<Record<BlockKind, number>> = {
   records: 1,
   watermarks: 2,
   'node-ids': 3,
-  buckets: 4,
-  names: 5,
   staged: 6,
   segments: 7,
   end: 8,
-  entries: 9,
-  'name-blocks': 10,
-  'work-names': 11,
   index: 12,
   mismatches: 13,
 };
@@ -78,8 +60,7 @@ export interface CheckpointHeader {
   readonly position: number;
   readonly sequence: number;
   readonly nodeId: string;
-  /** Null up to release 0.5.0. */
-  readonly debt: DebtSnapshot | null;
+  readonly debt: DebtSnapshot;
 }
 
 export type CheckpointHeaderOutcome =
@@ -118,17 +99,15 @@ export function parseCheckpointHeader(bytes: Buffer, salt: Buffer): CheckpointHe
   };
 }
 
-function encodeDebt(debt: DebtSnapshot | null): Buffer {
+function encodeDebt(debt: DebtSnapshot): Buffer {
   const bytes = Buffer.alloc(2 * DEBT_FIELD_BYTES);
-  if (debt === null) return bytes;
   bytes.writeUIntBE(debt.garbageBytes + 1, 0, DEBT_FIELD_BYTES);
   bytes.writeUIntBE(debt.allowanceBytes, DEBT_FIELD_BYTES, DEBT_FIELD_BYTES);
   return bytes;
 }
 
-function parseDebt(bytes: Buffer): DebtSnapshot | null {
+function parseDebt(bytes: Buffer): DebtSnapshot {
   const garbageBytes = bytes.readUIntBE(0, DEBT_FIELD_BYTES) - 1;
-  if (garbageBytes < 0) return null;
   return { garbageBytes, allowanceBytes: bytes.readUIntBE(DEBT_FIELD_BYTES, DEBT_FIELD_BYTES) };
 }
 
@@ -159,13 +138,7 @@ export function isValidBlock(block: Buffer, salt: Buffer): boolean {
   return block.readUInt32BE(0) === crc32(block.subarray(4), crc32(salt));
 }
 
-/** Returns the log position in a checkpoint file name, or null for any other name. */
-export function parseCheckpointName(name: string): number | null {
-  const match = /^(\d{16})\.ckpt$/.exec(name);
-  return match === null ? null : Number(match[1]);
-}
-
-/** Returns whether the file name is that of an incomplete checkpoint. */
-export function isUnfinishedCheckpoint(name: string): boolean {
-  return /^\d{16}\.ckpt\.tmp$/.test(name);
+/** Whether this is the name of a checkpoint file of versions 1 to 3. */
+export function isOlderCheckpoint(name: string): boolean {
+  return /^\d{16}\.ckpt$/.test(name);
 }

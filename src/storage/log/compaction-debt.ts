@@ -20,8 +20,6 @@ export interface DebtSnapshot {
  * writes a body, so returning only the difference would leave the log as large as before.
  */
 const ALLOWANCE_FACTOR = 3;
-/** A write also logs a promise and batch headers, which alone do not justify compaction. */
-const WRITE_OVERHEAD_BYTES = 256;
 
 export class CompactionDebt {
   #garbageBytes = 0;
@@ -43,12 +41,6 @@ export class CompactionDebt {
   load({ garbageBytes, allowanceBytes }: DebtSnapshot): void {
     this.#garbageBytes = garbageBytes;
     this.#allowanceBytes = allowanceBytes;
-  }
-
-  /** For a log whose history is unknown. Presumes that deletes have caused its garbage. */
-  estimate(unreferencedBytes: number, registerCount: number): void {
-    this.#garbageBytes = Math.max(this.#garbageBytes, unreferencedBytes - WRITE_OVERHEAD_BYTES * registerCount);
-    this.#allowanceBytes = this.#garbageBytes;
   }
 
   /** A tombstone offsets nothing, or deleting a tiny object would return much less than its size. */

@@ -44,7 +44,7 @@ export async function loadGaplessBase(deps: StoreRecoveryDeps, options: StoreRec
   const source = await TableSet.open(deps, buildTableOptions(directory, salt, options));
   assert(source.kind === 'opened', 'the index has just been opened');
   const { state, builder } = createTables(deps, options, true);
-  await loadCheckpoint(source.state, options, { state, now: deps.clock.monotonicNow(), pace: () => null });
+  loadCheckpoint(source.state, options, { state, now: deps.clock.monotonicNow() });
   const isComplete = await new IndexRefill(source.tables, state.index, builder)
     .run(openSegments(deps.disk, options), base.start?.position ?? 0)
     .catch((error: unknown) => builder.fail(error))
@@ -52,7 +52,7 @@ export async function loadGaplessBase(deps: StoreRecoveryDeps, options: StoreRec
   if (isComplete) return { ...base, state, builder };
   await builder.abort();
   deps.log.warn('Some keys are lost in both index tables; replaying the whole log', { directory });
-  return await loadGaplessBase(deps, { ...options, hasIndexTables: false });
+  return { kind: 'loaded', ...createTables(deps, options, true), start: null, corruption: null };
 }
 
 class IndexRefill {

@@ -1,5 +1,4 @@
 /** Reconstructs an unreadable identity file from the headers of the log (protocol#salvage). */
-import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { deriveSalt } from '../log/damaged-batch.ts';
@@ -17,7 +16,6 @@ export async function reconstructIdentity(disk: Disk, directory: string): Promis
   const [logName, other] = await listLogs(disk, directory);
   if (logName === undefined || other !== undefined) return null;
   const names = await disk.list(`${directory}/${logName}`);
-  const hasIndexTables = names.every((name) => parseCheckpointName(name) === null) || undefined;
   for (const name of names) {
     if (parseSegmentName(name) === null) continue;
     const file = await disk.open(`${directory}/${logName}/${name}`, 'read');
@@ -28,7 +26,7 @@ export async function reconstructIdentity(disk: Disk, directory: string): Promis
     // Only the batch header confirms the salt, and with it the segment header.
     if (parsed.kind !== 'header' || parseBatchHeader(bytes, SEGMENT_HEADER_BYTES, salt) === null) continue;
     const { keyBits, nodeId } = parsed.header;
-    const log = { logName, logSalt: salt.toString('hex'), hasLog: true, hasIndexTables };
+    const log = { logName, logSalt: salt.toString('hex'), hasLog: true };
     return { name: '', keyBits, nodeId: nodeId as NodeId, bootCount: 0, rejoinSeeds: [], ...log };
   }
   return null;

@@ -14,24 +14,18 @@ import { crc32 } from 'node:zlib';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { isValidId, type NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
-import {
-  getMinVersion,
-  INDEX_TABLES_VERSION,
-  PROTOCOL_VERSIONS,
-} from '../../common/domain/cluster/protocol-versions.ts';
+import { getMinVersion, PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
 import { RESTORE_STAGES, type RestoreProgress } from '../../common/domain/cluster/restore.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
 import { readWithRetry } from '../unreadable.ts';
-import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
+import { isOlderCheckpoint } from '../checkpoint/checkpoint-format.ts';
 import { parseSegmentName } from '../log/log-format.ts';
 
-/**
- * Format version of the data directory. Version 2 adds the `ceiling` log record (an upper bound on Paxos promises).
- * Version 3 adds record values and flags, hard-linked bodies, and the `discard-body` log record. Only release 0.3.0 can
- * migrate the objects of an older directory. It writes version 3 at once, with `legacyFormat` until it has finished.
- */
-export const IDENTITY_FORMAT_VERSION = 3;
+/** The format version of a directory that release 0.6.0 has created or converted. Older ones are refused. */
+const MIN_FORMAT_VERSION = 12;
+/** The lowest `layoutFormat`, which is the format version that the layouts in the log need. */
+const BASE_FORMAT_VERSION = 3;
 /** Adds coded layouts, shard files and their pins. */
 const CODED_FORMAT_VERSION = 4;
 /** From here on, the format version is the layout's minimum protocol version, so an older release refuses to start. */
@@ -68,11 +62,6 @@ export interface Identity {
   readonly isCoded?: true;
   /** Likewise, set before the log first holds a layout with this minimum version. */
   readonly minVersion?: number;
-  /**
-   * Set once the index is in tables. Until then, release 0.5.0 may append to the log, so tables are ignored. Afterward,
-   * the directory has a format version that it refuses.
-   */
-  readonly hasIndexTables?: true | undefined;
   /** Set from a torn write until the inventory has set aside the files that the write may refer to. */
   readonly hasTornWrite?: true | undefined;
   /** The log position at the last clean shutdown. A shorter log is corrupt. */
@@ -86,7 +75,7 @@ export interface Identity {
 export type IdentityOutcome =
   | { readonly kind: 'identity'; readonly identity: Identity }
   | { readonly kind: 'missing' }
-  | { readonly kind: 'unmigrated' }
+  | { readonly kind: 'older' }
   | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
 
@@ -101,10 +90,11 @@ export function raiseFormat(current: DirectoryFormat, layout?: Layout | null): D
   };
 }
 
-export function describeUnmigrated(directory: string): string {
-  return (
-    `${directory} has unmigrated data of release 0.2 or earlier, and was left unchanged. Run release 0.3.0 on every ` +
-    'node until it logs "Migration complete", and then release 0.4.0. See docs/operations/upgrade.md'
+export function createOlderError(directory: string): DhtError {
+  return new DhtError(
+    'DHT_ERR_DATA_DIR_OLDER',
+    `${directory} has the format of release 0.5.0 or earlier, and was left unchanged. Start release 0.6.0 on it ` +
+      'first, and wait until it is ready. See docs/operations/upgrade.md',
   );
 }
 
@@ -117,7 +107,7 @@ export async function listLogs(disk: Disk, directory: string): Promise<readonly 
   const logs: string[] = [];
   for (const name of await disk.list(directory)) {
     const files = LOG_NAME_PATTERN.test(name) ? await disk.list(`${directory}/${name}`) : [];
-    if (files.some((file) => (parseSegmentName(file) ?? parseCheckpointName(file)) !== null)) logs.push(name);
+    if (files.some((file) => parseSegmentName(file) !== null || isOlderCheckpoint(file))) logs.push(name);
   }
   return logs;
 }
@@ -184,10 +174,10 @@ async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void>
 
 export function formatIdentity(identity: Identity): string {
   const { name, keyBits, nodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds } = identity;
-  const format = identity.minVersion ?? (identity.isCoded ? CODED_FORMAT_VERSION : IDENTITY_FORMAT_VERSION);
+  const layoutFormat = identity.minVersion ?? (identity.isCoded ? CODED_FORMAT_VERSION : BASE_FORMAT_VERSION);
   const line = JSON.stringify({
-    format,
-    ...(identity.hasIndexTables && { format: Math.max(format, INDEX_TABLES_VERSION), layoutFormat: format }),
+    format: Math.max(layoutFormat, MIN_FORMAT_VERSION),
+    layoutFormat,
     hasTornWrite: identity.hasTornWrite,
     ...(identity.minVersion !== undefined && { isCoded: identity.isCoded }),
     name,
@@ -230,7 +220,6 @@ export function parseIdentity(text: string): IdentityOutcome {
     logName = INITIAL_LOG_NAME,
     hasLog = false,
     rejoin: rejoinSeeds = [],
-    legacyFormat,
     members,
     hasShrunk,
     hasTornWrite,
@@ -243,7 +232,9 @@ export function parseIdentity(text: string): IdentityOutcome {
     return { kind: 'unsupported-version', version: format };
   if (crcLine !== `crc32 ${computeChecksum(line)}`) return toCorruption('checksum mismatch');
   if (typeof format !== 'number') return toCorruption('missing or invalid field');
-  if (format < IDENTITY_FORMAT_VERSION || legacyFormat !== undefined) return { kind: 'unmigrated' };
+  // Release 0.6.0 writes a renewed identity in an older format until its first boot. It has no log to convert.
+  const isUnused = bootCount === 0 && hasLog === false;
+  if (format < MIN_FORMAT_VERSION && !isUnused) return { kind: 'older' };
   if (
     typeof name !== 'string' ||
     typeof keyBits !== 'number' ||
@@ -290,11 +281,8 @@ function isGatedFormat(format: number): boolean {
   return format >= FIRST_GATED_FORMAT_VERSION && format <= PROTOCOL_VERSIONS.max;
 }
 
-function parseFormat(
-  format: number,
-  { isCoded, layoutFormat }: Record<string, unknown>,
-): DirectoryFormat & Pick<Identity, 'hasIndexTables'> {
-  if (typeof layoutFormat === 'number') return { ...parseFormat(layoutFormat, { isCoded }), hasIndexTables: true };
+function parseFormat(format: number, { isCoded, layoutFormat }: Record<string, unknown>): DirectoryFormat {
+  if (typeof layoutFormat === 'number') return parseFormat(layoutFormat, { isCoded });
   return {
     ...((format === CODED_FORMAT_VERSION || isCoded === true) && { isCoded: true }),
     ...(isGatedFormat(format) && { minVersion: format }),

@@ -41,7 +41,6 @@ import { readMinLogEnd } from './log-end-file.ts';
 import { keepTornWrite } from '../salvage/salvage-writer.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
 import { BALLAST_NAME, getBallastPath, retryWithBallast } from './space-guard.ts';
-import { listLegacyCheckpoints } from '../checkpoint/checkpoint-reader.ts';
 import type { IndexTuning } from '../index/index-tables.ts';
 import type { TableSet } from '../tables/table-set.ts';
 import { closeRecovered, recoverStore, type RecoveredStore, type StoreRecoveryOptions } from '../store-recovery.ts';
@@ -81,7 +80,7 @@ export type OpenFailure =
   /** The directory belongs to another node, whose `name` or `keyBits` differs from this node's. */
   | { readonly kind: 'foreign'; readonly name: string; readonly keyBits: number }
   | { readonly kind: 'unsupported-version'; readonly version: number }
-  | { readonly kind: 'unmigrated' }
+  | { readonly kind: 'older' }
   | { readonly kind: 'in-use' }
   | {
       readonly kind: 'corrupt';
@@ -127,7 +126,7 @@ async function openLocked(
   const { disk, random } = deps;
   const { directory, name, keyBits, mayRename = false } = options;
   const identityResult = await readIdentity(disk, directory);
-  if (identityResult.kind === 'unsupported-version' || identityResult.kind === 'unmigrated') return identityResult;
+  if (identityResult.kind === 'unsupported-version' || identityResult.kind === 'older') return identityResult;
   if (identityResult.kind === 'corrupt') return { ...identityResult, offset: 0, nodeId: null, rejoinSeeds: [] };
   if (identityResult.kind === 'identity') {
     const stored = { name: mayRename ? name : identityResult.identity.name, keyBits: identityResult.identity.keyBits };
@@ -163,7 +162,6 @@ async function openLocked(
     keyBits,
     salt: Buffer.from(previousIdentity.logSalt, 'hex'),
     minEnd: await readMinLogEnd(disk, directory, previousIdentity),
-    hasIndexTables: previousIdentity.hasIndexTables === true,
     indexBytesMax: options.indexBytesMax,
     openFilesMax: options.openFilesMax,
     tables: options.tables,
@@ -199,14 +197,12 @@ async function openLocked(
       identity = { ...identity, ...(await keepTornTail(deps, options, previousIdentity, recovered)) };
     await writeReclaimingBallast(deps, directory, () => repairTail(deps, logDirectory, recovered));
     opened = await commitBuild(deps, recoveryOptions, recovered, nodeId);
-    identity = { ...identity, hasIndexTables: true };
     await writeReclaimingBallast(deps, directory, () => writeIdentity(disk, directory, identity));
     if (opened !== recovered)
-      deps.log.info('Built the index; release 0.5.0 can no longer open this directory', {
+      deps.log.info('Built the index', {
         directory,
         keys: opened.state.index.totals.registers,
       });
-    for (const path of await listLegacyCheckpoints(disk, logDirectory)) await disk.remove(path);
     return { kind: 'opened', opened: { identity, logDirectory, recovered: opened, lock } };
   } catch (error) {
     await closeRecovered(opened);
@@ -216,7 +212,7 @@ async function openLocked(
 
 /**
  * Commits the tables if they must be, and reopens them with their whole cache. It leaves the ballast alone, which
- * either release needs in order to delete objects from a full volume.
+ * the node needs in order to delete objects from a full volume.
  */
 async function commitBuild(
   deps: StoreDirectoryDeps,
@@ -225,21 +221,19 @@ async function commitBuild(
   nodeId: NodeId,
 ): Promise<RecoveredStore> {
   const { directory } = options;
-  const { state, builder, segments, end, lostBodies, corruptBodies } = built;
+  const { state, builder, segments, end, corruptBodies } = built;
   if (builder?.needsCommit !== true || end.position === 0) return built;
   try {
     await builder.commit(segments, end, { ...options, nodeId });
-    // This is the last moment at which release 0.5.0 can still open the directory.
-    if (!options.hasIndexTables) await builder.checkReserve();
   } catch (error) {
     await builder.fail(error);
   }
   await closeRecovered(built);
-  const reopened = await recoverStore(deps, { ...options, hasIndexTables: true });
+  const reopened = await recoverStore(deps, options);
   if (reopened.kind !== 'recovered' || reopened.builder !== null)
     throw new Error(`failed to read the new index in ${directory}`);
   reopened.state.node.lastBatchMs = state.node.lastBatchMs;
-  return { ...reopened, lostBodies, corruptBodies };
+  return { ...reopened, corruptBodies };
 }
 
 /**

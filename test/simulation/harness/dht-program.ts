@@ -4,7 +4,6 @@ import type { Rules } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import type { NodeOptions, RingOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
-import type { Random } from '../../../src/common/ports/random.ts';
 import type { VersionSpan } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import type { SiblingDrives } from '../../../src/common/ports/sibling-drives.ts';
 import type { StartInstance } from './sim-node.ts';
@@ -18,7 +17,7 @@ export interface DhtInstanceOptions {
   /** Virtual milliseconds before a down member is automatically removed. */
   readonly outAfterMs: number;
   /** Returns the peer protocol versions that the named node supports. Called on each process start. */
-  readonly getVersions: (name: string, random: Random) => VersionSpan;
+  readonly getVersions: (name: string) => VersionSpan;
   /** Returns the failure domains of the named node. Called on each process start. The default is no labels. */
   readonly getLocation?: (name: string) => Pick<NodeOptions, 'zone' | 'machine'> | undefined;
   /** Returns the named node's drive and weight. Called on each process start. */
@@ -59,7 +58,7 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
         outAfterMs: options.outAfterMs,
         metricsPerPeer: true,
         transport: options.transport ?? 'plaintext',
-        versions: options.getVersions(`${nodeConfig.host}:${nodeConfig.port}`, ports.random),
+        versions: options.getVersions(`${nodeConfig.host}:${nodeConfig.port}`),
         tuning: options.tuning,
       },
     );

@@ -187,11 +187,6 @@ export class SimNode {
     return this.#process?.instance ?? null;
   }
 
-  /** Returns the highest supported protocol version, or null while the node is down or starting. */
-  protocolMax(): number | null {
-    return this.instance()?.service.view().protocolMax ?? null;
-  }
-
   gateway(): Gateway | null {
     const process = this.#process;
     if (process === null || process.instance === null || !process.acceptsRequests || this.#isPaused) return null;

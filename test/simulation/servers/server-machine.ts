@@ -202,7 +202,6 @@ export class ServerMachine {
     return {
       readDrive: read,
       readVolumeDrive: read,
-      checkIndexSpace: () => Promise.resolve(),
       readMembers: (path) => access(path, (drive) => drive.readMembers()),
       isDirectoryLocked: () => Promise.resolve(false),
       lockStartupDirectory: () => Promise.resolve({ release: () => Promise.resolve() }),

@@ -11,7 +11,7 @@ import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { ballot, bodyId, DIRECTORY, buildKeyAt, buildLiveRecord, openStoreOrThrow } from '../storage/store-fixture.ts';
-import { convertToCurrentVersion, markConverted } from './directory-version.ts';
+import { convertToCurrentVersion } from './directory-version.ts';
 import { createTestDisk } from '../storage/test-disk.ts';
 import { peek } from '../../support/peek.ts';
 
@@ -75,6 +75,6 @@ describe('body file format version 1', () => {
         ]),
     );
     // `convertToCurrentVersion` updates only the data directory's version number in `node.json`.
-    expect(written).toEqual(markConverted(convertToCurrentVersion(loadGolden(), { logEnd: store.durablePosition() })));
+    expect(written).toEqual(convertToCurrentVersion(loadGolden(), { logEnd: store.durablePosition() }));
   });
 });

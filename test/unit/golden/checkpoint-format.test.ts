@@ -1,5 +1,5 @@
 /**
- * Golden test for checkpoints and compaction log records. Every released version must stay readable, the same state
+ * Golden test for checkpoints and compaction log records. The current version must stay readable, the same state
  * must encode to the same bytes, and a newer version must be rejected rather than skipped.
  */
 import { describe, expect, test } from '@jest/globals';
@@ -18,13 +18,17 @@ import {
   type LogRecord,
 } from '../../../src/storage/log/log-record.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
-import { restoreFiles } from '../storage/legacy-directory.ts';
+import { buildTableOptions } from '../../../src/storage/index/index-tables.ts';
+import { TableSet } from '../../../src/storage/tables/table-set.ts';
+import { restoreFiles } from '../storage/hex-files.ts';
 import { dumpStore } from '../storage/store-dump.ts';
 import {
   tokenRange,
   ballot,
   bodyId,
+  createStoreDeps,
   DIRECTORY,
+  storeOptions,
   buildKeyAt,
   buildLiveRecord,
   node,
@@ -34,7 +38,6 @@ import {
   makeSingleNodeLayout,
 } from '../storage/store-fixture.ts';
 import { createTestDisk } from '../storage/test-disk.ts';
-import { convertToCurrentVersion } from './directory-version.ts';
 
 interface GoldenFixture {
   /** Maps relative file paths to hex contents, without trailing zeros. */
@@ -56,7 +59,7 @@ const OPTIONS: Partial<LocalStoreOptions> = {
 const layout = makeSingleNodeLayout(3, 2, 'z1');
 
 /** Writes every kind of state that a checkpoint stores: cluster metadata, Paxos state, objects and tombstones. */
-async function populateStore(store: LocalStore, version: number): Promise<void> {
+async function populateStore(store: LocalStore): Promise<void> {
   await store.savePromisedBootstrapNode(node(1));
   await store.adoptLayout(layout, []);
   await store.saveLayoutPaxosState({ promised: ballot(3), accepted: null });
@@ -68,7 +71,6 @@ async function populateStore(store: LocalStore, version: number): Promise<void> 
   await store.promise(buildKeyAt(2 ** 40, 1), 'promised', ballot(12), null);
   await store.stage(buildKeyAt(3), bodyId(3), Buffer.from('staged'));
   await store.raiseWatermark(tokenRange(2 ** 33, 2 ** 40), ballot(9));
-  if (version < 3) return;
   const record = { ...buildLiveRecord(ballot(13), bodyId(4), 0), value: '{"é":1}', hasWork: true, isHidden: true };
   await store.accept(buildKeyAt(4), 'marker', ballot(13), record);
   await store.stage(buildKeyAt(5), bodyId(5), Buffer.from('discarded'));
@@ -103,24 +105,19 @@ function encodeRecord(record: LogRecord): string {
 const createGoldenDisk = (files: GoldenFixture['files']): SimDisk =>
   restoreFiles(createTestDisk('golden checkpoint'), files);
 
-const findCheckpoint = (disk: SimDisk): string =>
-  [...disk.snapshot().keys()].find((file) => file.endsWith('.ckpt')) ?? '';
-
-async function createPopulatedDisk(version = VERSION): Promise<{ disk: SimDisk; dump: unknown }> {
+async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
   const disk = createTestDisk('golden checkpoint');
   const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-  await populateStore(store, version);
+  await populateStore(store);
   const dump = await dumpStore(store, [{ key: buildKeyAt(3), bodyId: bodyId(3) }]);
   await store.close();
   return { disk, dump };
 }
 
 describe('checkpoint format', () => {
-  test.each([1, 2, 3, 4])('loads a version %i checkpoint with no log left to replay', async (version) => {
-    const { dump } = await createPopulatedDisk(version);
-    // A migrated directory keeps its older checkpoints until it has written new ones.
-    const { files } = loadGolden(version);
-    const disk = createGoldenDisk(version < 3 ? convertToCurrentVersion(files) : files);
+  test('loads a checkpoint with no log left to replay', async () => {
+    const { dump } = await createPopulatedDisk();
+    const disk = createGoldenDisk(loadGolden(VERSION).files);
     // With its first batch damaged, the log cannot stand in for the checkpoint.
     disk.flipBit(`${DIRECTORY}/log/000001.seg`, SEGMENT_HEADER_BYTES + 10, 0);
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
@@ -128,14 +125,10 @@ describe('checkpoint format', () => {
     expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
   });
 
-  test.each([
-    { title: 'version 1', files: loadGolden(1).files },
-    { title: 'version 2', files: loadGolden(2).files },
-    { title: 'half-migrated', files: convertToCurrentVersion(loadGolden(2).files, { legacyFormat: 2 }) },
-  ])('refuses a $title directory and leaves it unchanged', async ({ files }) => {
-    const disk = createGoldenDisk(files);
+  test('refuses a directory of version 1 and leaves it unchanged', async () => {
+    const disk = createGoldenDisk(loadGolden(1).files);
     const before = disk.snapshot();
-    expect(await openStore(disk.boot(), OPTIONS)).toEqual({ kind: 'unmigrated' });
+    expect(await openStore(disk.boot(), OPTIONS)).toEqual({ kind: 'older' });
     expect(disk.snapshot()).toEqual(before);
   });
 
@@ -168,7 +161,7 @@ describe('checkpoint format', () => {
   });
 
   test('rejects a newer version even if the log alone could be replayed', async () => {
-    const disk = createGoldenDisk(loadGolden(3).files);
+    const disk = createGoldenDisk(loadGolden(VERSION).files);
     const mountedDisk = disk.boot();
     const salt = Buffer.from(
       (
@@ -178,12 +171,22 @@ describe('checkpoint format', () => {
       ).logSalt,
       'hex',
     );
-    const file = await mountedDisk.open(findCheckpoint(disk), 'update');
-    const header = await file.read(0, 64);
-    header.writeUInt32BE(VERSION + 1, 12);
-    header.writeUInt32BE(crc32(header.subarray(12), crc32(salt)), 8);
-    await file.write(0, [header]);
-    await file.close();
+    const opened = await TableSet.open(
+      createStoreDeps(mountedDisk),
+      buildTableOptions(`${DIRECTORY}/log`, salt, { ...storeOptions, ...OPTIONS }),
+    );
+    if (opened.kind !== 'opened') throw new Error(`failed to open the checkpoint: ${opened.kind}`);
+    const { tables, state } = opened;
+    state.writeUInt32BE(VERSION + 1, 12);
+    state.writeUInt32BE(crc32(state.subarray(12, 64), crc32(salt)), 8);
+    tables.start({
+      verifyOwnership: () => Promise.resolve(),
+      getFreeBytes: () => Infinity,
+      onFailure: () => undefined,
+      onDamage: () => undefined,
+    });
+    await tables.flush(() => Promise.resolve([state]));
+    await tables.close();
     expect(await openStore(mountedDisk, OPTIONS)).toEqual({ kind: 'unsupported-version', version: VERSION + 1 });
   });
 });

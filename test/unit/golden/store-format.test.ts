@@ -24,7 +24,7 @@ import {
   openStoreOrThrow,
   tombstone,
 } from '../storage/store-fixture.ts';
-import { convertToCurrentVersion, markConverted } from './directory-version.ts';
+import { convertToCurrentVersion } from './directory-version.ts';
 import { createTestDisk } from '../storage/test-disk.ts';
 import { peek } from '../../support/peek.ts';
 
@@ -140,12 +140,10 @@ describe('storage format version 1', () => {
     expect(written).toEqual(
       Object.fromEntries(
         Object.entries(
-          markConverted(
-            convertToCurrentVersion(loadGolden(), {
-              members: ['a.example:7001', 'b.example:7002'],
-              logEnd: store.durablePosition(),
-            }),
-          ),
+          convertToCurrentVersion(loadGolden(), {
+            members: ['a.example:7001', 'b.example:7002'],
+            logEnd: store.durablePosition(),
+          }),
         ).map(([name, hex]) => [name, hex.replace(/(00)+$/, '')]),
       ),
     );

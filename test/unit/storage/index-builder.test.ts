@@ -1,26 +1,39 @@
-/** Tests the conversion of a directory of release 0.5.0. */
-import { describe, expect, jest, test } from '@jest/globals';
-import { checkIndexSpace } from '../../../src/storage/index-space.ts';
+/** Tests how an index with corrupt manifests is rebuilt from a complete log. */
+import { beforeAll, expect, jest, test } from '@jest/globals';
 import type { SimDisk, SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
-import { silentLog } from '../../support/silent-log.ts';
-import { expectLegacyContents, LEGACY, LEGACY_OPTIONS, readFiles, restoreFiles } from './legacy-directory.ts';
-import { ballot, buildKeyAt, DIRECTORY, openStore, openStoreOrThrow } from './store-fixture.ts';
+import { readFiles, restoreFiles, type HexFiles } from './hex-files.ts';
+import { dumpStore } from './store-dump.ts';
+import { ballot, buildKeyAt, createSmallLogOptions, openStore, openStoreOrThrow, tombstone } from './store-fixture.ts';
 import { createTestDisk } from './test-disk.ts';
 
 const CHANGES = new Set<SimDiskOperation>(['write', 'sync', 'truncate', 'rename', 'remove', 'sync-directory']);
-const LEGACY_FILES = /node\.json$|\.seg$|\.ckpt$|bodies|ballast/;
-const FILES = { ...LEGACY.killed.files, ballast: 'ba'.repeat(8192) };
+/** Makes the build flush and merge. */
+const OPTIONS = {
+  ...createSmallLogOptions(Infinity),
+  indexBytesMax: 48 * 1024,
+  tables: { blockBytes: 1024, fileBytes: 64 * 1024, mergeWidth: 2 },
+};
 
-const createDisk = (): SimDisk => restoreFiles(createTestDisk('conversion'), FILES);
-const ORIGINAL = readFiles(createDisk(), LEGACY_FILES);
-const isConverted = (disk: SimDisk): boolean =>
-  String(disk.snapshot().get(`${DIRECTORY}/node.json`)).includes('"format":12');
+let files: HexFiles;
+let contents: unknown;
+
+beforeAll(async () => {
+  const disk = createTestDisk('complete log');
+  const store = await openStoreOrThrow(disk.boot(), createSmallLogOptions(Infinity));
+  for (let n = 1; n <= 50; n++) await store.accept(buildKeyAt(n), `key ${n}`, ballot(n), tombstone(ballot(n)));
+  contents = await dumpStore(store, []);
+  const manifests = { 'log/index/manifest.a': 'bad0', 'log/index/manifest.b': 'bad0' };
+  files = { ...readFiles(disk, /node\.json|\.seg$/), ...manifests, ballast: 'ba'.repeat(8192) };
+});
+
+const createDisk = (): SimDisk => restoreFiles(createTestDisk('build'), files);
+const readContents = async (disk: SimDisk) => dumpStore(await openStoreOrThrow(disk.boot(), OPTIONS), []);
 const parseNeededBytes = (error: unknown): number => Number(/needs (\d+) MiB/.exec(String(error))?.[1]) * 2 ** 20;
 
 type Fault = 'kill' | 'crash' | 'full';
 
-/** Yields one disk for each change that a conversion makes, after a fault at that change. */
-async function* interruptConversions(fault: Fault): AsyncGenerator<SimDisk> {
+/** Yields one disk for each change that a build makes, after a fault at that change. */
+async function* interruptBuilds(fault: Fault): AsyncGenerator<SimDisk> {
   for (let target = 1; ; target++) {
     const death = Promise.withResolvers<null>();
     let count = 0;
@@ -30,44 +43,25 @@ async function* interruptConversions(fault: Fault): AsyncGenerator<SimDisk> {
       disk[fault]();
       death.resolve(null);
     });
-    const opening = openStore(restoreFiles(disk, FILES).boot(), LEGACY_OPTIONS).catch((error: unknown) => {
+    const opening = openStore(restoreFiles(disk, files).boot(), OPTIONS).catch((error: unknown) => {
       expect(error).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
-      expect([fault, isConverted(disk), readFiles(disk, /index/)]).toEqual(['full', false, {}]);
     });
     await Promise.race([opening, death.promise]);
     disk.kill();
     disk.clearFaults();
-    if (count < target) return expect(count).toBeGreaterThan(50);
+    if (count < target) return expect(count).toBeGreaterThan(20);
     yield disk;
   }
 }
 
-test('converts once, and keeps the contents and later changes', async () => {
+test('builds the index once', async () => {
   const disk = createDisk();
   const onIndexBuild = jest.fn();
-  await expectLegacyContents(await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS, { onIndexBuild }));
-  expect([isConverted(disk), readFiles(disk, /ckpt/)]).toEqual([true, {}]);
-  const store = await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS, { onIndexBuild });
-  await expectLegacyContents(store);
-  await store.promise(buildKeyAt(1), 'new', ballot(5000), null);
-  const reopened = await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS, { onIndexBuild });
-  expect(await reopened.readSummary(buildKeyAt(1))).toMatchObject({ promised: ballot(5000) });
-  expect(onIndexBuild).toHaveBeenCalledTimes(1);
-});
-
-test('is announced before the checkpoint is read', async () => {
-  const disk = createDisk();
-  const events: string[] = [];
-  disk.watchNext({ operation: 'read', pathFilter: '.ckpt', run: () => events.push('read') });
-  await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS, { onIndexBuild: () => events.push('announced') });
-  expect(events).toEqual(['announced', 'read']);
-});
-
-test('states the total in its first progress report', async () => {
-  const info = jest.fn();
-  await openStoreOrThrow(createDisk().boot(), LEGACY_OPTIONS, { log: { ...silentLog, info } });
-  const progress = { keys: expect.any(Number), totalKeys: expect.any(Number), percent: expect.any(Number) };
-  expect(info.mock.calls[0]).toMatchObject(['Building the index', progress]);
+  for (let boot = 0; boot < 2; boot++) {
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onIndexBuild });
+    expect(await dumpStore(store, [])).toEqual(contents);
+    expect(onIndexBuild).toHaveBeenCalledTimes(1);
+  }
 });
 
 test.each<[string, Fault]>([
@@ -75,54 +69,19 @@ test.each<[string, Fault]>([
   ['a power failure', 'crash'],
   ['a full disk', 'full'],
 ])(
-  'survives %s at every write, and leaves the old files unchanged until it completes',
+  'survives %s at every write',
   async (_, fault) => {
-    for await (const disk of interruptConversions(fault)) {
-      if (!isConverted(disk)) expect(readFiles(disk, LEGACY_FILES)).toEqual(ORIGINAL);
-      await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS);
-      await expectLegacyContents(await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS));
-    }
+    for await (const disk of interruptBuilds(fault)) expect(await readContents(disk)).toEqual(contents);
   },
   120_000,
 );
 
-test('ignores its committed tables if release 0.5.0 may have run since', async () => {
+test('on a full disk, keeps the ballast, and names an amount that suffices', async () => {
   const disk = createDisk();
-  disk.failNext('rename', 'EIO', 0, 'node.json');
-  await expect(openStore(disk.boot(), LEGACY_OPTIONS)).rejects.toMatchObject({ code: 'EIO' });
-  const tables = readFiles(disk, /index/);
-  expect(Object.keys(tables)).toContain('log/index/manifest.a');
-  restoreFiles(disk, { ...tables, ...LEGACY.resumed.files });
-  await expectLegacyContents(await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS), LEGACY.resumed);
-});
-
-describe('without room', () => {
-  test('keeps the ballast, and names an amount that suffices', async () => {
-    const disk = createDisk();
-    disk.setUsedFraction(1);
-    const error = await openStore(disk.boot(), { ...LEGACY_OPTIONS, indexBytesMax: 2 ** 24 }).catch(String);
-    expect(readFiles(disk, /./)).toEqual(FILES);
-    disk.setCapacity(disk.usedBytes() + parseNeededBytes(error));
-    await expectLegacyContents(await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS));
-  });
-
-  test('for deletes beside the index, leaves the directory to release 0.5.0', async () => {
-    const [roomy, disk] = [createDisk(), createDisk()];
-    const { checkpointBytes } = (await openStoreOrThrow(roomy.boot(), LEGACY_OPTIONS)).maintenanceStats();
-    disk.setCapacity(disk.usedBytes() + Math.floor(1.9 * checkpointBytes));
-    const opening = openStore(disk.boot(), LEGACY_OPTIONS);
-    await expect(opening).rejects.toThrow(/needs \d+ MiB/);
-    expect(readFiles(disk, /./)).toEqual(FILES);
-  });
-
-  test('a host needs the sum for the drives of a file system, until one has converted', async () => {
-    const directories = [DIRECTORY, '/b/node', '/c/node'];
-    const disk = restoreFiles(createTestDisk('host'), FILES, directories);
-    const check = (volumes: string[][]): Promise<void> => checkIndexSpace(disk.boot(), volumes, () => undefined);
-    disk.setCapacity(disk.usedBytes() + 5 * 2 ** 20);
-    await check([...directories.map((directory) => [directory]), ['/new/node']]);
-    await expect(check([directories])).rejects.toThrow('needs 10 MiB of free space, but the volume has 5 MiB');
-    await openStoreOrThrow(disk.boot(), LEGACY_OPTIONS);
-    await check([directories]);
-  });
+  disk.setUsedFraction(1);
+  const error = await openStore(disk.boot(), OPTIONS).catch(String);
+  expect(error).toMatch(/needs \d+ MiB/);
+  expect(readFiles(disk, /ballast/)).toEqual({ ballast: files['ballast'] });
+  disk.setCapacity(disk.usedBytes() + parseNeededBytes(error));
+  expect(await readContents(disk)).toEqual(contents);
 });

@@ -22,9 +22,6 @@ export const UNGATED_VERSION = 10;
 /** The first version whose nodes use several master keys, an encrypted cluster secret, and the root key exchange. */
 export const KEY_PROTECTION_VERSION = 12;
 
-/** The first version whose nodes keep their index on disk. */
-export const INDEX_TABLES_VERSION = 12;
-
 /** The first version whose nodes can read the body of a current version from its row. */
 export const BODY_IN_ROW_VERSION = 12;
 

@@ -19,7 +19,7 @@ import type { Clock } from '../../../common/ports/clock.ts';
 import type { Disk } from '../../../common/ports/disk.ts';
 import { formatDiskError, isOutOfSpace } from '../../../storage/bodies/disk-errors.ts';
 import { CEILING_LEAD_MS } from '../../../storage/promise-ceiling.ts';
-import { describeUnmigrated } from '../../../storage/volume/identity-file.ts';
+import { createOlderError } from '../../../storage/volume/identity-file.ts';
 import { renewIdentity } from '../../../storage/volume/identity-renewal.ts';
 import { LocalStore, type OpenOutcome } from '../../../storage/local-store.ts';
 import { decideCorruptLogStartup, type CorruptLogDecision } from './corrupt-log-startup.ts';
@@ -231,8 +231,8 @@ function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
       );
     case 'unsupported-version':
       throw new DhtError('DHT_ERR_DATA_DIR_NEWER', `${directory} has format version ${outcome.version}`);
-    case 'unmigrated':
-      throw new DhtError('DHT_ERR_DATA_DIR_OLDER', describeUnmigrated(directory));
+    case 'older':
+      throw createOlderError(directory);
     case 'in-use':
       throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is locked by a running process`);
     case 'corrupt':

@@ -2,8 +2,8 @@
  * Keeps a node from being removed automatically while it builds its index, which can take longer than `--out-after`.
  *
  * Peers count a member's downtime per incarnation. The node therefore gossips that it is down at the next incarnation
- * of its previous boot, which restarts the count, also in release 0.5.0. It does not claim to be `restarting`, because
- * such a member counts as live. It connects anonymously, so that peers learn nothing about its epoch or its log (R16).
+ * of its previous boot, which restarts the count. It does not claim to be `restarting`, because such a member counts as
+ * live. It connects anonymously, so that peers learn nothing about its epoch or its log (R16).
  *
  * Source: protocol#liveness.
  */

@@ -4,7 +4,6 @@ import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import { OPERATION_DEADLINE_MS } from '../../../../src/common/domain/limits.ts';
 import type { ByteRange, GetOutcome, GetRequest } from '../../../../src/common/domain/registers/object-operation.ts';
-import { Replica } from '../../../../src/kv/replication/replica.ts';
 import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';
 import { commitBody, stageText } from '../../../support/staged-writes.ts';
 import { flipEverywhere } from '../../harness/body-damage.ts';

@@ -18,7 +18,7 @@ interface Build {
   readonly identity?: Partial<Identity>;
 }
 
-/** Restarts the last of four nodes without an index, and calls `check` shortly before the build ends. */
+/** Restarts the last of four nodes with a corrupt index, and calls `check` shortly before the build ends. */
 async function runSlowBuild(
   { isStalled = false, identity }: Build,
   check: (scenario: Scenario, peer: SimNode, node: SimNode) => Promise<void> | void,
@@ -32,7 +32,13 @@ async function runSlowBuild(
     const disk = node.disk.boot();
     const outcome = await readIdentity(disk, DIRECTORY);
     assert(outcome.kind === 'identity');
-    await writeIdentity(disk, DIRECTORY, { ...outcome.identity, hasIndexTables: undefined, ...identity });
+    await writeIdentity(disk, DIRECTORY, { ...outcome.identity, ...identity });
+    await disk.makeDirectory(`${DIRECTORY}/log/index`);
+    for (const name of ['manifest.a', 'manifest.b']) {
+      const manifest = await disk.open(`${DIRECTORY}/log/index/${name}`, 'create');
+      await manifest.writeDurably(0, [Buffer.from('corrupt')]);
+    }
+    await disk.syncDirectory(`${DIRECTORY}/log/index`);
     const finished = scenario.sleep(BUILD_MS);
     scenario.wrapDisk = (slow) => {
       const makeDirectory = slow.makeDirectory.bind(slow);

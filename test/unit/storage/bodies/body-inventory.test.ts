@@ -324,13 +324,6 @@ describe('the sample', () => {
 });
 
 describe('after a torn write, orphans are set aside', () => {
-  /** Release 0.5.0 refuses a format above 11. */
-  function readFormat({ disk }: Fixture): number {
-    return Number(
-      /"format":(\d+)/.exec(Buffer.from(disk.snapshot().get(`${DIRECTORY}/node.json`) ?? []).toString())?.[1],
-    );
-  }
-
   async function tearWrite(orphans = [2], objects = [1]): Promise<Fixture> {
     const f = await Fixture.create(...objects);
     f.store.requestCheckpoint();
@@ -345,10 +338,9 @@ describe('after a torn write, orphans are set aside', () => {
     return f;
   }
 
-  test('by the inventory, however often it is interrupted, and release 0.5.0 cannot start', async () => {
+  test('by the inventory, however often it is interrupted', async () => {
     const f = await tearWrite();
     for (let i = 0; i < 2; i++) await f.restart();
-    expect(readFormat(f)).toBe(12);
     await f.step();
     expect(f.disk.list(`${DIRECTORY}/salvaged/files`)).toEqual([id(2)]);
   });

@@ -3,7 +3,6 @@ import { describe, expect, test } from '@jest/globals';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import type { DiskSnapshot } from '../../../simulation/harness/sim-disk.ts';
-import { eraseDebtCounters } from '../checkpoint/legacy-header.ts';
 import { dumpStore } from '../store-dump.ts';
 import {
   ballot,
@@ -44,14 +43,6 @@ class Fixture {
     const maintenance = { ...storeOptions.maintenance, checkpointBytes: 4 * SEGMENT_BYTES, settleMs };
     const options = { maintenance, recordCacheBytes: 0, bodyCacheBytes: 0 };
     this.store = await openStoreOrThrow(this.disk.boot(), options, { clock: this.#clock });
-  }
-
-  async upgrade(): Promise<void> {
-    this.store.requestCheckpoint();
-    await this.wait();
-    await this.store.close();
-    await eraseDebtCounters(this.disk);
-    await this.open();
   }
 
   async put(keys: readonly ObjectKey[], bytes = BODY_BYTES): Promise<void> {
@@ -150,18 +141,6 @@ describe('the log shrinks', () => {
       await restarted.wait();
       expect(restarted.disk.usedBytes()).toBeLessThan(maxBytes);
     }
-  });
-
-  test('after an upgrade, by what release 0.5.0 has deleted', async () => {
-    const fixture = await Fixture.fill(BODY_BYTES, Infinity);
-    const { logBytes } = fixture.store.totals();
-    await fixture.delete(selectEvery(3));
-    await fixture.upgrade();
-    await fixture.wait();
-    expect(logBytes - fixture.store.totals().logBytes).toBeGreaterThan(
-      (0.9 * BODY_BYTES * KEYS.length) / 3 - SEGMENT_BYTES,
-    );
-    await fixture.expectNoWrites();
   });
 
   test('only once the deletes have subsided', async () => {
