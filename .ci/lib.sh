@@ -61,10 +61,7 @@ install_kubernetes_clients() {
 }
 
 install_k6() {
-  k6 version 2>/dev/null | grep -qE ' v([2-9]|[1-9][0-9])\.' && return
-  [ -x "$kube/tools" ] || die "k6 2 or later is missing; see loadtest/README.md"
-  "$kube/tools" k6
-  PATH="$kube_state/bin:$PATH"
+  has k6 || conda_install k6 k6:k6
 }
 
 # Compiles the cluster tooling with the CPU time that the steps leave unused. It starts and installs no service, and may
@@ -73,7 +70,7 @@ start_precompiling() {
   uses_cluster_tooling && has go && has chrt || return 0
   # shellcheck disable=SC2016
   timeout 3000 chrt --idle 0 bash -c '
-    "$1/tools" k6 helm
+    "$1/tools" helm
     [ ! -x "$2/bin/devkube" ] || exit
     export CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false -mod=readonly"
     for module in "$1" "$1/coredns"; do go -C "$module" list -export -deps . >/dev/null; done

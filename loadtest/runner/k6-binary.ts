@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 
 /** The scripts need this major version for its TypeScript support and built-in modules. */
-const MIN_MAJOR_VERSION = 2;
+const MIN_MAJOR_VERSION = 1;
 
 export const K6_INSTALL_HELP = [
   'k6 was not found. Install it in one of these ways:',

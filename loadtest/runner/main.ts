@@ -11,11 +11,9 @@ import { createInterface } from 'node:readline';
 import { AcknowledgedWrites, RejectionCounter } from '../lib/log-lines.ts';
 import type { Profile, ScenarioName } from '../lib/profile.ts';
 import type { Report } from '../lib/report.ts';
-import { createClusterTarget } from './cluster-target.ts';
 import { parseCommandLine, PROFILES_DIR, USAGE, type CommandLine } from './command-line.ts';
 import { planFaults, injectFaults } from './fault-plan.ts';
 import { describeExitCode, findK6, toOutcome, runK6, type Outcome } from './k6-binary.ts';
-import { startLocalTarget } from './local-target.ts';
 import { createExternalTarget, type Target } from './target.ts';
 
 const LOADTEST_DIR = path.resolve(import.meta.dirname, '..');
@@ -61,11 +59,15 @@ async function run(options: CommandLine, k6Program: string): Promise<number> {
   }
 }
 
-function createTarget(options: CommandLine): Promise<Target> {
-  if (options.release !== null) return createClusterTarget(options.release, options.namespace, options.allowFaults);
-  return options.urls.length > 0
-    ? Promise.resolve(createExternalTarget(options.urls, options.adminUrls))
-    : startLocalTarget(options.nodes);
+/** Imports a target on demand, because loading all of them takes longer than a short scenario. */
+async function createTarget(options: CommandLine): Promise<Target> {
+  if (options.release !== null) {
+    const { createClusterTarget } = await import('./cluster-target.ts');
+    return await createClusterTarget(options.release, options.namespace, options.allowFaults);
+  }
+  if (options.urls.length > 0) return createExternalTarget(options.urls, options.adminUrls);
+  const { startLocalTarget } = await import('./local-target.ts');
+  return await startLocalTarget(options.nodes);
 }
 
 async function runScenario(
