@@ -284,6 +284,21 @@ export default defineConfig(
       ],
     },
   },
+  {
+    files: ['test/**/*.ts'],
+    ignores: ['**/*.{test,chaos,clients,browser,install,k6,kube,release}.ts'],
+    rules: {
+      'no-restricted-syntax': [
+        'error',
+        ...languageBans,
+        {
+          selector:
+            'Program > ExpressionStatement > CallExpression[callee.name=/^((before|after)(All|Each)$|use[A-Z])/]',
+          message: 'A worker loads a helper only once. Export a function that each test file calls.',
+        },
+      ],
+    },
+  },
   // The simulator and all of src except the port adapters must be deterministic.
   {
     files: ['src/**/*.ts', 'test/simulation/harness/**/*.ts'],

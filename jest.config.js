@@ -2,14 +2,17 @@
  * One Jest project per suite, selected by the suffix of a test file. `npm test` runs `fast`, and
  * `npm run test:suite -- NAME` runs any other.
  *
- * swc only strips types, as Node does; `npm run lint` checks them. With `verbatimModuleSyntax`, a missing `import type`
- * fails in a test as it would in production.
+ * Node.js loads the tests and only strips their types; `npm run lint` checks them.
  */
 import { availableParallelism } from 'node:os';
 import path from 'node:path';
 
 // The tests start hundreds of processes from the TypeScript sources. Caching halves the CPU time of each start.
 process.env.NODE_COMPILE_CACHE ??= path.join(import.meta.dirname, 'node_modules/.cache/node-compile-cache');
+
+// The workers inherit these flags. Without them, the buffers of simulated nodes cause a full garbage collection several
+// times per second, which takes a third of a simulation's CPU time.
+process.execArgv.push('--external-memory-accounted-in-global-limit', '--initial-old-space-size=512');
 
 const SLOW = '\\.slow\\.test\\.ts$';
 
@@ -25,14 +28,6 @@ const SUITES = {
   release: { files: ['test/**/*.release.ts'], isSerial: true, testTimeout: 600_000 },
 };
 
-const SWC_OPTIONS = {
-  swcrc: false,
-  jsc: { parser: { syntax: 'typescript' }, target: 'es2024', transform: { verbatimModuleSyntax: true } },
-  module: { type: 'es6' },
-  sourceMaps: true,
-};
-const transformer = process.env.DHT_MUTANT === undefined ? '@swc/jest' : '<rootDir>/scripts/mutation/transform.js';
-
 // Jest has no worker limit per project.
 const isSerial = process.argv.some((argument) => SUITES[argument]?.isSerial);
 
@@ -41,20 +36,17 @@ const config = {
     displayName,
     testMatch: files.map((pattern) => `<rootDir>/${pattern}`),
     testPathIgnorePatterns: ['/node_modules/', ...excluded],
-    globals: { TEST_TIMEOUT_MS: testTimeout },
-    testEnvironment: '<rootDir>/test/support/jest-environment.js',
-    setupFilesAfterEnv: ['<rootDir>/test/support/jest-setup.ts'],
     roots: ['<rootDir>/test'],
-    extensionsToTreatAsEsm: ['.ts'],
-    moduleFileExtensions: ['ts', 'js', 'mjs', 'cjs', 'json', 'node'],
-    transform: { '^.+\\.ts$': [transformer, SWC_OPTIONS] },
+    runtime: '<rootDir>/test/support/jest/runtime.js',
+    testEnvironment: '<rootDir>/test/support/jest/environment.js',
+    testEnvironmentOptions: { testTimeout },
+    transform: {},
   })),
   watchman: false,
   // Half of the cores, because many tests start processes, but at least two.
   maxWorkers: isSerial ? 1 : Math.max(2, Math.floor(availableParallelism() / 2)),
-  // Jest never frees the ES modules of a finished test file. Simulations run several times slower in a worker that has
-  // accumulated many of them.
-  workerIdleMemoryLimit: '192MB',
+  // Node.js never frees a module, so a worker accumulates the top-level fixtures of the files that it has run.
+  workerIdleMemoryLimit: '1GB',
 };
 
 export default config;

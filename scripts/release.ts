@@ -31,7 +31,7 @@ const ROOT = path.resolve(import.meta.dirname, '..');
 const s3TestsDir = resolveClone('S3_TESTS_DIR');
 const minioGoDir = resolveClone('MINIO_GO_DIR');
 
-const JEST = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'];
+const JEST = ['node_modules/jest/bin/jest.js'];
 const SWARM = ['test/simulation/harness/swarm-main.ts', '--from', 'random', '--jobs', '2'];
 const COMPONENT_SEEDS: Readonly<Record<Component, number>> = {
   registers: 1000,

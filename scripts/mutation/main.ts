@@ -32,11 +32,7 @@ async function loadMutants(): Promise<Mutant[]> {
 }
 
 function runTests(testFile: string, mutant: Mutant | null): TestResult {
-  const nodeArgs = [
-    '--experimental-vm-modules',
-    '--disable-warning=ExperimentalWarning',
-    'node_modules/jest/bin/jest.js',
-  ];
+  const nodeArgs = ['--import', import.meta.resolve('./register.ts'), 'node_modules/jest/bin/jest.js'];
   const jestArgs = ['--runInBand', '--forceExit', '--json', '--runTestsByPath'];
   const { stdout, stderr, error } = spawnSync(process.execPath, [...nodeArgs, ...jestArgs, testFile], {
     cwd: ROOT,

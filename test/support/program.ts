@@ -1,4 +1,4 @@
-/** Spawns `dht` processes in a temporary directory. The processes and the directory are removed after each test. */
+/** Spawns `dht` processes in a temporary directory. */
 import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import * as fs from 'node:fs';
 import * as os from 'node:os';
@@ -11,16 +11,22 @@ const WAIT_TIMEOUT_MS = 50_000;
 /** The working directory of the current test. */
 export let directory: string;
 const programs: Program[] = [];
+let isInUse = false;
 
-beforeEach(() => {
-  directory = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'dht-')));
-});
+/** Gives each test of the calling file a new `directory`, and kills the programs that the test leaves running. */
+export function useTestDirectory(): void {
+  beforeEach(() => {
+    isInUse = true;
+    directory = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'dht-')));
+  });
 
-afterEach(async () => {
-  for (const program of programs) if (!program.hasExited) program.process.kill('SIGKILL');
-  await Promise.all(programs.splice(0).map((program) => program.exit));
-  fs.rmSync(directory, { recursive: true, force: true });
-});
+  afterEach(async () => {
+    for (const program of programs) if (!program.hasExited) program.process.kill('SIGKILL');
+    await Promise.all(programs.splice(0).map((program) => program.exit));
+    fs.rmSync(directory, { recursive: true, force: true });
+    isInUse = false;
+  });
+}
 
 export const ANY_PORTS = ['--port', '0', '--http-port', '0', '--admin-port', '0'];
 
@@ -38,6 +44,7 @@ export class Program {
     maxOpenFiles: number | null = null,
     main = MAIN,
   ) {
+    if (!isInUse) throw new Error('Start programs within a test, in a file that calls useTestDirectory().');
     const inheritedEnvironment = Object.fromEntries(
       Object.entries(process.env).filter(([name]) => !name.startsWith('DHT_') && name !== 'NODE_OPTIONS'),
     );

@@ -3,8 +3,10 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from '@jest/globals';
 import type { V1PodSpec, V1StatefulSet } from '@kubernetes/client-node';
-import { directory } from '../../support/program.ts';
+import { directory, useTestDirectory } from '../../support/program.ts';
 import { HELM, parseManifests, render, type Manifest } from './chart-files.ts';
+
+useTestDirectory();
 
 const ATTACHED = 'minio.enabled=true,minio.claim=export,minio.secret=root';
 

@@ -3,9 +3,11 @@ import { symlinkSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
 import { PROVISIONING_SCRIPT, SERVER_VARIABLES } from '../../support/minio-provisioning.ts';
-import { directory, Program, waitUntil } from '../../support/program.ts';
+import { directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { requireProgram, run } from './installed.ts';
+
+useTestDirectory();
 
 const BIN = path.resolve(import.meta.dirname, '../../../src/compat/minio/bin');
 

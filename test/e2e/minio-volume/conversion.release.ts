@@ -3,11 +3,13 @@ import * as fs from 'node:fs';
 import path from 'node:path';
 import { ConvertingServer, snapshotMinioFiles } from '../../support/converting-server.ts';
 import { FIXTURE_KMS_KEY, type BucketState } from '../../support/minio-volume-state.ts';
-import { directory } from '../../support/program.ts';
+import { directory, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { HIDDEN_KEYS, populate, USER_KEY } from './populate.ts';
 import { RealMinio, ROOT_KEY, RootClient } from './real-minio.ts';
 import { readServedBuckets } from './served-state.ts';
+
+useTestDirectory();
 
 const RELEASES_DIRECTORY = process.env['MINIO_RELEASES_DIR'] ?? '';
 const CASES = fs.readdirSync(RELEASES_DIRECTORY).flatMap((release) => [1, 4].map((count) => ({ release, count })));

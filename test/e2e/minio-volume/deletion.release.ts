@@ -5,9 +5,11 @@ import * as fs from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConvertingServer } from '../../support/converting-server.ts';
-import { directory } from '../../support/program.ts';
+import { directory, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { RealMinio } from './real-minio.ts';
+
+useTestDirectory();
 
 const RELEASES_DIRECTORY = process.env['MINIO_RELEASES_DIR'] ?? '';
 const KILLS = 300;

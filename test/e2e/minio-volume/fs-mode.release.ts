@@ -19,11 +19,13 @@ import {
   readVolumeState,
   type BucketState,
 } from '../../support/minio-volume-state.ts';
-import { directory, Program } from '../../support/program.ts';
+import { directory, Program, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { createData, formatPolicy, formatTagging, upload, USER_KEY } from './populate.ts';
 import { RealMinio, ROOT_KEY, RootClient, type MinioRequest } from './real-minio.ts';
 import { readServedFsBuckets } from './served-state.ts';
+
+useTestDirectory();
 
 const RELEASES_DIRECTORY = process.env['MINIO_FS_RELEASES_DIR'] ?? '';
 const ROOT = { MINIO_ROOT_USER: ROOT_KEY.accessKeyId, MINIO_ROOT_PASSWORD: ROOT_KEY.secretAccessKey };

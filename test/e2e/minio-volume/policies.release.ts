@@ -8,13 +8,15 @@ import path from 'node:path';
 import { canonicalizePolicy } from '../../../src/iam/access/canonical-policy.ts';
 import { parsePolicy } from '../../../src/iam/access/policy.ts';
 import { ConvertingServer } from '../../support/converting-server.ts';
-import { directory } from '../../support/program.ts';
+import { directory, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { findUnexplainedFields } from '../clients/differential/differences.ts';
 import { Endpoint, type Request } from '../clients/differential/endpoint.ts';
 import { requireProgram, run } from '../clients/installed.ts';
 import { listFolders, OBJECT_NAMES, PolicyGenerator, TAGGED, VERSIONING } from './policy-generator.ts';
 import { RealMinio, ROOT_KEY, RootClient } from './real-minio.ts';
+
+useTestDirectory();
 
 const CASES_PER_SEED = 8;
 const REQUESTS_PER_CALLER = 30;

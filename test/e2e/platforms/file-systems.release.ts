@@ -6,7 +6,9 @@ import { tmpdir } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, expect, test } from '@jest/globals';
-import { Program, waitUntil } from '../../support/program.ts';
+import { Program, useTestDirectory, waitUntil } from '../../support/program.ts';
+
+useTestDirectory();
 
 const TIMEOUT_MS = 240_000;
 const Bucket = 'files';

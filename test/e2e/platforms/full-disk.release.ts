@@ -5,8 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import * as s3 from '@aws-sdk/client-s3';
 import pMap from 'p-map';
 import { ConvertingServer, ROOT } from '../../support/converting-server.ts';
-import { directory } from '../../support/program.ts';
+import { directory, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
+
+useTestDirectory();
 
 const MIB = 2 ** 20;
 const Bucket = 'photos';

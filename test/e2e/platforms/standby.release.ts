@@ -5,8 +5,10 @@ import * as path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as s3 from '@aws-sdk/client-s3';
 import { ConvertingServer, ROOT } from '../../support/converting-server.ts';
-import { directory } from '../../support/program.ts';
+import { directory, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
+
+useTestDirectory();
 
 const MINUTE_MS = 60_000;
 const SPIN_UP_MS = 20_000;

@@ -4,12 +4,14 @@
  */
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { chromium, type Browser, type Page } from 'playwright-core';
-import { ANY_PORTS, Program, waitUntil } from '../../support/program.ts';
+import { ANY_PORTS, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { sendRaw } from '../../support/raw-request.ts';
 import { NODE_KEY, signRequest, startSecuredNode } from '../../support/secured-node.ts';
 import { buildPresignedQuery } from '../../support/sign-request.ts';
 import { BROWSER_PATH, signIn } from '../console/console-fixture.ts';
 import { publishSite } from './site.ts';
+
+useTestDirectory();
 
 const describeWithBrowser = BROWSER_PATH === null ? describe.skip : describe;
 const FLAGS = ['--website-port', '0', '--website-domain', 'web.example.test', '--allowed-hosts', 'dht.example.test'];

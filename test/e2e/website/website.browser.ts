@@ -4,6 +4,9 @@ import { chromium } from 'playwright-core';
 import { startSecuredNode } from '../../support/secured-node.ts';
 import { BROWSER_PATH } from '../console/console-fixture.ts';
 import { publishSite } from './site.ts';
+import { useTestDirectory } from '../../support/program.ts';
+
+useTestDirectory();
 
 const describeWithBrowser = BROWSER_PATH === null ? describe.skip : describe;
 

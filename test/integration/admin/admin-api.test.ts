@@ -8,7 +8,9 @@ import { Documents } from '../../../src/documents/documents.ts';
 import { renderErrorsDocument } from '../../../scripts/generate/errors-document.ts';
 import { buildOpenApiDocument, type OpenApiDocument } from '../../../src/api/http/routing/openapi.ts';
 import { readProblem } from '../http-fixture.ts';
-import { fixture, restartFixture } from '../per-test-fixture.ts';
+import { fixture, restartFixture, useHttpFixture } from '../per-test-fixture.ts';
+
+useHttpFixture();
 
 const post = (route: string, body?: unknown, headers: Record<string, string> = {}): Promise<Response> =>
   fixture.fetchAdmin(route, { method: 'POST', headers, ...(body !== undefined && { body: JSON.stringify(body) }) });

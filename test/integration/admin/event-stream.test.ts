@@ -2,7 +2,9 @@
 import * as net from 'node:net';
 import { describe, expect, test } from '@jest/globals';
 import { readProblem } from '../http-fixture.ts';
-import { fixture } from '../per-test-fixture.ts';
+import { fixture, useHttpFixture } from '../per-test-fixture.ts';
+
+useHttpFixture();
 
 const addEvent = (message: string): void => {
   fixture.node.events.add({ kind: 'down', member: 'a:1', epoch: 3, count: null, message }, 0);

@@ -3,6 +3,9 @@ import { expect, test } from '@jest/globals';
 import { encodeForm, FORM_TYPE, sendRaw, type RawRequest, type RawResponse } from '../../support/raw-request.ts';
 import { NODE_KEY, signRequest, startSecuredNode } from '../../support/secured-node.ts';
 import { buildSignedHeaders } from '../../support/sign-request.ts';
+import { useTestDirectory } from '../../support/program.ts';
+
+useTestDirectory();
 
 const withForwardedFor = (address: string, request: RawRequest): RawRequest => ({
   ...request,

@@ -4,8 +4,10 @@ import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { CERTIFICATE_KEY, DOMAIN_CERTIFICATE } from '../../support/gateway-certificate.ts';
 import { createClientKey } from '../http-fixture.ts';
-import { fixture, restartFixture } from '../per-test-fixture.ts';
+import { fixture, restartFixture, useHttpFixture } from '../per-test-fixture.ts';
 import { listOperations, toPath } from '../../support/operations.ts';
+
+useHttpFixture();
 
 const SCRIPT = '<script>fetch("/v1/objects")</script>';
 

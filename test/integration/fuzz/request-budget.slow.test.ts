@@ -19,6 +19,9 @@ import {
 } from '../../support/raw-request.ts';
 import { NODE_KEY, signRequest, startSecuredNode, type SecuredNode } from '../../support/secured-node.ts';
 import { buildPresignedQuery } from '../../support/sign-request.ts';
+import { useTestDirectory } from '../../support/program.ts';
+
+useTestDirectory();
 
 /** Requests per fuzz target. */
 const RUNS = scaled(100, 3000);

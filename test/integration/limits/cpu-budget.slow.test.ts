@@ -27,6 +27,9 @@ import { buildCostlyPolicy, fillList, POLICY_KINDS } from '../../support/costly-
 import { encodeForm, FORM_TYPE, sendRaw, type RawResponse } from '../../support/raw-request.ts';
 import { NODE_KEY, startSecuredNode, type SecuredNode } from '../../support/secured-node.ts';
 import { buildSignedHeaders, type SigningKey } from '../../support/sign-request.ts';
+import { useTestDirectory } from '../../support/program.ts';
+
+useTestDirectory();
 
 /** The longest turn takes about a third of this on a 2 GHz core, including compilation and garbage collection. */
 const MAX_TURN_CPU_MS = 500;

@@ -9,8 +9,10 @@ import { beforeEach, expect, test } from '@jest/globals';
 import { ConvertingServer, ROOT, snapshotMinioFiles } from '../../support/converting-server.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
 import { MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
-import { directory, Program } from '../../support/program.ts';
+import { directory, Program, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
+
+useTestDirectory();
 
 const TIMEOUT_MS = 400_000;
 const USER = { id: 'anna', secret: 'anna-secret' };

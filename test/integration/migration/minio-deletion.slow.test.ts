@@ -16,8 +16,10 @@ import { ConvertingServer, ROOT, snapshotMinioFiles } from '../../support/conver
 import { FsVolumeBuilder } from '../../support/fs-volume-builder.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
 import { MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
-import { directory, Program } from '../../support/program.ts';
+import { directory, Program, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
+
+useTestDirectory();
 
 const TIMEOUT_MS = 180_000;
 const DELETE = { DHT_MINIO_FILES: 'delete' };

@@ -3,9 +3,11 @@ import * as path from 'node:path';
 import { expect, test } from '@jest/globals';
 import { ConvertingServer } from '../../support/converting-server.ts';
 import { MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
-import { directory, Program } from '../../support/program.ts';
+import { directory, Program, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
+
+useTestDirectory();
 
 const ENABLED = '<Status>Enabled</Status>';
 const RULES = {

@@ -6,8 +6,10 @@ import { ConvertingServer, ROOT } from '../../support/converting-server.ts';
 import { MAIN } from '../../support/main-module.ts';
 import { MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
-import { directory } from '../../support/program.ts';
+import { directory, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
+
+useTestDirectory();
 
 const POD_ENTRY_POINT = path.resolve(import.meta.dirname, '../../e2e/chaos/local-node.ts');
 const ATTACHED = { MINIO_ROOT_USER_FILE: './user' };

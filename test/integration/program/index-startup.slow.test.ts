@@ -3,8 +3,10 @@ import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, jest, test } from '@jest/globals';
 import { KEEP_DRIVE_ADVICE } from '../../../src/common/domain/drives/drive-confirmation.ts';
-import { directory, Program, waitUntil } from '../../support/program.ts';
+import { directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
+
+useTestDirectory();
 
 const MAIN = path.resolve(import.meta.dirname, '../../support/index-build-main.ts');
 

@@ -2,7 +2,9 @@
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import { expect, test } from '@jest/globals';
-import { directory, Program, waitUntil } from '../../support/program.ts';
+import { directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
+
+useTestDirectory();
 
 const ROOT_KEY = { DHT_ROOT_ACCESS_KEY: 'root', DHT_ROOT_SECRET_KEY: 'root-secret-0123456789abcdef' };
 const SECRET = randomBytes(32).toString('hex');

@@ -11,8 +11,10 @@ import {
   RENEWED_CERTIFICATE,
   RENEWED_CERTIFICATE_KEY,
 } from '../../support/gateway-certificate.ts';
-import { ANY_PORTS, directory, Program, waitUntil } from '../../support/program.ts';
+import { ANY_PORTS, directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { MAIN } from '../../support/main-module.ts';
+
+useTestDirectory();
 
 describe('dht node', () => {
   test.each([

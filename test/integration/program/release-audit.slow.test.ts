@@ -6,7 +6,9 @@ import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { auditRelease } from '../../../scripts/audit/checks.ts';
 import { MIN_PATCHED_VERSIONS } from '../../../src/platform/runtime/program/patched-runtime.ts';
-import { directory } from '../../support/program.ts';
+import { directory, useTestDirectory } from '../../support/program.ts';
+
+useTestDirectory();
 
 /** JSON bodies by path. A number is a status code, and null resets the connection. */
 type Responses = Readonly<Record<string, object | number | null>>;

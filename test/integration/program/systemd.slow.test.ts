@@ -1,8 +1,10 @@
 /** Tests the notifications to systemd, with a `systemd-notify` that records its calls. */
 import * as fs from 'node:fs';
 import { beforeEach, expect, test } from '@jest/globals';
-import { ANY_PORTS, directory, Program, waitUntil } from '../../support/program.ts';
+import { ANY_PORTS, directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
+
+useTestDirectory();
 
 const SERVER_PORTS = ['--address', '127.0.0.1:0', '--console-address', ':0'];
 const ROOT_KEY = { MINIO_ROOT_USER: 'admin', MINIO_ROOT_PASSWORD: 'example-secret' };

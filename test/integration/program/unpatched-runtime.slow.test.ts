@@ -1,7 +1,9 @@
 /** Every command that listens on a port warns about an unpatched Node.js. */
 import { expect, test } from '@jest/globals';
-import { ANY_PORTS, directory, Program, waitUntil } from '../../support/program.ts';
+import { ANY_PORTS, directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
+
+useTestDirectory();
 
 const WARNING = /Node\.js \S+ \(.*?\) may lack security fixes/g;
 

@@ -4,8 +4,10 @@ import * as fs from 'node:fs';
 import * as path from 'node:path';
 import { expect, test } from '@jest/globals';
 import { recoverSecrets } from '../../support/drive-secrets.ts';
-import { directory, Program } from '../../support/program.ts';
+import { directory, Program, useTestDirectory } from '../../support/program.ts';
 import { getDrive, Host, NEW_PASSWORD, PASSWORD, reservePorts, toUrls } from '../../support/server-hosts.ts';
+
+useTestDirectory();
 
 const KMS = { MINIO_KMS_SECRET_KEY: `blue:${randomBytes(32).toString('base64')}` };
 const DRIVES = ['d1', 'd2', 'd3'];

@@ -10,10 +10,12 @@ import * as path from 'node:path';
 import { DEFAULT_SETTINGS } from '../../../src/config/settings.ts';
 import { needsSupervisor } from '../../../src/app/program/supervise.ts';
 import { EXIT } from '../../../src/common/domain/errors/exit-codes.ts';
-import { directory, Program, waitUntil } from '../../support/program.ts';
+import { directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { sendRaw } from '../../support/raw-request.ts';
 import { signRequest } from '../../support/secured-node.ts';
+
+useTestDirectory();
 
 function isAlive(pid: number): boolean {
   try {

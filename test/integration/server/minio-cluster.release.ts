@@ -5,8 +5,10 @@ import * as os from 'node:os';
 import * as path from 'node:path';
 import { expect, test } from '@jest/globals';
 import { buildOldRelease } from '../../e2e/upgrade/old-build.ts';
-import { directory } from '../../support/program.ts';
+import { directory, useTestDirectory } from '../../support/program.ts';
 import { getDrive, Host, NEW_PASSWORD, reservePorts, toUrls, wipe } from '../../support/server-hosts.ts';
+
+useTestDirectory();
 
 test('four local drives are coded, and an empty one is used only after a confirmation', async () => {
   const [port = 0] = await reservePorts(1);

@@ -2,8 +2,10 @@
 import * as fs from 'node:fs';
 import * as path from 'node:path';
 import { expect, test } from '@jest/globals';
-import { directory } from '../../support/program.ts';
+import { directory, useTestDirectory } from '../../support/program.ts';
 import { getDrive, Host, NEW_PASSWORD, PASSWORD, reservePorts, toUrls, wipe } from '../../support/server-hosts.ts';
+
+useTestDirectory();
 
 test('hosts form one cluster, and after a password change only the new password admits a wiped host', async () => {
   const ports = await reservePorts(4);

@@ -8,10 +8,12 @@ import { promisify } from 'node:util';
 import { expect, test } from '@jest/globals';
 import aws4 from 'aws4';
 import { lockStartupDirectory } from '../../../src/host/startup-lock.ts';
-import { directory, Program, waitUntil } from '../../support/program.ts';
+import { directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { buildSignedHeaders, type SigningKey } from '../../support/sign-request.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { Host, reservePorts, toUrls } from '../../support/server-hosts.ts';
+
+useTestDirectory();
 
 const BIN = path.resolve(import.meta.dirname, '../../../src/compat/minio/bin');
 const FIRST_KEY = { id: 'admin@example.org', secret: 'first secret' };

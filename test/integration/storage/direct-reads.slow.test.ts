@@ -4,8 +4,10 @@ import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import * as path from 'node:path';
-import { directory, Program, waitUntil } from '../../support/program.ts';
+import { directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
+
+useTestDirectory();
 
 const MIB = 2 ** 20;
 const FOOTER_SHARD_OFFSET = -66;

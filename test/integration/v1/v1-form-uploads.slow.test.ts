@@ -3,7 +3,9 @@ import { MAX_INLINE_BODY_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../src/commo
 import { MAX_FORM_OVERHEAD_BYTES, MAX_FORM_PARTS } from '../../../src/api/http/bodies/form-reader.ts';
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
 import { readProblem, type ProblemJson } from '../http-fixture.ts';
-import { fixture, restartFixture } from '../per-test-fixture.ts';
+import { fixture, restartFixture, useHttpFixture } from '../per-test-fixture.ts';
+
+useHttpFixture();
 
 /** POST /v1/objects with valid and malformed multipart/form-data bodies. */
 const MIB = 1024 * 1024;

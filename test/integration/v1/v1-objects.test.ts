@@ -12,7 +12,9 @@ import { authorizeOwner } from '../../support/object-model-factory.ts';
 import { buildPut } from '../../support/store-fixture.ts';
 import { DISK_FULL } from '../fake-node.ts';
 import { readProblem } from '../http-fixture.ts';
-import { fixture, restartFixture } from '../per-test-fixture.ts';
+import { fixture, restartFixture, useHttpFixture } from '../per-test-fixture.ts';
+
+useHttpFixture();
 
 const put = (name: string, body: string | Buffer, headers: Record<string, string> = {}): Promise<Response> =>
   fixture.fetchObject(name, { method: 'PUT', body, headers });

@@ -4,7 +4,9 @@ import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
 import { CHUNK_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../src/common/domain/limits.ts';
 import { encodeCursor } from '../../../src/common/domain/registers/list-cursor.ts';
 import { readProblem } from '../http-fixture.ts';
-import { fixture } from '../per-test-fixture.ts';
+import { fixture, useHttpFixture } from '../per-test-fixture.ts';
+
+useHttpFixture();
 
 /** Reads through /v1: range requests, conditional requests, streaming downloads and listings. */
 let etag: string;

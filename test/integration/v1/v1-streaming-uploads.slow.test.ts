@@ -4,7 +4,9 @@ import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import type { BodySource } from '../../../src/common/domain/registers/object-operation.ts';
 import { readProblem } from '../http-fixture.ts';
-import { fixture, restartFixture } from '../per-test-fixture.ts';
+import { fixture, restartFixture, useHttpFixture } from '../per-test-fixture.ts';
+
+useHttpFixture();
 
 /** Streaming uploads through /v1: bodies too large to store inline in the log, and slow or misbehaving clients. */
 const MIB = 1024 * 1024;

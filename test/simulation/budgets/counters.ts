@@ -1,12 +1,11 @@
 /** Counts file calls and copies without any instrumentation in the server's code. */
-import path from 'node:path';
 import { getCallSites } from 'node:util';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 
 type Method = (this: unknown, ...args: unknown[]) => unknown;
 type MeasureCopy = (result: unknown, args: readonly unknown[]) => number;
 
-const SOURCE_DIRECTORY = `${path.resolve(import.meta.dirname, '../../../src')}/`;
+const SOURCE_URL = new URL('../../../src/', import.meta.url).href;
 
 const getLength = (bytes: unknown): number => (ArrayBuffer.isView(bytes) ? bytes.byteLength : 0);
 
@@ -35,7 +34,7 @@ export async function watchCopies<T>(onCopy: (file: string, bytes: number) => vo
       const result = original.apply(this, args);
       const bytes = measure(result, args);
       const caller = bytes === 0 ? undefined : getCallSites(2, { sourceMap: false })[1]?.scriptName;
-      if (caller?.startsWith(SOURCE_DIRECTORY) === true) onCopy(caller.slice(SOURCE_DIRECTORY.length), bytes);
+      if (caller?.startsWith(SOURCE_URL) === true) onCopy(caller.slice(SOURCE_URL.length), bytes);
       return result;
     };
     Reflect.set(owner, name, wrapper);

@@ -3,7 +3,9 @@ import { expect, test } from '@jest/globals';
 import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import { rejectForeignVolumes, rejectUnmountedVolume } from '../../../../src/app/program/foreign-volume.ts';
 import { createState, encodeState } from '../../../../src/migration/conversion/conversion-state.ts';
-import { directory } from '../../../support/program.ts';
+import { directory, useTestDirectory } from '../../../support/program.ts';
+
+useTestDirectory();
 
 const check = (dataDir: string): Promise<void> => rejectForeignVolumes({ ...DEFAULT_SETTINGS, dataDir }, true);
 

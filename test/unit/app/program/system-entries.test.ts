@@ -9,7 +9,9 @@ import { clearDirectory } from '../../../../src/platform/runtime/conversion/conv
 import { readDrive, readVolumeDrive } from '../../../../src/platform/runtime/disk/drive-files.ts';
 import { NodeFileRemover } from '../../../../src/platform/runtime/conversion/node-file-remover.ts';
 import { NodeReadOnlyFiles } from '../../../../src/platform/runtime/conversion/node-read-only-files.ts';
-import { directory } from '../../../support/program.ts';
+import { directory, useTestDirectory } from '../../../support/program.ts';
+
+useTestDirectory();
 
 function createFiles(...names: string[]): void {
   for (const name of names) {

@@ -130,10 +130,13 @@ describe('the scalar fallback', () => {
       },
     ],
     ['computes wrong bytes', () => ({ exports: { multiplyAdd: () => undefined } })],
-  ])('takes over if the kernel %s', async (_, instantiate) => {
+  ])('takes over if the kernel %s', async (fault, instantiate) => {
     jest.spyOn(WebAssembly, 'Instance').mockImplementation(instantiate);
-    jest.resetModules();
-    const fresh = await import('../../../../src/common/encoding/reed-solomon.ts');
+    // The query selects a new instance of the module, which has not chosen its codec yet.
+    const fresh = (await import(`../../../../src/common/encoding/reed-solomon.ts?${fault}`)) as {
+      checkCodec: typeof checkCodec;
+      computeCell: typeof computeCell;
+    };
     const stripe = createBytes(3000);
 
     expect(fresh.checkCodec()).toBe('scalar');

@@ -8,7 +8,9 @@ import {
   SingleDriveDisk,
   writeDrive,
 } from '../../../../src/platform/runtime/disk/drive-files.ts';
-import { directory } from '../../../support/program.ts';
+import { directory, useTestDirectory } from '../../../support/program.ts';
+
+useTestDirectory();
 
 test.each([
   ['an empty mount point', true, 'ENODEV'],

@@ -12,6 +12,9 @@ import {
   ISSUED_CERTIFICATE,
   RENEWED_CERTIFICATE,
 } from '../../../../support/gateway-certificate.ts';
+import { useTestDirectory } from '../../../../support/program.ts';
+
+useTestDirectory();
 
 /** File contents by path. A path that ends with a slash is an empty directory. */
 type Tree = Readonly<Record<string, string>>;
