@@ -179,7 +179,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   upgrade: {
     description:
-      'rolling upgrades of replicated and coded clusters from release 0.5.0, under load; needs the full git history',
+      'rolling upgrades of replicated and coded clusters from release 0.6.0, under load; needs the full git history',
     checkPrerequisites: requireOldCommit,
     commands: [
       ['test/e2e/upgrade/main.ts'],
@@ -232,8 +232,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [['test/e2e/bit-flips/main.ts']],
   },
   'power-cuts': {
-    description:
-      'power cuts on ext4 and XFS in index conversions, flushes, merges and compaction; needs root, xfsprogs',
+    description: 'power cuts on ext4 and XFS in index flushes, merges and compaction; needs root, xfsprogs',
     checkPrerequisites: () => {
       requireRoot();
       for (const program of ['mkfs.ext4', 'mkfs.xfs', 'xfs_io']) requireCommand(program, '-V');
@@ -250,7 +249,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       requireCommand('kubectl', 'version', '--client');
       requireOldCommit();
       if ((process.env['DHT_TEST_OLD_IMAGE'] ?? '') === '')
-        throw new Error('Set DHT_TEST_OLD_IMAGE to an image of release 0.5.0.');
+        throw new Error('Set DHT_TEST_OLD_IMAGE to an image of release 0.6.0.');
     },
     hooks: ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'],
     commands: [

@@ -368,7 +368,7 @@ probes:
   # -- Dedicated probe port, so that other traffic cannot delay probes.
   port: 9465
   startup:
-    # -- Enables the startup probe. It passes during an index conversion.
+    # -- Enables the startup probe. It passes during an index rebuild.
     enabled: true
     # -- Probe interval in seconds.
     periodSeconds: 5

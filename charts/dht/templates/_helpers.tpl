@@ -259,18 +259,18 @@ true
 {{- $names | compact | uniq | sortAlpha | toJson -}}
 {{- end -}}
 
-{{/* Fails an upgrade from a chart before 0.5.0, or from protocol version 10. Without an API server, `lookup` finds nothing. */}}
+{{/* Fails an upgrade from a chart before 0.6.0, or from protocol version 11. Without an API server, `lookup` finds nothing. */}}
 {{- define "dht.rejectOldRelease" -}}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "dht.fullname" .) | default dict -}}
 {{- $chart := dig "metadata" "labels" "helm.sh/chart" "" $live -}}
-{{- if regexMatch `-0\.[0-4]\.[0-9]+$` $chart -}}
-{{- fail (printf "\n\nCannot upgrade from chart %s. Nothing has been changed. Upgrade to release 0.5.0 first; see docs/operations/upgrade.md\n" $chart) -}}
+{{- if regexMatch `-0\.[0-5]\.[0-9]+$` $chart -}}
+{{- fail (printf "\n\nCannot upgrade from chart %s. Nothing has been changed. Upgrade to release 0.6.0 first; see docs/operations/upgrade.md\n" $chart) -}}
 {{- end -}}
 {{- $variables := append (.Values.extraEnv | default list) (dict "name" "DHT_PROTOCOL_MAX" "value" (.Values.config).DHT_PROTOCOL_MAX) -}}
 {{- range dig "spec" "template" "spec" "containers" list $live }}{{ $variables = concat $variables (.env | default list) }}{{ end -}}
 {{- range $variables -}}
-{{- if and (eq .name "DHT_PROTOCOL_MAX") (eq (toString .value) "10") -}}
-{{- fail "\n\nDHT_PROTOCOL_MAX=10 is no longer supported. Nothing has been changed. First remove the setting with chart 0.5.0, and wait for the rollout. Then upgrade; see docs/operations/upgrade.md\n" -}}
+{{- if and (eq .name "DHT_PROTOCOL_MAX") (eq (toString .value) "11") -}}
+{{- fail "\n\nDHT_PROTOCOL_MAX=11 is no longer supported. Nothing has been changed. First remove the setting with chart 0.6.0, and wait for the rollout. Then upgrade; see docs/operations/upgrade.md\n" -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

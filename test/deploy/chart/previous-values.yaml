@@ -1,4 +1,4 @@
-# The default values of release 0.5.0.
+# The default values of release 0.5.0, which --reuse-values carries through later upgrades.
 global: { imageRegistry: "", imagePullSecrets: [] }
 nameOverride: ""
 fullnameOverride: ""

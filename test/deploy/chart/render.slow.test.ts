@@ -315,8 +315,8 @@ describeIfHelm('rendering', () => {
       ['metrics.podMonitor.enabled=true', 'metrics.serviceMonitor.enabled=true'],
     ],
     ['a schema error', 'replicaCount', ['replicaCount=-2']],
-    ['protocol version 10 in config', 'with chart 0.5.0', ['config.DHT_PROTOCOL_MAX=10']],
-    ['protocol version 10 in extraEnv', 'with chart 0.5.0', ['extraEnv[0].name=DHT_PROTOCOL_MAX,extraEnv[0].value=10']],
+    ['protocol version 11 in config', 'with chart 0.6.0', ['config.DHT_PROTOCOL_MAX=11']],
+    ['protocol version 11 in extraEnv', 'with chart 0.6.0', ['extraEnv[0].name=DHT_PROTOCOL_MAX,extraEnv[0].value=11']],
   ])('rejects %s', (_title, message, overrides) => {
     const outcome = render(
       'dht',

@@ -1,5 +1,5 @@
 /**
- * Upgrades from the chart and image of release 0.5.0. Needs kubectl on the PATH and the full git
+ * Upgrades from the chart and image of release 0.6.0. Needs kubectl on the PATH and the full git
  * history. The tests share one installation, in order.
  */
 import * as s3 from '@aws-sdk/client-s3';
@@ -125,7 +125,7 @@ async function installOldRelease(image: string): Promise<void> {
   await client.waitUntilReady(RELEASE, REPLICAS, TIMEOUT_MS);
 }
 
-describe('from release 0.5.0', () => {
+describe('from release 0.6.0', () => {
   beforeAll(async () => {
     client = new KubeClient(`dht-upgrade-${randomBytes(3).toString('hex')}`);
     const image = process.env['DHT_TEST_OLD_IMAGE'] ?? '';
@@ -144,13 +144,13 @@ describe('from release 0.5.0', () => {
   });
   afterAll(() => client.deleteNamespace());
 
-  test('the chart refuses an upgrade from 0.4.0 before anything changes', async () => {
+  test('the chart refuses an upgrade from 0.5.0 before anything changes', async () => {
     const setChartLabel = (label: string): Promise<string> =>
       kubectl('label', 'statefulset', RELEASE, '--overwrite', `helm.sh/chart=dht-${label}`);
-    await setChartLabel('0.4.0');
-    const message = await upgrade().catch(String);
     await setChartLabel('0.5.0');
-    expect(message).toContain('Upgrade to release 0.5.0 first');
+    const message = await upgrade().catch(String);
+    await setChartLabel('0.6.0');
+    expect(message).toContain('Upgrade to release 0.6.0 first');
     expect(await helm('history', RELEASE, '--output', 'json')).not.toContain('"revision":2');
   });
 

@@ -73,7 +73,6 @@ export class BuggyCluster implements ChaosCluster {
   setApiFault = rejectUnsupported;
   shiftClock = rejectUnsupported;
   slowDown = rejectUnsupported;
-  setProtocolVersion = rejectUnsupported;
   replaceCertificate = rejectUnsupported;
   rotateSecret = rejectUnsupported;
   bootstrapNewCluster = rejectUnsupported;

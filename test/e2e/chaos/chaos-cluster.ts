@@ -26,8 +26,6 @@ export type Capability =
   | 'evict'
   /** Bootstraps additional clusters. */
   | 'bootstrap'
-  /** Runs a node with an older peer protocol version. */
-  | 'versions'
   /** Gateways serve TLS from certificate files. */
   | 'certificate'
   | 'secret';
@@ -97,8 +95,6 @@ export interface ChaosCluster {
   shiftClock(ordinal: number, offsetMs: number): Promise<void>;
   /** Blocks the node's event loop for the given fraction of the time. */
   slowDown(ordinal: number, busyFraction: number): Promise<void>;
-  /** Caps the node's peer protocol version from its next start, to emulate an older release. */
-  setProtocolVersion(ordinal: number, protocolMax: number): Promise<void>;
   replaceCertificate(ordinal: number, step: CertificateStep): Promise<void>;
   /** Changes the cluster secret that nodes read at their next start. */
   rotateSecret(step: SecretStep): Promise<void>;

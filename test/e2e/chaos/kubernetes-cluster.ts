@@ -481,9 +481,6 @@ export class KubernetesCluster implements ChaosCluster {
   slowDown(): Promise<void> {
     return this.#rejectUnsupported();
   }
-  setProtocolVersion(): Promise<void> {
-    return this.#rejectUnsupported();
-  }
   replaceCertificate(): Promise<void> {
     return this.#rejectUnsupported();
   }

@@ -140,8 +140,6 @@ export class LocalCluster implements ChaosCluster {
   readonly #fullVolumes = new Set<string>();
   readonly #mountedVolumes: string[] = [];
   #foreignCluster: RealCluster | null = null;
-  /** Protocol version overrides, by ordinal. */
-  readonly #protocolMax = new Map<number, number>();
 
   private constructor(cluster: RealCluster, api: MockApi, options: LocalClusterOptions, volumeProblem: string | null) {
     this.#processCluster = cluster;
@@ -162,7 +160,6 @@ export class LocalCluster implements ChaosCluster {
       'slow',
       'evict',
       'bootstrap',
-      'versions',
       'secret',
       ...(this.#credentials.hasCertificate ? ['certificate' as const] : []),
     ];
@@ -345,11 +342,6 @@ export class LocalCluster implements ChaosCluster {
     await this.#writeControl(ordinal, { ...NO_FAULTS, busyFraction });
   }
 
-  setProtocolVersion(ordinal: number, protocolMax: number): Promise<void> {
-    this.#protocolMax.set(ordinal, protocolMax);
-    return Promise.resolve();
-  }
-
   replaceCertificate(ordinal: number, step: CertificateStep): Promise<void> {
     return this.#credentials.replaceCertificate(ordinal, step);
   }
@@ -398,7 +390,6 @@ export class LocalCluster implements ChaosCluster {
     }
     await this.#foreignCluster?.stop();
     this.#foreignCluster = null;
-    this.#protocolMax.clear();
     for (const pod of this.#statefulSet.pods) pod.startAt = Math.min(pod.startAt, performance.now() + 100);
     this.#api.fault = null;
   }
@@ -496,7 +487,6 @@ export class LocalCluster implements ChaosCluster {
 
   #start(node: RealNode): void {
     const { code } = this.#options;
-    const protocolMax = this.#protocolMax.get(node.index);
     const seeds = this.#proxyPorts.slice(0, this.#seedCount).flatMap((port) => ['--join', `127.0.0.1:${port}`]);
     this.#processCluster.start(
       node,
@@ -526,7 +516,6 @@ export class LocalCluster implements ChaosCluster {
         '60',
         '--drain-delay',
         '1',
-        ...(protocolMax === undefined ? [] : ['--protocol-max', String(protocolMax)]),
       ],
       ENTRY_POINT,
       {

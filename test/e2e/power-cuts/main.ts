@@ -13,7 +13,7 @@ import { Workload } from './workload.ts';
 
 const USAGE = `Usage: node test/e2e/power-cuts/main.ts [--cuts N]
 
-On ext4 and XFS, cuts the power at least N times in each phase: the conversion of a directory of release 0.5.0, an
+On ext4 and XFS, cuts the power once under release 0.6.0, upgrades, and then cuts it at least N times in each phase: an
 index flush, a merge, and log compaction. A cut shuts the file system down without flushing its journal. After each,
 GET and the listing must show every acknowledged write and delete, and "dht fsck --deep" must pass. A drive's volatile
 write cache is not modeled. Needs root and xfsprogs. Run "npm run build" first.`;
@@ -67,16 +67,6 @@ async function cutUnderLoad(workload: Workload, writes: number, phase?: Phase): 
   return phases;
 }
 
-async function cutConversion(delayMs: number): Promise<string[]> {
-  runShell('rm -r disk/data; cp -a template disk/data; sync -f disk');
-  const starting = node.start();
-  await waitUntil('the index', () => fs.globSync(`${disk}/data/*/log/index`).length > 0);
-  await sleep(delayMs);
-  const phases = await cutPower();
-  await starting;
-  return phases;
-}
-
 async function restartAndVerify(workload: Workload, phases: readonly string[]): Promise<void> {
   process.stdout.write(`  cut in [${phases.join(', ')}] after ${workload.acknowledged} writes: `);
   assert(await node.start(), 'The node does not start.');
@@ -98,22 +88,11 @@ async function restartAndVerify(workload: Workload, phases: readonly string[]): 
 async function runDrill(): Promise<void> {
   const workload = new Workload(node.s3);
   node.program = oldProgram;
-  assert(await node.start(), 'Release 0.5.0 does not start.');
+  assert(await node.start(), 'Release 0.6.0 does not start.');
   await workload.createBucket();
   await cutUnderLoad(workload, OLD_RELEASE_WRITES);
-  runShell('rm -rf template; cp -a disk/data template');
   node.program = program;
-  for (let hits = 0, maxDelayMs = 1000; hits < cutCount;) {
-    await node.stop('SIGKILL');
-    fs.rmSync(markers, { recursive: true });
-    fs.mkdirSync(markers);
-    const delayMs = Math.random() * maxDelayMs;
-    const phases = await cutConversion(delayMs);
-    await restartAndVerify(workload, phases);
-    if (phases.includes('conversion')) hits++;
-    else maxDelayMs = delayMs;
-    assert(maxDelayMs >= 1, 'Every cut misses the conversion.');
-  }
+  await restartAndVerify(workload, []);
   const interrupted: string[] = [];
   for (const phase of ['flush', 'merge', 'compaction'] as const) {
     for (let attempts = 0; interrupted.filter((other) => other === phase).length < cutCount; attempts++) {

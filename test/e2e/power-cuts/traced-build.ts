@@ -4,7 +4,7 @@ import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { createScaledBuild, SIZE_DIVISOR } from '../../bench/aging/scaled-build.ts';
 
-export type Phase = 'conversion' | 'flush' | 'merge' | 'compaction';
+export type Phase = 'flush' | 'merge' | 'compaction';
 
 /** Short enough for the garbage collectors to run between two cuts. */
 const DAY_MS = 2_000;
@@ -24,11 +24,10 @@ export function createTracedBuild(checkout: string, target: string, markers: str
     return `$& using marker = ${condition} ? (${fs}.writeFileSync(${marker}, ""), ${remove}) : null;`;
   };
   const edits = new Map([
-    [/async function openLocked\(.*\{/, trace('conversion')],
     [/async flush\(getState\d*\) \{/, trace('flush')],
     [/async #step\(table, merge, .*\{/, trace('merge')],
     [/async function compactSegments\(deps, segments\) \{/, trace('compaction', 'segments.length > 0')],
-    // A merge then commits in several steps, and a conversion flushes more than once.
+    // A merge then commits in several steps, and flushes are frequent.
     [/TABLE_TUNING = \{.* fileBytes: [\d *]+/, `$& / ${SIZE_DIVISOR}`],
     [/MAX_MEMTABLE_BYTES = [\d *]+/, `$& / ${SIZE_DIVISOR}`],
   ]);

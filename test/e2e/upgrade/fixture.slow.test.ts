@@ -1,9 +1,7 @@
-import { globSync, readFileSync } from 'node:fs';
-import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import { RealCluster, waitUntil } from '../../support/real-cluster.ts';
+import { RealCluster } from '../../support/real-cluster.ts';
 import { completeUpload, connect, describeDataset, getCustomerKey, sendJson } from './dataset.ts';
-import { extractFixture, FIXTURE_020, FIXTURE_030, startFixtureNode } from './fixture.ts';
+import { extractFixture, startFixtureNode } from './fixture.ts';
 
 let cluster: RealCluster;
 
@@ -13,16 +11,8 @@ beforeEach(async () => {
 
 afterEach(() => cluster.stop());
 
-function readDataFiles(): Record<string, string> {
-  const entries = globSync('data/**', { cwd: cluster.directory, withFileTypes: true });
-  const files = entries
-    .filter((entry) => entry.isFile() && entry.name !== 'lock.file')
-    .map(({ parentPath, name }) => path.join(parentPath, name));
-  return Object.fromEntries(files.map((file) => [file, readFileSync(file, 'base64')]));
-}
-
-test('what release 0.3.0 migrated or wrote reads back the same, and its open uploads complete', async () => {
-  const contents = extractFixture(cluster, FIXTURE_030);
+test('what release 0.6.0 converted reads back the same, and its open uploads complete', async () => {
+  const contents = extractFixture(cluster);
   const node = await startFixtureNode(cluster);
   expect(Object.fromEntries(await describeDataset(node))).toEqual(Object.fromEntries(contents.responses));
   // The export decrypts the secret of every access key, webhook and target.
@@ -35,12 +25,3 @@ test('what release 0.3.0 migrated or wrote reads back the same, and its open upl
     expect(await Body?.transformToString('base64')).toBe(upload.data);
   }
 }, 120_000);
-
-test('a data directory of release 0.2 is refused and left unchanged', async () => {
-  extractFixture(cluster, FIXTURE_020);
-  const before = readDataFiles();
-  await expect(startFixtureNode(cluster)).rejects.toThrow('exited');
-  const readLog = (): string => readFileSync(path.join(cluster.directory, 'node.log'), 'utf8');
-  await waitUntil(() => Promise.resolve(readLog().includes('Run release 0.3.0')), 5_000, 'the way out is logged');
-  expect(readDataFiles()).toEqual(before);
-}, 60_000);

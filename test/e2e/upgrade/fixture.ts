@@ -1,6 +1,6 @@
 /**
- * Archives of the data directory of a single node. Release 0.2 wrote the first. Release 0.3.0 migrated it and wrote
- * more, which gave the second. Each includes what that release returned for it. They are never regenerated.
+ * An archive of the data directory of a single node, with the responses of release 0.3.0. Releases 0.2 and 0.3.0 wrote
+ * its objects, 0.5.0 served it, and 0.6.0 converted it and was killed. Its layout still admits protocol version 11.
  */
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -14,14 +14,13 @@ interface FixtureContents {
   readonly uploads: readonly (Omit<OpenUpload, 'data'> & { readonly data: string })[];
 }
 
-export const FIXTURE_020 = path.join(import.meta.dirname, 'release-0.2.tar.gz');
-export const FIXTURE_030 = path.join(import.meta.dirname, 'release-0.3.0.tar.gz');
+const ARCHIVE = path.join(import.meta.dirname, 'converted-0.3.0.tar.gz');
 const CONTENTS_NAME = 'contents.json';
 /** The port is part of the node's stored name. It is below the range that other tests use. */
 const PEER_PORT = 10_200;
 
-export function extractFixture({ directory }: RealCluster, archive: string): FixtureContents {
-  execFileSync('tar', ['-xzf', archive, '--no-same-owner'], { cwd: directory });
+export function extractFixture({ directory }: RealCluster): FixtureContents {
+  execFileSync('tar', ['-xzf', ARCHIVE, '--no-same-owner'], { cwd: directory });
   return JSON.parse(readFileSync(path.join(directory, CONTENTS_NAME), 'utf8')) as FixtureContents;
 }
 

@@ -1,8 +1,8 @@
-/** `npm run test:release -- upgrade`: a rolling upgrade of real processes from release 0.5.0, under load. */
+/** `npm run test:release -- upgrade`: a rolling upgrade of real processes from release 0.6.0, under load. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { globSync, readFileSync, statSync } from 'node:fs';
+import { globSync, statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
@@ -27,7 +27,7 @@ import { buildOldRelease } from './old-build.ts';
 const USAGE = `Usage: node test/e2e/upgrade/main.ts [--nodes N] [--code K+M] [--skip-gc]
 
 Needs "npm run build". --skip-gc omits the check that deleted parts are freed, which takes about ten minutes.
-OLD_BUILD may name a built checkout of release 0.5.0.`;
+OLD_BUILD may name a built checkout of release 0.6.0.`;
 const TIMEOUT_MS = 180_000;
 const GC_TIMEOUT_MS = 15 * 60_000;
 const ROOT_ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT_KEY.id, DHT_ROOT_SECRET_KEY: ROOT_KEY.secret };
@@ -84,14 +84,13 @@ async function upgrade(node: RealNode, load: Load): Promise<void> {
   await load.waitForProgress();
 }
 
-/** If 0.5.0 took a converted directory for a corrupt one, it would rejoin empty. */
-async function checkRollbackIsRefused(node: RealNode, load: Load): Promise<void> {
+/** If the old release took the directory for a corrupt one, it would rejoin empty. */
+async function rollBack(node: RealNode, load: Load): Promise<void> {
   const { nodeId } = await node.view();
   await stop([node], 'SIGTERM');
   start(node, 'old');
-  const isRefused = (): boolean => readFileSync(node.logFile, 'utf8').includes('DHT_ERR_DATA_DIR_NEWER');
-  await waitUntil(() => Promise.resolve(isRefused()), TIMEOUT_MS, 'release 0.5.0 refuses the directory');
-  await upgrade(node, load);
+  await cluster.waitUntilReady(node, TIMEOUT_MS);
+  await load.waitForProgress();
   assert.equal((await node.view()).nodeId, nodeId);
 }
 
@@ -197,8 +196,8 @@ try {
     await step('upgrade one node', () => upgrade(last, load));
     await step(`compare ${expected.size} responses of the new node`, () => compareDataset(last, expected));
     await step('write through both releases', () => checkMixedWrites(last, seed));
-    await step('refuse to roll that node back', () => checkRollbackIsRefused(last, load));
-    await step(`compare ${expected.size} responses after the attempt`, () => compareDataset(last, expected));
+    await step('roll that node back', () => rollBack(last, load));
+    await step(`compare ${expected.size} responses after the rollback`, () => compareDataset(last, expected));
     for (const node of members.toReversed()) await step(`upgrade ${node.name}`, () => upgrade(node, load));
   } finally {
     await load.stop();

@@ -1,10 +1,10 @@
-/** Builds release 0.5.0, from which a rolling upgrade must work. OLD_BUILD names a built checkout to use instead. */
+/** Builds release 0.6.0, from which a rolling upgrade must work. OLD_BUILD names a built checkout to use instead. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
-export const OLD_COMMIT = '6160790a';
+export const OLD_COMMIT = '44b881ce9';
 const OLD_BUILD = process.env['OLD_BUILD'];
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 const SOURCES = ['bin', 'console', 'scripts', 'src', 'package.json', 'package-lock.json', 'tsconfig.json'];

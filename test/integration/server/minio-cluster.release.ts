@@ -49,7 +49,7 @@ test('a single directory keeps its data and its copies when drives are appended'
   expect(refused.program.stderr).toMatch(/the cluster has a parity of 2.*dht topology code 3\+3/);
 });
 
-test('a volume of release 0.5.0 grows into a coded cluster, whose hosts then swap names', async () => {
+test('a volume of release 0.6.0 grows into a coded cluster, whose hosts then swap names', async () => {
   const [port = 0] = await reservePorts(1);
   const addresses = ['127.0.0.2', '127.0.0.3', '127.0.0.4'];
   const single = new Host(port, ['b/data1'], undefined, {}, { main: buildOldRelease() });
