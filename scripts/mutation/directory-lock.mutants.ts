@@ -25,7 +25,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants('src/storage/volume/takeover.ts', TESTS, [
     ['a late write reaches the log', 'if (isDirty || hasForeignSocket)', 'if (false)'],
-    ['release 0.5.0 keeps writing', 'if (hasForeignSocket) await evict(deps, directory);', ''],
+    ['a process without a lease keeps writing', 'if (hasForeignSocket) await evict(deps, directory);', ''],
   ]),
   ...createMutants(
     'src/platform/runtime/disk/directory-lock.ts',

@@ -1,20 +1,13 @@
 /** Generates and parses the cluster secret in the form that drives hold, which may be encrypted. */
 import { generateClusterSecret } from '../common/domain/identity/new-cluster-secret.ts';
-import { KEY_PROTECTION_VERSION } from '../common/domain/cluster/protocol-versions.ts';
 import type { Random } from '../common/ports/random.ts';
 import { decryptSecret, encryptSecret, type StaticKey } from '../iam/identity/secret-encryption.ts';
 import { parseClusterSecret, type ClusterSecret } from '../platform/runtime/secrets/cluster-secret.ts';
 
-export interface SecretOptions {
-  readonly kmsKey?: StaticKey | null | undefined;
-  /** A cluster that must stay compatible with release 0.5.0 gets a secret in plaintext. */
-  readonly protocolMax?: number;
-}
-
 /** Returns the text of a new secret file. */
-export function generateStoredSecret(random: Random, { kmsKey, protocolMax = Infinity }: SecretOptions): string {
+export function generateStoredSecret(random: Random, kmsKey: StaticKey | null = null): string {
   const text = generateClusterSecret(random);
-  return kmsKey && protocolMax >= KEY_PROTECTION_VERSION ? encryptSecret(text, kmsKey) : text;
+  return kmsKey ? encryptSecret(text, kmsKey) : text;
 }
 
 /** @throws DhtError DHT_ERR_SETTING_INVALID if the text is invalid, or needs another KMS key. */

@@ -71,13 +71,13 @@ export async function loadClusterSecret(
   installation: Installation | null,
   { command, kmsKey }: ServerOptions,
 ): Promise<ClusterSecret | null> {
-  const { protocolMax, dataDir, join, noJoin } = settings;
+  const { dataDir, join, noJoin } = settings;
   const parse = (text: string): ClusterSecret => parseStoredSecret(text, kmsKey);
   const configured = await readConfiguredSecret(settings, files, installation);
   if (configured !== null) return parse(configured);
   if (settings.insecureTransport) return null;
   const localSecret = loadLocalSecret(
-    { files: new NodeLocalFiles(), generate: () => generateStoredSecret(random, { kmsKey, protocolMax }), log },
+    { files: new NodeLocalFiles(), generate: () => generateStoredSecret(random, kmsKey), log },
     { dataDir, isJoining: noJoin || join.length > 0, isRequired: command === 'server' },
   );
   const timer = clock.after(FILE_TIMEOUT_MS, () => {

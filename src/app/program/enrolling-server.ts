@@ -68,7 +68,6 @@ export async function prepareEnrollment(settings: NodeSettings, hostList: HostLi
   const options = {
     ...hostList,
     rootKey,
-    protocolMax: settings.protocolMax,
     listenHost: getBindInterfaces(settings).listen,
   };
   return (scope, drives, found) => new Enrollment({ ...deps, scope, drives }, { ...options, ...found }).start();

@@ -9,7 +9,6 @@ import { Documents } from '../../documents/documents.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import { formatAddress, isSameHost } from '../../common/domain/cluster/node-address.ts';
-import { POLICY_ORIGIN_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { AuditLog } from '../../api/http/telemetry/audit-log.ts';
 import { Tracer } from '../../api/trace/tracer.ts';
@@ -312,7 +311,6 @@ function createIdentityServices(
     rootKey: () => rootKey,
     isRootKeyRevoked: (key, freshness) => authRequirement.isRevoked(key, freshness),
     findReceivedRootKey: () => rootKeyExchange.findReceived(),
-    enablePolicyOrigins: async () => (await node()?.versionGate.enable(POLICY_ORIGIN_VERSION)) === true,
   });
   const getMembers = (): Members => {
     const self = formatAddress(settings);

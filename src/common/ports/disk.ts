@@ -51,7 +51,7 @@ export interface SharedVolume {
   copyOwner(source: string, target: string): Promise<void>;
   /** Makes `DiskLock.verify` fail for a process on the file server's own disk, which holds no lease. */
   revokeFileLock(): Promise<void>;
-  /** Until the lock is released, keeps release 0.5.0 from replacing a socket that it takes for stale. */
+  /** Until the lock is released, marks the socket as a lease holder's. */
   pinSocket(): Promise<void>;
   /** Replaces the socket of the previous process, which must have stopped. */
   replaceSocket(): Promise<void>;

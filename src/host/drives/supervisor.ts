@@ -609,7 +609,7 @@ export class Supervisor implements EnrollingDrives {
 
   /** Returns the default cluster secret (local-secret.ts) that every drive needs a copy of, or null. */
   #findLocalSecret(inspections: readonly Inspection[], decisions: readonly DriveDecision[]): string | null {
-    const { join, protocolMax } = this.#settings;
+    const { join } = this.#settings;
     if (!this.#usesStoredSecret) return null;
     const readable = inspections.filter((drive) => drive.kind === 'readable');
     // The files come first, because the operator may have rotated or repaired them since the start.
@@ -617,7 +617,7 @@ export class Supervisor implements EnrollingDrives {
     if (stored !== null) return stored;
     const isNew = readable.every(({ nodeDirectories }) => nodeDirectories.length === 0);
     const mayGenerate = isNew && join.length === 0 && decisions.some(({ kind }) => kind === 'run');
-    return mayGenerate ? generateStoredSecret(this.#deps.random, { kmsKey: this.#kmsKey, protocolMax }) : null;
+    return mayGenerate ? generateStoredSecret(this.#deps.random, this.#kmsKey) : null;
   }
 
   /** Clients would reach the clusters in turn. A misplaced drive without a quorum never serves, so it fails alone. */

@@ -15,7 +15,8 @@ import type { HostList, ListedHost } from '../../compat/minio/server/server-driv
 import type { Credential } from '../../iam/identity/identities.ts';
 import { parseClusterSecret, type TransportKeys } from '../../platform/runtime/secrets/cluster-secret.ts';
 import { RefusalError } from '../refusal.ts';
-import { generateStoredSecret, parseStoredSecret, type SecretOptions } from '../stored-secret.ts';
+import type { StaticKey } from '../../iam/identity/secret-encryption.ts';
+import { generateStoredSecret, parseStoredSecret } from '../stored-secret.ts';
 import {
   assessRename,
   assessRound,
@@ -72,7 +73,8 @@ export interface EnrollmentDeps extends PasswordKeysDeps {
   readonly audit: AuditLog | null;
 }
 
-export interface EnrollmentOptions extends HostList, SecretOptions {
+export interface EnrollmentOptions extends HostList {
+  readonly kmsKey?: StaticKey | null | undefined;
   readonly rootKey: Credential;
   readonly listenHost: string;
   /** Null if no drive has one. */
@@ -175,7 +177,7 @@ export class Enrollment {
     if (!isUnused) return this.#report(obstacles.join('; ') || 'no host has sent the secret', LOST_SECRET_ADVICE);
     if (!mayGenerate)
       return this.#report(obstacles.join('; ') || 'all hosts are new, and the first has yet to reach them all');
-    this.#admission = { secret: generateStoredSecret(random, this.#options) };
+    this.#admission = { secret: generateStoredSecret(random, this.#options.kmsKey) };
     log.info('Generated the cluster secret, because all hosts are new');
   }
 
@@ -276,7 +278,7 @@ export class Enrollment {
 }
 
 /** Empty if the secret is missing or damaged. The hashes are short, so that they cannot confirm a guess. */
-function listSecretIds(admission: GrantedSecret | null, { kmsKey }: SecretOptions): string[] {
+function listSecretIds(admission: GrantedSecret | null, { kmsKey }: EnrollmentOptions): string[] {
   try {
     return parseStoredSecret(admission?.secret ?? '', kmsKey).accepted.map((secret) =>
       hash('sha256', `dht secret ID ${secret.toString('hex')}`).slice(0, SECRET_ID_LENGTH),

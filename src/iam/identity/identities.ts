@@ -53,7 +53,7 @@ import { AccessKeyStore, type KeyAttributes, type KeyDeletionReason, type Stored
 import { changePolicies, Groups } from './groups.ts';
 import { pickAttributes, validateAttributes, type KeyAttributeChange } from './key-attributes.ts';
 import type { Keyring, StoredSecret } from './keyring.ts';
-import { mergePermissions, Policies, type Permissions, type PoliciesDeps } from './policies.ts';
+import { mergePermissions, Policies, type Permissions } from './policies.ts';
 import {
   changeGroups,
   changeTrust,
@@ -130,7 +130,7 @@ export interface FederatedOwners {
   revokeAll(owner: WebIdentity): Promise<void>;
 }
 
-export interface IdentitiesDeps extends Pick<PoliciesDeps, 'enablePolicyOrigins'> {
+export interface IdentitiesDeps {
   /** If absent, federated users have no keys. */
   readonly federatedOwners?: () => FederatedOwners;
   readonly documents: Documents;

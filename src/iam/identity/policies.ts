@@ -54,21 +54,16 @@ export function getPolicyVersion({ document }: PolicyRecord): string {
 
 export interface PoliciesDeps extends CollectionDeps {
   readonly log?: Log;
-  /** See `enableOrigins`. Defaults to true. */
-  readonly enablePolicyOrigins?: () => Promise<boolean>;
 }
 
 /** A change takes effect on every node within five seconds. Listings omit `BUILT_IN_POLICIES`. */
 export class Policies extends Collection<PolicyRecord> {
   readonly #permissions = new WeakMap<PolicyRecord, Permissions>();
   readonly #log: Log | undefined;
-  /** Whether `written` and `replacesBuiltIn` are stored. With them, release 0.5.0 cannot export the configuration. */
-  readonly enableOrigins: () => Promise<boolean>;
 
   constructor(deps: PoliciesDeps) {
     super(COLLECTIONS.policies, deps);
     this.#log = deps.log;
-    this.enableOrigins = deps.enablePolicyOrigins ?? (() => Promise.resolve(true));
   }
 
   /** Returns a stored or built-in policy. */
@@ -100,10 +95,7 @@ export class Policies extends Collection<PolicyRecord> {
     rejectBuiltIn(name);
     requireValidPolicy(document);
     this.#warnOfClaims(name, document);
-    return await this.put(
-      { document, name, ...(await this.#pickOrigin(origin)), ...(managedBy && { managedBy }) },
-      mode,
-    );
+    return await this.put({ document, name, ...pickOrigin(origin), ...(managedBy && { managedBy }) }, mode);
   }
 
   /**
@@ -115,7 +107,7 @@ export class Policies extends Collection<PolicyRecord> {
   async saveIfUnchanged({ name, document, ...rest }: PolicyRecord, version: string): Promise<PolicyRecord> {
     rejectBuiltIn(name);
     requireValidPolicy(document);
-    const origin = await this.#pickOrigin(rest);
+    const origin = pickOrigin(rest);
     const replace = (existing: PolicyRecord): PolicyRecord => {
       if (getPolicyVersion(existing) !== version)
         throw new DhtError('DHT_ERR_CONFLICT', `Policy ${name} has changed since it was loaded. Reload it and retry.`);
@@ -123,11 +115,6 @@ export class Policies extends Collection<PolicyRecord> {
     };
     this.#warnOfClaims(name, document);
     return await this.modify(name, replace);
-  }
-
-  async #pickOrigin({ written, replacesBuiltIn }: PolicyOrigin): Promise<PolicyOrigin> {
-    if ((written ?? replacesBuiltIn) === undefined || !(await this.enableOrigins())) return {};
-    return { ...(written && { written }), ...(replacesBuiltIn && { replacesBuiltIn }) };
   }
 
   /** `mc` and imports have no way to show a warning. */
@@ -185,4 +172,8 @@ function defineBuiltIn(
   const statement = { Effect: 'Allow', Action: actions, Resource: ['arn:aws:s3:::*'] };
   const document = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
   return [name, { record: { name, document }, policy: parseStoredIdentityPolicy(document), roles }];
+}
+
+function pickOrigin({ written, replacesBuiltIn }: PolicyOrigin): PolicyOrigin {
+  return { ...(written && { written }), ...(replacesBuiltIn && { replacesBuiltIn }) };
 }

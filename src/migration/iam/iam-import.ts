@@ -245,9 +245,7 @@ export class IamImport {
     const subject = 'OpenID tokens and roles that name it';
     if (isBuiltInPolicy(sourceName) && name !== sourceName) {
       const isShadowed = this.#source['policies.json'].has(name);
-      const isReplaced = create
-        ? this.#options.dryRun || (await policies.enableOrigins())
-        : (await policies.resolveMinioName(sourceName)) === name;
+      const isReplaced = create !== undefined || (await policies.resolveMinioName(sourceName)) === name;
       if (isShadowed || !isReplaced)
         return [`${subject} may get dht's built-in policy, which may allow more than ${name}.`];
     }

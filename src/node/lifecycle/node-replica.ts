@@ -104,7 +104,7 @@ export class NodeReplica implements LocalReplica {
     if (view === null || reports.size === 0) return false;
     return view.layout.members.every(({ nodeId }) => {
       const report = reports.get(nodeId);
-      return report === undefined ? view.unreachable.has(nodeId) : acceptsRepairs(report.space) && !report.isIndexFull;
+      return report === undefined ? view.unreachable.has(nodeId) : acceptsRepairs(report.space);
     });
   }
 

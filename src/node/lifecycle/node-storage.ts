@@ -26,7 +26,7 @@ export interface NodeStorageDeps {
   readonly onBodyDamaged: (bodyId: BodyId) => void;
 }
 
-export const INDEX_BUILD_REASON = 'building the index on disk, which happens once; the log shows the progress';
+export const INDEX_BUILD_REASON = 'building the index on disk; the log shows the progress';
 
 export interface NodeStorage {
   readonly store: LocalStore;

@@ -14,9 +14,7 @@ import type { MemberReport } from '../../rpc/protocol/message.ts';
 export type ScanPenalties = ReadonlyMap<NodeId, number>;
 
 export function computeScanPenalties(reports: readonly MemberReport[]): ScanPenalties {
-  // Release 0.5.0 would not take over the ranges that another member gives up.
-  const hasOldMember = reports.some(({ details, reserveBytes }) => details !== undefined && reserveBytes === undefined);
-  return new Map(hasOldMember ? [] : reports.map((report) => [report.nodeId, computePenalty(report)]));
+  return new Map(reports.map((report) => [report.nodeId, computePenalty(report)]));
 }
 
 /** Returns the first reachable replica with the lowest penalty, or null if none is reachable. */
@@ -25,8 +23,8 @@ export function findScanOwner(view: ClusterView, position: Position, penalties: 
   return reachable.sort((a, b) => (penalties.get(a) ?? 0) - (penalties.get(b) ?? 0))[0] ?? null;
 }
 
-function computePenalty({ space, totalBytes, freeBytes, isIndexFull, overdueKeys }: MemberReport): number {
-  const isFull = isAtLeast(space, 'full') || isIndexFull;
+function computePenalty({ space, totalBytes, freeBytes, overdueKeys }: MemberReport): number {
+  const isFull = isAtLeast(space, 'full');
   // A large body may not fit although the volume is not full. A small volume rejects body files at any level.
   const isShortOfSpace = isFull || space === 'low' || (totalBytes > 0 && freeBytes < 2 * MIN_RESERVE_BYTES);
   return Number(isFull) + Number(!acceptsRepairs(space)) + Number(isShortOfSpace && overdueKeys > 0);

@@ -28,7 +28,7 @@ const reportHead = field.struct({
   /** Total size of the object replicas on this node. */
   storedBytes: field.u64,
   space: field.oneOf(SPACE_LEVELS),
-  /** Set only by release 0.5.0, whose index is in memory. That member rejects new keys. */
+  /** Always false, but part of the encoding of version 12. */
   isIndexFull: field.bool,
   /** Corrupt records and bodies that are not repaired yet. */
   corruptCount: field.u32,
@@ -73,7 +73,7 @@ const bodyState = field.struct({
   rebuildSeconds: field.optional(field.estimate),
   /** Whether this node has restarted or dropped a repair during the current rebalance. */
   hasLostRepairs: field.bool,
-  /** Sent as 0. Only release 0.5.0 reads it, to refuse a code that would fill an index in memory. */
+  /** Always 0, but part of the encoding of version 12. */
   indexRatio: field.f64,
 });
 export type BodyState = field.ValueOf<typeof bodyState>;
@@ -161,8 +161,7 @@ const inventoryStatus = field.struct({ progress: field.f64, mayLackFiles: field.
 export type MemberReport = field.ValueOf<typeof reportHead> &
   field.ValueOf<typeof reportTail> & {
     /**
-     * Covers the data that this node knows it lacks, apart from lost items and missed writes. Follows the tail. Absent
-     * if release 0.5.0 has relayed the report of a member that is still older.
+     * Covers the data that this node knows it lacks, apart from lost items and missed writes. Follows the tail.
      */
     readonly gaps?: readonly Gap[];
     /** Present if the node has yet to accept a write, because its body is overdue. No hint records such a write. */
@@ -171,7 +170,7 @@ export type MemberReport = field.ValueOf<typeof reportHead> &
     readonly gapBitmap?: GapBitmap;
     /** Follows all tails. Absent if a collector's reply has no space for it. */
     readonly details?: ReportDetails;
-    /** Uploads are rejected below this many free bytes. Sent with the details, and not by release 0.5.0. */
+    /** Uploads are rejected below this many free bytes. Sent with the details. */
     readonly reserveBytes?: number;
     /** Present if only the space that deletes and compaction need is left. Follows `reserveBytes`. */
     readonly isReserveExhausted?: true;
@@ -179,7 +178,7 @@ export type MemberReport = field.ValueOf<typeof reportHead> &
     readonly hasIndexGap?: true;
     /**
      * Present until the node has checked all its body files (R17). Is sent last. A receiver that does not get
-     * it, such as release 0.5.0, sees `isCatchingUp` in place of `mayLackFiles`.
+     * it sees `isCatchingUp` in place of `mayLackFiles`.
      */
     readonly inventory?: field.ValueOf<typeof inventoryStatus>;
   };

@@ -98,7 +98,7 @@ export const TRANSFER_MESSAGES = defineMessages({
     replies: ['chunk-fetch-reply'],
     fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId, shardBytes: field.u32 },
     appendedFlag: 'isProbe',
-    /** Only with `isProbe`: also fetches this range of the shard. Release 0.5.0 ignores it. */
+    /** Only with `isProbe`: also fetches this range of the shard. */
     appended: { range: field.struct({ offset: field.u64, length: field.u32 }) },
   },
   'chunk-fetch-reply': {
@@ -216,7 +216,5 @@ export const TRANSFER_MESSAGES = defineMessages({
 /** Reads an error code. Unknown codes from newer versions map to `DHT_ERR_INTERNAL`. */
 export function readErrorCode(reader: BinaryReader): ErrorCode {
   const code = reader.text(64);
-  // The index of a 0.5.0 node is full. As with a full disk, nothing was applied, and the detail gives the cause.
-  if (code === 'DHT_ERR_INDEX_FULL') return 'DHT_ERR_DISK_FULL';
   return Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : 'DHT_ERR_INTERNAL';
 }

@@ -34,7 +34,7 @@ export async function takeOver(deps: TakeoverDeps, directory: string): Promise<v
   await volume.revokeFileLock().catch(rethrowUnlessOutOfSpace);
   const names = await disk.list(directory);
   const isDirty = names.includes(LOCK_FILES.dirty);
-  // Release 0.5.0 cannot run without its socket, and deletes it when it stops.
+  // A process on the file server itself has a socket but no lease, and deletes the socket when it stops.
   const hasForeignSocket = names.includes(LOCK_FILES.socket) && !(isDirty && names.includes(LOCK_FILES.pin));
   await volume.pinSocket().catch(rethrowUnlessOutOfSpace);
   if (hasForeignSocket) await evict(deps, directory);

@@ -4,14 +4,14 @@ import { CRASH_SCENARIOS, REPEATED_KILLS } from './scenarios-failures.ts';
 import { FAULT_SCENARIOS } from './scenarios-faults.ts';
 import { MEMBERSHIP_SCENARIOS } from './scenarios-membership.ts';
 import { API_OUTAGE, createLocalRandomScenario } from './scenarios-random.ts';
-import { UPGRADE_SCENARIOS } from './scenarios-upgrades.ts';
+import { ROTATION_SCENARIOS } from './scenarios-rotations.ts';
 
 export const SCENARIOS: readonly Scenario[] = [
   ...CRASH_SCENARIOS,
   REPEATED_KILLS,
   ...MEMBERSHIP_SCENARIOS,
   ...FAULT_SCENARIOS,
-  ...UPGRADE_SCENARIOS,
+  ...ROTATION_SCENARIOS,
   API_OUTAGE,
 ].sort((a, b) => a.number - b.number);
 

@@ -26,7 +26,7 @@ test.each([
   'server volume',
   'server empty drive1 drive2',
   'salvage --data-dir volume',
-  'export --data-dir data --out empty',
+  'export --data-dir data -o empty',
 ])(
   'dht %s refuses a directory of release 0.5.0, and changes nothing',
   async (command) => {

@@ -130,16 +130,6 @@ test('a client of the file server revokes a file lock by extending the file', as
   await leased.release();
 });
 
-test.each([true, false])('a socket of release 0.5.0 needs a takeover only if the log changes: %s', async (isBusy) => {
-  const directory = mkdtempSync(path.join(tempRoot, 'node-'));
-  mkdirSync(`${directory}/log`);
-  for (const name of ['lock', 'log/segment']) writeFileSync(`${directory}/${name}`, '');
-  const writer = isBusy ? setInterval(() => writeFileSync(`${directory}/log/segment`, 'x'), 20) : undefined;
-  const lock = await new NodeDisk().lock(directory).finally(() => clearInterval(writer));
-  await lock.release();
-  expect(lock.shared !== undefined).toBe(isBusy);
-});
-
 // Uses sysfs, which lacks fsync.
 (process.platform === 'linux' ? test : test.skip)('rejects a directory that does not support fsync', async () => {
   await expect(new NodeDisk().syncDirectory('/sys/kernel')).rejects.toMatchObject({

@@ -18,8 +18,8 @@ export class SharedMount {
   readonly skew = { skewMs: 0 };
   scope: string | null = null;
   isDrivePool = false;
-  /** Whether the process locks as release 0.5.0 does, with only a socket. */
-  isLegacy = false;
+  /** Whether the process locks with only a socket, and takes no lease. */
+  hasOnlySocket = false;
   /** Called before each call is sent. */
   onCall: (method: string, path: string) => void = () => undefined;
   readonly #server: Disk;
@@ -51,7 +51,7 @@ export class SharedMount {
   async #lock(directory: string): Promise<DiskLock> {
     const socket = `${directory}/${LOCK_FILES.socket}`;
     const removeSocket = (): Promise<void> => removeIfExists(this.#server, socket);
-    if (this.isLegacy) return await this.#server.open(socket, 'create').then(() => ({ release: removeSocket }));
+    if (this.hasOnlySocket) return await this.#server.open(socket, 'create').then(() => ({ release: removeSocket }));
     const ignore = (): Promise<void> => Promise.resolve();
     const shared = {
       scope: this.scope,

@@ -55,7 +55,7 @@ async function save(context: CommandContext, file: string): Promise<void> {
 async function protect(context: CommandContext, hasBackup: boolean): Promise<void> {
   if (!hasBackup)
     throw createUsageError(
-      'afterward, the servers start only with their KMS key or external secret, and not with release 0.5.0. Back up ' +
+      'afterward, the servers start only with their KMS key or external secret. Back up ' +
         'the secret with "dht cluster-secret save", and add --have-backup',
     );
   const client = new NodeClient(context);

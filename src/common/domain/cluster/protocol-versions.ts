@@ -19,14 +19,11 @@ export const PROTOCOL_VERSIONS: VersionSpan = { min: 12, max: 12 };
 /** The minimum version of a layout that states none. See node/lifecycle/legacy/ungated-layout.ts. */
 export const UNGATED_VERSION = 10;
 
-/** The first version whose nodes use several master keys, an encrypted cluster secret, and the root key exchange. */
+/** The first version whose nodes use several master keys and an encrypted cluster secret. */
 export const KEY_PROTECTION_VERSION = 12;
 
 /** The first version whose nodes can read the body of a current version from its row. */
 export const BODY_IN_ROW_VERSION = 12;
-
-/** The first version whose nodes can export a named policy that records what it was translated from. */
-export const POLICY_ORIGIN_VERSION = 12;
 
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
 export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {

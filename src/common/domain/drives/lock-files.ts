@@ -5,7 +5,7 @@ export const LOCK_FILES = {
   /** Carries the operating system's lock. Each holder of a lease extends it by a byte. */
   file: 'lock.file',
   socket: 'lock',
-  /** A directory that keeps release 0.5.0 from replacing the socket. */
+  /** A directory that marks the socket as a lease holder's. */
   pin: 'lock.stale',
   /** Exists from a lease holder's first write until it releases the lock. */
   dirty: 'lock.dirty',

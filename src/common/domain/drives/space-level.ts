@@ -23,7 +23,7 @@ export interface VolumeSpace {
   /** 0 if unlimited or unknown. */
   readonly totalBytes: number;
   readonly freeBytes: number;
-  /** Uploads are rejected below this many free bytes. Absent if release 0.5.0 has sent or relayed the figures. */
+  /** Uploads are rejected below this many free bytes. Absent from a report without details. */
   readonly reserveBytes?: number | undefined;
 }
 
@@ -61,7 +61,7 @@ export function computeReserveInodes(totalInodes: number): number {
   return Math.min(MAX_RESERVE_INODES, MAX_RESERVE_FRACTION * totalInodes);
 }
 
-/** Returns the reported reserve, or else the one that release 0.5.0 applies. */
+/** Returns the reported reserve, or else an estimate. */
 function getReserveBytes({ totalBytes, reserveBytes }: Omit<VolumeSpace, 'freeBytes'>): number {
   return reserveBytes ?? Math.min(0.08 * totalBytes, 100 * GIB);
 }

@@ -568,7 +568,7 @@ const memberStorageSchema = z.object({
   freeBytes: int,
   storedBytes: int.describe('Total size of the object replicas and shards on the member.'),
   level: z.enum(SPACE_LEVELS),
-  isIndexFull: boolean.describe('Can be true only for a member of release 0.5.0.'),
+  isIndexFull: boolean.describe('Always false.'),
 });
 
 const memberDriveSchema = z.object({

@@ -1,6 +1,6 @@
 /**
  * Carries dependency outages from the members' reports to the health verdict. An outage is sent as a warning of a fixed
- * form, because release 0.5.0 relays and displays warnings, whereas its collectors would drop a new field.
+ * form, because version 12 has no field for it.
  */
 import { DEPENDENCIES, type Dependency, type DependencyOutage } from '../../../common/domain/status/dependency.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';

@@ -465,11 +465,6 @@ function checkKeyring(cluster: Cluster): HealthCause | null {
 }
 
 function checkFullMembers(cluster: Cluster): HealthCause | null {
-  const reports = [...cluster.reports.values()];
-  const remedies = [
-    ...(reports.some(({ space }) => isAtLeast(space, 'full')) ? ['Expand the volume'] : []),
-    ...(reports.some(({ isIndexFull }) => isIndexFull) ? ['Finish the upgrade from 0.5.0'] : []),
-  ];
   const { layout } = cluster;
   const isRecipient = (nodeId: NodeId): boolean =>
     getAllReplicaSets(layout).some((sets) => isShardRecipient(sets, nodeId));
@@ -482,7 +477,7 @@ function checkFullMembers(cluster: Cluster): HealthCause | null {
   const effect = layout.members.length === 1 ? 'uploads fail' : 'new objects get fewer replicas';
   return checkReports(cluster, 'node-full', isFull, (nodes) => ({
     summary: `${formatSubject(cluster.names, nodes, 'is', 'are')} full, so ${effect}.${impact}`,
-    nextStep: remedies.map((remedy) => `${remedy}, add a node, or delete objects.`).join(' ') + advice,
+    nextStep: `Expand the volume, add a node, or delete objects.${advice}`,
   }));
 }
 

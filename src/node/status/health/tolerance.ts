@@ -165,7 +165,7 @@ export function isRangeAvailable(sets: ReplicaSets, dataShards: number, isCounte
 }
 
 export function isFull(report: MemberReport | undefined): boolean {
-  return report !== undefined && (report.isIndexFull || isAtLeast(report.space, 'full'));
+  return report !== undefined && isAtLeast(report.space, 'full');
 }
 
 export function mayLackFiles(report: MemberReport | undefined): boolean {

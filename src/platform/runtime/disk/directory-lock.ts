@@ -1,6 +1,6 @@
 /**
- * The operating system's part of a directory lock: a file lock and, where the file system has them, a Unix socket,
- * which is the only lock that release 0.5.0 knows. Neither is trusted to reach another machine.
+ * The operating system's part of a directory lock: a file lock and, where the file system has them, a Unix socket.
+ * Neither is trusted to reach another machine.
  *
  * Source: protocol#directory-lock.
  */
@@ -21,7 +21,6 @@ import {
 import type { DiskLock, SharedVolume } from '../../../common/ports/disk.ts';
 import { classifyFileSystem, isDrivePool } from './file-system-kind.ts';
 import { LockSocket } from './lock-socket.ts';
-import { mayHaveRemoteWriter } from './remote-writer.ts';
 
 /** How long a lease is watched for a renewal. */
 const LEASE_WATCH_MS = 3 * LEASE_RENEWAL_MS;
@@ -34,12 +33,11 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
   const release = (): Promise<void> => socket.close().finally(() => file?.close());
   try {
     await socket.rejectIfListening();
-    const earlierNames = await fs.readdir(directory);
     file = await lockFile(directory);
     const kind = await classifyFileSystem(directory);
     // Created first, so that it detects every client that the following check misses.
     const verify = file && (await createVerifier(directory, file, kind === 'local'));
-    const isLocal = kind !== 'shared' && !(await mayHaveClient(directory, earlierNames));
+    const isLocal = kind !== 'shared' && !(await mayHaveClient(directory));
     const hasSocket = isLocal && (await socket.listen());
     if (isLocal && verify !== null) return { release, verify };
     return hasSocket ? { release } : { release, shared: await createSharedVolume(directory, file, socket) };
@@ -50,9 +48,7 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
 }
 
 /** Whether a client of this file server may be using a local directory. */
-async function mayHaveClient(directory: string, earlierNames: readonly string[]): Promise<boolean> {
-  const hasLegacySocket = earlierNames.includes(LOCK_FILES.socket) && !earlierNames.includes(LOCK_FILES.file);
-  if (hasLegacySocket && (await mayHaveRemoteWriter(directory))) return true;
+async function mayHaveClient(directory: string): Promise<boolean> {
   return (await fs.readdir(directory)).some((name) => name === LOCK_FILES.dirty || parseLeaseName(name) !== null);
 }
 
@@ -94,8 +90,8 @@ async function growLockFile(name: string, locked: fs.FileHandle | null): Promise
 
 /**
  * Whether a running process holds the directory's lock. Writes nothing, so it works on a read-only mount, but may miss
- * a process on another machine that is paused or of release 0.5.0, and one in standby on another mount of a drive
- * pool. Takes 3 s if another mount has a lease.
+ * a process on another machine that is paused, and one in standby on another mount of a drive pool.
+ * Takes 3 s if another mount has a lease.
  */
 export async function isDirectoryLocked(directory: string): Promise<boolean> {
   if (await isLockedOnThisMachine(directory)) return true;

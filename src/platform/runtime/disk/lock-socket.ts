@@ -1,4 +1,4 @@
-/** The Unix socket with which release 0.5.0 locks a directory. It accepts connections only from its own machine. */
+/** The Unix socket of a directory lock. It accepts connections only from its own machine. */
 import { once } from 'node:events';
 import * as fs from 'node:fs/promises';
 import * as net from 'node:net';
@@ -86,7 +86,7 @@ export class LockSocket {
     return true;
   }
 
-  /** Release 0.5.0 renames a socket that it takes for stale. It fails to start if a directory has the new name. */
+  /** @see LOCK_FILES.pin */
   async pin(): Promise<void> {
     await fs.mkdir(path.join(this.#directory, LOCK_FILES.pin)).catch((error: unknown) => {
       if (getErrnoCode(error) !== 'EEXIST') throw error;

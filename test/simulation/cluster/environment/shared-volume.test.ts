@@ -166,7 +166,7 @@ test.each(['process', 'link'] as const)('a node whose %s was paused resumes if n
 
 test.each([2, Infinity])('a predecessor without a lease that writes %d objects is stopped first', (count) =>
   simulate(async (volume) => {
-    const old = await volume.start(Object.assign(volume.mount(), { isLegacy: true }));
+    const old = await volume.start(Object.assign(volume.mount(), { hasOnlySocket: true }));
     void volume.write(old, count);
     const successor = await volume.start();
     expect(old.readiness().isOk).toBe(false);

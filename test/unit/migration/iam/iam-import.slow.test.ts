@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { iamImportSchema, type IamImportJson } from '../../../../src/common/domain/http/api-types.ts';
 import { ImportIam } from '../../../../src/common/operations/identities.ts';
 import { MAX_UNZIPPED_BYTES, readIamExport } from '../../../../src/migration/iam/iam-export.ts';
@@ -210,12 +210,6 @@ test("MinIO's name of a policy selects the imported one, or else the gain is rep
   expect(await Promise.all(['readonly', 'readwrite', 'invalid/name'].map(read))).toEqual(
     ['NotImported', 's3:ListBucket', 'Deny'].map((text) => expect.stringContaining(text)),
   );
-});
-
-test('a redefined built-in policy is a gain while a member runs release 0.5.0', async () => {
-  jest.spyOn(api.identities.policies, 'enableOrigins').mockResolvedValue(false);
-  const zip = createZip(toFiles({ policies: { readwrite: createPolicy(READ) } })).toString('base64');
-  expect(await (await post({ zip, offset: 0 })).json()).toMatchObject({ entries: [{ hasGain: true }] });
 });
 
 test('an imported policy reads back as written, also if it has no effect', async () => {

@@ -16,7 +16,6 @@ test.each([
   ['is full too', { space: 'full' }, '', true],
   ['is down', null, 'b', true],
   ['is read-only', { space: 'read-only' }, '', false],
-  ['has a full index', { space: 'ample', isIndexFull: true }, '', false],
   ['does not reply', null, '', false],
 ])('whether a full node borrows the reserve if its peer %s', async (_case, report, down, expected) => {
   const layout = { members: [{ nodeId: 'a' }, { nodeId: 'b' }] };
@@ -72,16 +71,14 @@ describe('ownership', () => {
   const full = { space: 'full' };
   test.each<[string, object[], string]>([
     ['the first is full', [full, {}, {}], 'c'],
-    ['the first has a full index', [{ isIndexFull: true }, {}, {}], 'c'],
     ['the first is low on space', [{ space: 'low' }, {}, {}], 'b'],
     ['the first is low on space and behind', [{ space: 'low', overdueKeys: 1 }, {}, {}], 'c'],
     ['the first has no room for body files', [{ freeBytes: 2 ** 26, overdueKeys: 1 }, {}, {}], 'c'],
     ['the first is only behind', [{ overdueKeys: 1 }, {}, {}], 'b'],
     ['all are full', [full, full, full], 'b'],
     ['all are full, and two miss writes', [{ space: 'read-only' }, { ...full, overdueKeys: 1 }, full], 'd'],
-    ['one runs release 0.5.0', [full, { details: {} }, {}], 'b'],
   ])('goes to one of three replicas if %s', async (_case, states, expected) => {
-    const healthy = { space: 'ample', totalBytes: 2 ** 29, freeBytes: 2 ** 28, isIndexFull: false, overdueKeys: 0 };
+    const healthy = { space: 'ample', totalBytes: 2 ** 29, freeBytes: 2 ** 28, overdueKeys: 0 };
     const reports = Array.from('bcd', (nodeId, i) => ({ nodeId, ...healthy, ...states[i] }));
     for (const { nodeId } of reports) {
       const replica = createReplica(nodeId, '', reports);

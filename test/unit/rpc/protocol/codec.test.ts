@@ -244,14 +244,11 @@ describe('message codec', () => {
     expect(encode(reply('body-downloading')).length - encode(reply('accepted')).length).toBe(8);
   });
 
-  test.each([
-    ['DHT_ERR_FROM_NEWER_VERSION', 'DHT_ERR_INTERNAL'],
-    ['DHT_ERR_INDEX_FULL', 'DHT_ERR_DISK_FULL'],
-  ])('maps the error code %s of another release to %s', (sent, code) => {
-    const fault = { kind: 'fault', code: sent, detail: 'd' } as unknown as PeerMessage;
+  test('maps an unknown error code to DHT_ERR_INTERNAL', () => {
+    const fault = { kind: 'fault', code: 'DHT_ERR_FROM_NEWER_VERSION', detail: 'd' } as unknown as PeerMessage;
     expect(decodeMessage(parseFrame(encode(fault)))).toEqual({
       kind: 'message',
-      message: { kind: 'fault', code, detail: 'd' },
+      message: { kind: 'fault', code: 'DHT_ERR_INTERNAL', detail: 'd' },
     });
   });
 

@@ -48,7 +48,7 @@ describe('disk space level', () => {
     expect(levels).toEqual(SPACE_LEVELS);
   });
 
-  test('of a member that reports no reserve follows the rule of release 0.5.0', () => {
+  test('of a member that reports no reserve uses an estimate', () => {
     expect(computeByteLevel({ totalBytes: 200 * GIB, freeBytes: 14 * GIB })).toBe('full');
   });
 

@@ -651,13 +651,6 @@ describe('a policy that is written for MinIO', () => {
     expect(await tryImplied()).toEqual([403, 403]);
   });
 
-  test('has no field that release 0.5.0 rejects, while such a member exists', async () => {
-    jest.spyOn(api.identities.policies, 'enableOrigins').mockResolvedValue(false);
-    await create(POLICY);
-    const document = expect.stringContaining('s3:DeleteObjectVersion');
-    expect(await api.identities.policies.read('own')).toEqual({ name: 'own', document });
-  });
-
   test('that an import has renamed is removed by its old name', async () => {
     const name = toImportedName('a b');
     await api.identities.policies.save({ name, document: JSON.stringify(READ_POLICY) });

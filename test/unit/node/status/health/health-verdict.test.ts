@@ -45,7 +45,6 @@ test.each<[string, Reports, Partial<HealthInput>, string]>([
   ['a restarting member', [{}, null], { liveness: () => 'restarting' }, 'degraded node-down:b:1'],
   ['an unconfirmed log', [{ isServing: false }], {}, 'degraded node-down:a:1'],
   ['a broken link', [{ unreachable: [C] }], { liveness: () => 'down' }, 'degraded partial-partition:a:1,c:1'],
-  ['a full index', [{ isIndexFull: true }], {}, 'degraded node-full:a:1'],
   [
     'a full member while another is down',
     [{ space: 'full' }, null],

@@ -12,7 +12,7 @@ const RELOAD_TIMEOUT_MS = 60_000;
 const CERTIFICATE_STEPS = ['certificate-only', 'renewed'] as const;
 const SECRET_STEPS = ['old-and-new', 'new-and-old', 'new'] as const;
 
-export const UPGRADE_SCENARIOS: readonly Scenario[] = [
+export const ROTATION_SCENARIOS: readonly Scenario[] = [
   {
     number: 29,
     name: 'renewed-certificate',
