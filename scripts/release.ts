@@ -71,34 +71,28 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/e2e/minio-go/main.ts', '--suite', minioGoDir, '--tls'],
     ],
   },
-  slow: {
-    description: 'the whole slow suite, of which CI omits the longest files; needs Prometheus and Helm',
-    commands: [[...JEST, '--selectProjects', 'slow']],
-  },
   'long-forms': {
-    description: 'the tests that CI shortens; needs Prometheus, Helm, Chromium, aws, mc, rclone and restic',
+    description: 'the long form of the suites that CI runs without a cluster; needs their programs (see .ci/run)',
     checkPrerequisites: () => {
       requireCommand('prometheus', '--version');
       requireCommand('promtool', '--version');
       requireCommand('helm', 'version');
       if (BROWSER_PATH === null) throw new Error('Chromium is not installed.');
-      (['aws', 'mc', 'rclone', 'restic'] as const).forEach(requireProgram);
+      (['aws', 'mc', 'minio', 'rclone', 'restic'] as const).forEach(requireProgram);
+    },
+    commands: ['fast', 'slow', 'chaos', 'clients', 'browser'].map((project) => [...JEST, '--selectProjects', project]),
+    environment: { LONG_RUN: '1' },
+  },
+  'full-size': {
+    description: 'the tests that have no short form and no suite of their own; needs Prometheus and Helm',
+    checkPrerequisites: () => {
+      requireCommand('prometheus', '--version');
+      requireCommand('helm', 'version');
     },
     commands: [
-      [...JEST, 'swarm/full-node.slow', 'swarm/layouts.slow', 'every-crash-point', 'objects/listing-costs'],
-      [...JEST, 'observability/rules.slow', 'node-loss.slow', 'memory-attacks.slow', 'full-cluster.slow'],
-      [...JEST, 'cluster/security/authentication.slow', 'histories/real-processes.release', 'slot-map.slow'],
-      [...JEST, 'must-fail/domain-rules.slow', 'swarm/s3.slow', 'checkpoint/checkpoint.slow'],
-      [...JEST, 'salvage/salvage.slow', 'crash/index-model.slow'],
-      [...JEST, 'swarm/damage.slow', 'swarm/regression-seeds.slow', 'swarm/restore.slow', 'chaos/oracle.slow'],
-      [...JEST, 'layout/many-drives.slow'],
-      [...JEST, 'minio-conversion.slow', 'minio-deletion.slow', 'deletion-crashes.slow'],
-      [...JEST, 'servers/servers.slow'],
-      [...JEST, 'misconfigured-node.release', 'tool-arguments.release'],
+      [...JEST, 'histories/real-processes.release', 'misconfigured-node.release', 'tool-arguments.release'],
       [...JEST, 'object-write-cost.release', 'multipart-availability.release', 'dashboards-on-prometheus.release'],
-      [...JEST, '--runInBand', 'clients/s3.clients', 'console/console.browser'],
     ],
-    environment: { LONG_RUN: '1' },
   },
   'file-systems': {
     description: 'the directory lock on real mounts; needs root, FUSE, and the tools of each tested file system',

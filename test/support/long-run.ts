@@ -1,7 +1,4 @@
-/**
- * Selects the long form of a test: more seeds, more variants or more data. A file that uses it must be part of a suite
- * in scripts/release.ts that sets LONG_RUN.
- */
+/** Selects the long form of every test: more seeds, more variants or more data. CI runs the short form. */
 export const IS_LONG_RUN = process.env['LONG_RUN'] === '1';
 
 /** Returns the size, count or list of variants for the selected form of a test. */
