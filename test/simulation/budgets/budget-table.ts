@@ -1,15 +1,32 @@
 /** Formats costs as a plain-text table, with a column per request and a row per category and kind. */
-import { CATEGORIES, type Category, type Costs } from './measure-costs.ts';
+import { readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
 
+/** The amounts by category, and then by kind. */
+export type Amounts<Category extends string> = Record<Category, Map<string, number>>;
+
+const UPDATE_COMMAND = 'UPDATE_BUDGETS=1 npm run jest -- test/simulation/budgets';
 const LABEL_WIDTH = 44;
 const COLUMN_WIDTH = 10;
 const ZERO = '-';
 
+/** Compares the table with the stored one, or replaces that if UPDATE_BUDGETS is set. */
+export function checkTable(file: string, table: string): void {
+  const tablePath = path.join(import.meta.dirname, file);
+  if (process.env['UPDATE_BUDGETS'] === '1') writeFileSync(tablePath, table);
+  const changes = listChanges(readFileSync(tablePath, 'utf8'), table);
+  if (changes.length > 0)
+    throw new Error(`Costs have changed:\n\n${changes.join('\n')}\n\n${table}\nIf intended, run: ${UPDATE_COMMAND}`);
+}
+
 /** @param clusters - The costs by cluster, and then by request. */
-export function formatTable(clusters: ReadonlyMap<string, ReadonlyMap<string, Costs>>): string {
+export function formatTable<Category extends string>(
+  categories: readonly Category[],
+  clusters: ReadonlyMap<string, ReadonlyMap<string, Amounts<Category>>>,
+): string {
   const sections = [...clusters].map(([cluster, requests]) => [
     formatLine(cluster, [...requests.keys()]),
-    ...CATEGORIES.flatMap((category) => formatCategory(category, [...requests.values()])),
+    ...categories.flatMap((category) => formatCategory(category, [...requests.values()])),
   ]);
   return sections.map((lines) => `${lines.join('\n')}\n`).join('\n');
 }
@@ -25,9 +42,9 @@ export function formatRoundTrips(clusters: ReadonlyMap<string, ReadonlyMap<strin
 }
 
 /** Returns the row of totals, followed by a row for each kind that does not round to zero. */
-function formatCategory(category: Category, requests: readonly Costs[]): string[] {
+function formatCategory<Category extends string>(category: Category, requests: readonly Amounts<Category>[]): string[] {
   const columns = requests.map((costs) => costs[category]);
-  const format = (amount = 0): string => String(Number(amount.toFixed(category === 'KiB copied' ? 0 : 1)) || ZERO);
+  const format = (amount = 0): string => String(Number(amount.toFixed(category.startsWith('KiB') ? 0 : 1)) || ZERO);
   const totals = columns.map((amounts) => format([...amounts.values()].reduce((sum, amount) => sum + amount, 0)));
   const kinds = [...new Set(columns.flatMap((amounts) => [...amounts.keys()]))].sort();
   const rows = kinds.flatMap((kind) => {

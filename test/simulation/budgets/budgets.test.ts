@@ -1,30 +1,19 @@
 /** Holds the costs of S3 requests to budgets.txt and round-trips.txt, which docs/reference/performance.md explains. */
-import { readFileSync, writeFileSync } from 'node:fs';
-import path from 'node:path';
 import { expect, test } from '@jest/globals';
-import { formatRoundTrips, formatTable, listChanges } from './budget-table.ts';
-import { measureCosts, type Costs } from './measure-costs.ts';
+import { checkTable, formatRoundTrips, formatTable, listChanges } from './budget-table.ts';
+import { CATEGORIES, measureCosts, type Costs } from './measure-costs.ts';
 import { measureRoundTrips } from './measure-round-trips.ts';
 
-const UPDATE_COMMAND = 'UPDATE_BUDGETS=1 npm run jest -- test/simulation/budgets';
 const CLUSTERS = [
   { label: '1 node', nodeCount: 1, code: null },
   { label: '3 copies', nodeCount: 3, code: null },
   { label: 'Code 2+1', nodeCount: 3, code: { dataShards: 2, parityShards: 1 } },
 ];
 
-function checkTable(file: string, table: string): void {
-  const tablePath = path.join(import.meta.dirname, file);
-  if (process.env['UPDATE_BUDGETS'] === '1') writeFileSync(tablePath, table);
-  const changes = listChanges(readFileSync(tablePath, 'utf8'), table);
-  if (changes.length > 0)
-    throw new Error(`Costs have changed:\n\n${changes.join('\n')}\n\n${table}\nIf intended, run: ${UPDATE_COMMAND}`);
-}
-
 test('each request costs exactly its budget', async () => {
   const costs = new Map<string, Map<string, Costs>>();
   for (const { label, nodeCount, code } of CLUSTERS) costs.set(label, await measureCosts(nodeCount, code));
-  checkTable('budgets.txt', formatTable(costs));
+  checkTable('budgets.txt', formatTable(CATEGORIES, costs));
 });
 
 test('each request takes exactly its budget of sequential round trips', async () => {

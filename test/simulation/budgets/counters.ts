@@ -1,11 +1,21 @@
-/** Counts file calls and copies without any instrumentation in the server's code. */
+/** Counts file calls, copies and index rows without any instrumentation in the server's code. */
 import { getCallSites } from 'node:util';
 import type { Disk } from '../../../src/common/ports/disk.ts';
+import { MemtableCursor } from '../../../src/storage/tables/memtable.ts';
+import { RunCursor } from '../../../src/storage/tables/run-reader.ts';
+
+export interface DiskCall {
+  readonly method: string;
+  readonly path: string;
+  readonly args: readonly unknown[];
+  readonly result: unknown;
+}
 
 type Method = (this: unknown, ...args: unknown[]) => unknown;
 type MeasureCopy = (result: unknown, args: readonly unknown[]) => number;
 
 const SOURCE_URL = new URL('../../../src/', import.meta.url).href;
+const INDEX_CURSORS = { memtables: MemtableCursor, runs: RunCursor };
 
 const getLength = (bytes: unknown): number => (ArrayBuffer.isView(bytes) ? bytes.byteLength : 0);
 
@@ -47,17 +57,41 @@ export async function watchCopies<T>(onCopy: (file: string, bytes: number) => vo
   }
 }
 
+/** Reports each row that a scan or merge of the index passes until `run` settles, including removal markers. */
+export async function watchIndexRows(onRow: (source: string) => void, run: () => Promise<void>): Promise<void> {
+  const restores = Object.entries(INDEX_CURSORS).map(([source, { prototype }]) => {
+    const original = Reflect.get(prototype, 'next') as Method;
+    const wrapper: Method = function (...args) {
+      const step = original.apply(this, args);
+      if (step === 'ready') onRow(source);
+      return step;
+    };
+    Reflect.set(prototype, 'next', wrapper);
+    return () => Reflect.set(prototype, 'next', original);
+  });
+  try {
+    await run();
+  } finally {
+    for (const restore of restores) restore();
+  }
+}
+
+export function isSync(method: string): boolean {
+  return /sync|durabl/i.test(method);
+}
+
 /** Returns a disk that reports each call of its methods, and of those of the files that it opens. */
-export function watchDisk(disk: Disk, onCall: (method: string) => void): Disk {
-  const watch = <T extends object>(port: T): T =>
+export function watchDisk(disk: Disk, onCall: (call: DiskCall) => void): Disk {
+  const watch = <T extends object>(port: T, filePath?: string): T =>
     new Proxy(port, {
       get: (target, name) => {
         const member: unknown = Reflect.get(target, name);
         if (typeof member !== 'function') return member;
         return (...args: unknown[]) => {
-          onCall(String(name));
           const result = (member as Method).apply(target, args);
-          return name === 'open' ? (result as Promise<object>).then(watch) : result;
+          const call = { method: String(name), path: filePath ?? String(args[0]), args, result };
+          onCall(call);
+          return name === 'open' ? (result as Promise<object>).then((file) => watch(file, call.path)) : result;
         };
       },
     });

@@ -2,14 +2,15 @@
 import type { ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';
 import { runAtScale, type ScaleCluster } from '../scale/scale-cluster.ts';
-import { watchCopies, watchDisk } from './counters.ts';
+import type { Amounts } from './budget-table.ts';
+import { isSync, watchCopies, watchDisk } from './counters.ts';
 import { SimGateway } from './sim-gateway.ts';
 
 export const CATEGORIES = ['peer messages', 'file calls', 'syncs', 'KiB copied'] as const;
-export type Category = (typeof CATEGORIES)[number];
+type Category = (typeof CATEGORIES)[number];
 
 /** The amounts by category, and then by kind of message, disk method or copying file. */
-export type Costs = Record<Category, Map<string, number>> & { readonly peerBytes: number };
+export type Costs = Amounts<Category> & { readonly peerBytes: number };
 
 /** Each key is written once and read once, so a GET finds no open body file. */
 type Send = (gateway: SimGateway, key: string) => Promise<unknown>;
@@ -19,7 +20,6 @@ type Sizes = Readonly<Record<string, number>>;
 
 const SIZES: Sizes = { '4K': 4 * 1024, '64K': 64 * 1024, '256K': 256 * 1024, '2M': 2 * 2 ** 20 };
 const PAGE_KEYS = 100;
-const SYNC_METHODS = /sync|durabl/i;
 /** Fixed, so that the order of replies does not depend on random numbers. */
 const LATENCY_MS = 0.1;
 const STARTUP_MS = 1_000;
@@ -89,7 +89,7 @@ export function measureCosts(nodeCount: number, code: ErasureCode | null, sizes 
     // The warm-up then opens every connection, whichever body IDs it draws.
     peer: { bodyConnectionsMax: 1 },
     wrapClock: (clock) => meter.wrapClock(clock),
-    wrapDisk: (disk) => watchDisk(disk, (method) => meter.recordFileCall(method)),
+    wrapDisk: (disk) => watchDisk(disk, ({ method }) => meter.recordFileCall(method)),
   });
 }
 
@@ -118,7 +118,7 @@ class CostMeter {
   }
 
   recordFileCall(method: string): void {
-    this.#record?.(SYNC_METHODS.test(method) ? 'syncs' : 'file calls', method, 1);
+    this.#record?.(isSync(method) ? 'syncs' : 'file calls', method, 1);
   }
 
   /** Returns the costs of `run`, divided by `requestCount`. */

@@ -30,6 +30,7 @@ import { TrafficCounter } from './traffic.ts';
 export const IDLE_PERIOD_MS = 300_000;
 /** Shorter than in production, so that with its 25% of jitter it fits the idle period. */
 const ANTI_ENTROPY_INTERVAL_MS = IDLE_PERIOD_MS / 1.25;
+const MAX_DURATION_MS = 2 * 3_600_000;
 const QUIESCE_TIMEOUT_MS = 60_000;
 const QUIESCE_POLL_MS = 5;
 
@@ -51,6 +52,10 @@ export interface ScaleOptions {
   readonly code?: ErasureCode | null;
   readonly peer?: Partial<PeerOptions>;
   readonly recordCacheBytes?: number;
+  /** Defaults to 1 MiB, because the simulated disks are in memory. */
+  readonly segmentBytes?: number;
+  /** Defaults to 16 GiB. */
+  readonly volumeBytes?: number;
   /** The duration of a sync. Defaults to 1. */
   readonly syncMs?: number;
   /** Wraps the clock of each node and of its services. */
@@ -66,7 +71,7 @@ export async function runAtScale<T>(
   steps: (cluster: ScaleCluster) => Promise<T>,
   options: ScaleOptions = {},
 ): Promise<T> {
-  const sim = new Simulation({ seed: 1, linesMax: 0, durationMsMax: 3_600_000, eventsMax: Infinity });
+  const sim = new Simulation({ seed: 1, linesMax: 0, durationMsMax: MAX_DURATION_MS, eventsMax: Infinity });
   const cluster = new ScaleCluster(sim, options);
   const results: T[] = [];
   const { violations } = await sim.run(async () => {
@@ -89,9 +94,9 @@ export class ScaleCluster {
   constructor(sim: Simulation, options: ScaleOptions) {
     const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
     network.watchFrames((from, to, frame) => this.#counter?.record(from, to, frame));
-    const { syncMs = 1 } = options;
+    const { syncMs = 1, volumeBytes = 2 ** 34 } = options;
     const latencies = { syncLatency: { minMs: syncMs, maxMs: syncMs }, otherLatency: { minMs: 0, maxMs: 0 } };
-    const disk = { capacityBytes: 2 ** 34, ...latencies };
+    const disk = { capacityBytes: volumeBytes, ...latencies };
     this.sim = sim;
     this.network = network;
     this.#options = options;
@@ -123,6 +128,11 @@ export class ScaleCluster {
   /** @param usedFraction - Null restores the capacity. */
   fillVolumes(usedFraction: number | null): void {
     for (const node of this.#cluster.nodes()) node.fillVolume(usedFraction);
+  }
+
+  /** Lets another program take or return space, so that each volume has this many bytes free. */
+  setFreeBytes(freeBytes: number): void {
+    for (const { disk } of this.#cluster.nodes()) disk.foreignBytes += disk.space().freeBytes - freeBytes;
   }
 
   /** Starts the jobs and polls that the server runs on top of each node. */
@@ -174,6 +184,7 @@ function createStartInstance({
   code = null,
   peer,
   recordCacheBytes = NODE_TUNING.store.recordCacheBytes,
+  segmentBytes = 2 ** 20,
   wrapClock = (clock) => clock,
   wrapDisk = (disk) => disk,
   readChanges,
@@ -190,7 +201,7 @@ function createStartInstance({
       store: {
         ...store,
         recordCacheBytes,
-        segmentBytes: 2 ** 20,
+        segmentBytes,
         space: { ...store.space, ballastBytes: 4096, ballastChunkBytes: 1024 },
       },
     },
