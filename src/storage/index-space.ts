@@ -1,4 +1,4 @@
-/** Predicts the disk space that an index build needs. It reads the log, whose size says little because of its bodies. */
+/** Predicts the disk space that an index build needs. It reads the log, because bodies make up most of its size. */
 import type { Disk } from '../common/ports/disk.ts';
 import { getIndexDirectory } from './index/index-tables.ts';
 import { listRecordKeys, type LogRecord } from './log/log-record.ts';

@@ -211,8 +211,8 @@ async function openLocked(
 }
 
 /**
- * Commits the tables if they must be, and reopens them with their whole cache. It leaves the ballast alone, which
- * the node needs in order to delete objects from a full volume.
+ * Commits the tables if they must be, and reopens them. It leaves the ballast alone, which the node needs in order to
+ * delete objects from a full volume.
  */
 async function commitBuild(
   deps: StoreDirectoryDeps,
