@@ -139,10 +139,6 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ...Object.entries(COMPONENT_SEEDS).map(([part, seeds]) => [...SWARM, '--part', part, '--seeds', String(seeds)]),
     ],
   },
-  shrinking: {
-    description: 'the minimization of a failing simulation',
-    commands: [[...JEST, 'must-fail/shrinking']],
-  },
   chaos: {
     description: 'every local chaos scenario, replicated and coded; needs root, and an idle machine',
     checkPrerequisites: requireRoot,

@@ -273,6 +273,8 @@ const drawClockError = (random: Random): number =>
 function drawFault(kind: FaultKind, random: Random): Fault {
   const victim = random.intBelow(1000);
   switch (kind) {
+    case 'object-corruption':
+      throw new Error('only hand-written plans name an object');
     case 'set-code':
       return { kind, victim, code: drawTargetCode(random, 3) };
     case 'restore-all':

@@ -14,6 +14,7 @@ import type { Fault, FaultKind, FaultByKind } from './fault.ts';
 import { formatFault } from './fault.ts';
 import type { FaultPlan, PlannedFault } from './fault-plan.ts';
 import { injectNetworkFault } from './network-faults.ts';
+import { corruptInlineBody, corruptRecord } from './record-damage.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { HEALTHY_NETWORK } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
@@ -140,6 +141,8 @@ export class FaultRunner {
         return await this.#diskLosses.inject(fault, (node) => {
           this.#logFault(fault, node);
         });
+      case 'object-corruption':
+        return await this.#corruptObject(this.#pickRunningNode(fault.victim), fault);
       case 'restore-all':
         this.#logFault(fault);
         await restoreCluster(this.#deps, fault);
@@ -241,6 +244,14 @@ export class FaultRunner {
     await this.#sleep(fault.downMs);
     node.start();
     return wasInjected;
+  }
+
+  async #corruptObject(node: SimNode | null, fault: FaultByKind<'object-corruption'>): Promise<boolean> {
+    if (node === null) return false;
+    this.#logFault(fault, node);
+    return fault.part === 'record'
+      ? corruptRecord(node, fault.name) !== null
+      : await corruptInlineBody(node, fault.name);
   }
 
   async #crashAll(fault: Fault, downMs: number): Promise<boolean> {

@@ -99,6 +99,13 @@ export type Fault =
   | { readonly kind: 'body-corruption'; readonly victim: number; readonly position: number }
   /** Flips a bit in an older part of a log segment. Deferred until earlier data loss is repaired. */
   | { readonly kind: 'log-corruption'; readonly victim: number; readonly position: number }
+  /** Flips a bit in the record or inline body of one object. Only hand-written plans have it. */
+  | {
+      readonly kind: 'object-corruption';
+      readonly victim: number;
+      readonly name: string;
+      readonly part: 'record' | 'inline-body';
+    }
   /** Suspends the process, as in a frozen container or a long GC pause. */
   | { readonly kind: 'pause'; readonly victim: number; readonly durationMs: number };
 

@@ -31,18 +31,16 @@ import { checkNeighbors } from './checkers/neighbors.ts';
 import { findMissingShards } from './checkers/shards.ts';
 import { LivenessCore } from './liveness-core.ts';
 import { DisasterRun } from './disaster.ts';
-import type { LivenessPlan, Disaster, FaultPlan, FaultPlanOptions } from './fault-plan.ts';
-import { drawDisaster, createFaultPlan } from './fault-plan.ts';
+import type { LivenessPlan, Disaster } from './fault-plan.ts';
 import { FaultRunner } from './fault-runner.ts';
 import { History } from './history.ts';
-import type { MessageChart } from './message-chart.ts';
-import type { OperationId, RunCase } from './run-case.ts';
+import type { RunScript } from './run-script.ts';
 import { SimCluster } from './sim-cluster.ts';
 import type { SimDiskOptions } from './sim-disk.ts';
 import { watchCounter } from './sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
-import type { NodeInstance, SimNode, StartInstance } from './sim-node.ts';
-import { chance, pick } from './sim-random.ts';
+import type { SimNode, StartInstance } from './sim-node.ts';
+import { pick } from './sim-random.ts';
 import type { SimulationOptions, SimulationResult } from './simulation.ts';
 import { Simulation } from './simulation.ts';
 import type { WorkloadOptions } from './workload.ts';
@@ -52,19 +50,20 @@ import { peek } from '../../support/peek.ts';
 export interface FullNodeRunOptions {
   readonly simulation: SimulationOptions;
   readonly disk: SimDiskOptions;
-  readonly faults: FaultPlanOptions;
+  readonly script: RunScript;
   readonly workload: Omit<WorkloadOptions, 'names'>;
-  readonly namesMin: number;
-  readonly namesMax: number;
   /** Virtual milliseconds allowed for startup. */
   readonly bootMsMax: number;
   readonly quiesceMsMax: number;
   /** Virtual milliseconds allowed for replicas to converge, enough for several anti-entropy rounds. */
   readonly convergeMsMax: number;
-  /** A fault plan and operations to replay, or null to derive both from the seed. */
-  readonly runCase: Pick<RunCase, 'salt' | 'plan' | 'operations'> | null;
   /** Virtual milliseconds allowed for tombstone GC after quiescence. Null if tombstones outlive the run. */
   readonly tombstoneGcTimeoutMs: number | null;
+}
+
+export interface RunObserver {
+  addFrame(atMs: number, from: string, to: string, bytes: Buffer): void;
+  addLine(atMs: number, source: string, text: string): void;
 }
 
 export interface FullNodeRunResult extends SimulationResult {
@@ -79,14 +78,13 @@ const MAX_SEARCH_STEPS = 1_000_000;
 const ORPHAN_GRACE_MS = 30_000;
 /** A shrink round waits for space pressure, which outlasts a full disk by a minute, and 90 seconds after writes. */
 const SHRINK_GRACE_MS = 210_000;
-/** Reading a body can reveal corruption that is repaired only a second later, so the body check is retried. */
-const MAX_BODY_CHECK_ATTEMPTS = 5;
+/** A check can be the first to read a corrupt record. That is repaired only a second later, so the check is retried. */
+const MAX_CHECK_ATTEMPTS = 5;
 const REPAIR_WAIT_MS = 5_000;
 /** Key prefixes. The last two sort differently in UTF-8 and UTF-16. */
 const KEY_PREFIXES: readonly string[] = ['', 'a/', '', '\u{ff5e}/b/', '\u{10400}/'];
 
 export class FullNodeRun {
-  readonly plan: FaultPlan;
   readonly #options: FullNodeRunOptions;
   readonly #sim: Simulation;
   readonly #random: Random;
@@ -108,15 +106,9 @@ export class FullNodeRun {
     const sim = new Simulation(options.simulation);
     this.#sim = sim;
     this.#random = sim.random.fork('run');
-    const { runCase } = options;
-    const salt = runCase === null || runCase.salt === 0 ? '' : ` ${runCase.salt}`;
-    this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork(`network${salt}`) }, HEALTHY_NETWORK);
-    this.plan = runCase?.plan ?? {
-      ...createFaultPlan(sim.random.fork('faults'), options.faults),
-      disaster: drawDisaster(sim.random.fork('disaster'), options.faults.disasterShare),
-    };
-    const replayedOperations = runCase?.operations ?? null;
-    const operations = replayedOperations === null ? null : new Set(replayedOperations);
+    const { salt, setup } = options.script;
+    const saltedRandom = sim.random.fork(`salt ${salt}`);
+    this.#network = new SimNetwork({ clock: sim.clock, random: saltedRandom.fork('network') }, HEALTHY_NETWORK);
     const onPurged = (count: number): void => void (this.#purgedTombstones += count);
     const startWatched: StartInstance = (adapters, config) => {
       const meter = watchCounter('dht_storage_tombstones_purged_total', onPurged, adapters.meter);
@@ -124,7 +116,7 @@ export class FullNodeRun {
     };
     this.#cluster = new SimCluster(
       { sim, network: this.#network, startInstance: startWatched },
-      { disk: options.disk },
+      { disk: options.disk, diskRandom: saltedRandom },
     );
     this.#faults = new FaultRunner({
       sim,
@@ -134,9 +126,8 @@ export class FullNodeRun {
         this.#join();
       },
     });
-    const nameCount = options.namesMin + this.#random.intBelow(options.namesMax - options.namesMin + 1);
     this.#objectKeys = Array.from(
-      { length: nameCount },
+      { length: setup.keyCount },
       (_, i) => `${KEY_PREFIXES[i % KEY_PREFIXES.length] ?? ''}file ${i}`,
     );
     this.#workload = new Workload(
@@ -145,7 +136,6 @@ export class FullNodeRun {
         random: sim.random.fork('clients'),
         history: this.#history,
         gateways: () => this.#cluster.gateways().filter(({ name }) => this.#livenessCore?.acceptsClients(name) ?? true),
-        includes: (operation) => operations?.has(operation) ?? true,
         onStored: (name, version) => {
           this.#checkAcknowledged(name, version);
         },
@@ -156,18 +146,17 @@ export class FullNodeRun {
     );
   }
 
-  /** Returns the operations that clients started. */
-  operations(): readonly OperationId[] {
-    return this.#workload.operations;
+  get cluster(): SimCluster {
+    return this.#cluster;
   }
 
-  /** Records every message and log line in a message sequence chart. */
-  attachChart(chart: MessageChart): void {
+  /** Reports every message and transcript line. A run has at most one observer. */
+  observe(observer: RunObserver): void {
     this.#network.watchFrames((from, to, frame) => {
-      chart.addFrame(this.#sim.clock.nowMs(), from, to, frame);
+      observer.addFrame(this.#sim.clock.nowMs(), from, to, frame);
     });
     this.#sim.transcript.watch((atMs, source, text) => {
-      chart.addLine(atMs, source, text);
+      observer.addLine(atMs, source, text);
     });
   }
 
@@ -195,12 +184,12 @@ export class FullNodeRun {
   }
 
   async #main(): Promise<void> {
-    const { plan } = this;
-    this.#boot(plan.initialNodes);
+    const { setup, plan, operations } = this.#options.script;
+    this.#boot(plan.initialNodes, setup.isJointBootstrap);
     if (!(await this.#waitForQuiescence(this.#options.bootMsMax, 'started'))) return;
     const bootLayouts = this.#cluster.layoutSizes.length;
-    void this.#cluster.injectIndexFaults();
-    await Promise.all([this.#workload.run(), this.#faults.run(plan)]);
+    if (setup.hasIndexFaults) void this.#cluster.damageIndexes(this.#sim.random.fork('index faults'));
+    await Promise.all([this.#workload.run(operations), this.#faults.run(plan)]);
     this.#faults.finish();
     if (plan.livenessMode !== null) await this.#runLivenessMode(plan.livenessMode);
     if (this.#sim.hasFailed()) return;
@@ -220,9 +209,8 @@ export class FullNodeRun {
   }
 
   /** Starts the initial nodes, which either bootstrap together or join through an earlier node. */
-  #boot(count: number): void {
+  #boot(count: number, isJointBootstrap: boolean): void {
     const names = Array.from({ length: count }, () => `node:${this.#nextPort++}`);
-    const isJointBootstrap = chance(this.#random, 0.5);
     for (const [index, name] of names.entries()) {
       const port = Number(name.slice('node:'.length));
       const seeds = isJointBootstrap ? names : index === 0 ? [] : [pick(this.#random, names.slice(0, index))];
@@ -340,16 +328,12 @@ export class FullNodeRun {
       this.#sim.fail(`tombstones are never purged: ${findTombstones().join(', ')}`);
   }
 
-  async #findBodyViolations(node: SimNode, instance: NodeInstance): Promise<readonly string[]> {
+  async #retryUntilRepaired<T>(check: () => Promise<T>): Promise<T> {
     for (let attempt = 1; ; attempt++) {
       try {
-        return await checkBodies(node.name, instance.store, (bodyId) => node.mayHaveLostBody(bodyId));
+        return await check();
       } catch (error) {
-        if (
-          !(error instanceof DhtError) ||
-          error.code !== 'DHT_ERR_DATA_DAMAGED' ||
-          attempt === MAX_BODY_CHECK_ATTEMPTS
-        )
+        if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_DATA_DAMAGED' || attempt === MAX_CHECK_ATTEMPTS)
           throw error;
         await this.#sim.waitUntil(() => this.#sim.hasFailed(), REPAIR_WAIT_MS, 50);
       }
@@ -363,7 +347,10 @@ export class FullNodeRun {
     for (const node of this.#cluster.nodes()) {
       const instance = node.instance();
       if (instance === null) continue;
-      for (const violation of await this.#findBodyViolations(node, instance)) this.#sim.fail(violation);
+      const violations = await this.#retryUntilRepaired(() =>
+        checkBodies(node.name, instance.store, (bodyId) => node.mayHaveLostBody(bodyId)),
+      );
+      for (const violation of violations) this.#sim.fail(violation);
     }
     await this.#checkTombstoneGc();
     const presentKeys: string[] = [];
@@ -372,7 +359,7 @@ export class FullNodeRun {
       if (writeId === undefined) this.#sim.fail(`"${name}" can't be read in steady state`);
       else this.#expectDurable(name, writeId);
       if (typeof writeId === 'string') presentKeys.push(name);
-      const violation = await checkMajorityVersion(name, this.#cluster.programs());
+      const violation = await this.#retryUntilRepaired(() => checkMajorityVersion(name, this.#cluster.programs()));
       if (violation !== null) this.#sim.fail(violation);
     }
     await this.#checkListing(presentKeys);

@@ -3,15 +3,15 @@
  * transcript, counters and digest. `--shrink` first minimizes a failing run, saves it as a test case file, and prints
  * its message sequence chart.
  */
-import { readFileSync, writeFileSync } from 'node:fs';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { parseToolArguments } from '../../support/tool-arguments.ts';
+import { writeCase } from './case-file.ts';
 import { formatFault } from './fault.ts';
 import { MessageChart } from './message-chart.ts';
-import { serializeCase, parseCase, getCaseRules, type RunCase } from './run-case.ts';
+import { readCase } from './run-case.ts';
 import { shrinkRun } from './shrink-run.ts';
 import { formatErrorStack } from './simulation.ts';
-import { seedToCase, createCaseRun, createSwarmRun } from './swarm-run.ts';
+import { seedToCase, createCaseRun } from './swarm-run.ts';
 import { addRun, NO_TOTALS, formatTotals } from './swarm-summary.ts';
 import type { FullNodeRun } from './full-node-run.ts';
 
@@ -51,18 +51,10 @@ const disabledRules = values.drop
   .filter((rule): rule is keyof Rules & string => rule !== '' && rule in ALL_RULES);
 const linesMax = Number(values.lines);
 
-/** Returns the case to replay or shrink, or null to run directly from the seed. */
-function loadCase(): RunCase | null {
-  if (values.case !== undefined) return parseCase(readFileSync(values.case, 'utf8'));
-  const seed = Number(values.seed);
-  if (!values.shrink) return null;
-  return seedToCase(seed, disabledRules, values.code);
-}
-
 /** Executes and prints the run. Returns whether it passed. */
 async function runAndPrint(run: FullNodeRun, chart: MessageChart | null): Promise<boolean> {
   currentRun = run;
-  if (chart !== null) run.attachChart(chart);
+  if (chart !== null) run.observe(chart);
   const result = await run.run();
   if (chart === null) for (const line of result.lines) console.log(line);
   else console.log(chart.toText());
@@ -72,9 +64,10 @@ async function runAndPrint(run: FullNodeRun, chart: MessageChart | null): Promis
   return result.violations.length === 0;
 }
 
-const initialCase = loadCase();
+const initialCase =
+  values.case === undefined ? seedToCase(Number(values.seed), disabledRules, values.code) : readCase(values.case);
 let hasPassed: boolean;
-if (values.shrink && initialCase !== null) {
+if (values.shrink) {
   const minimalCase = await shrinkRun(
     initialCase,
     SHRINK_OPTIONS,
@@ -90,27 +83,17 @@ if (values.shrink && initialCase !== null) {
     hasPassed = true;
   } else {
     const file = values.out ?? `sim-case-${minimalCase.seed}.json`;
-    writeFileSync(file, serializeCase(minimalCase));
+    await writeCase(file, minimalCase);
     hasPassed = await runAndPrint(createCaseRun(minimalCase, 0), new MessageChart(Number(values.chart ?? CHART_ROWS)));
     console.log(
       `${minimalCase.plan.faults.length} faults: ` +
         `${minimalCase.plan.faults.map(({ atMs, fault }) => `${atMs} ms ${formatFault(fault)}`).join('; ')}`,
     );
-    console.log(`operations: ${minimalCase.operations?.join(' ') ?? 'all'}`);
+    console.log(`${minimalCase.operations.length} operations`);
     console.log(`replay: npm run sim -- --case ${file}`);
   }
 } else {
   const chart = values.chart === undefined ? null : new MessageChart(Number(values.chart));
-  hasPassed = await runAndPrint(
-    initialCase === null
-      ? createSwarmRun({
-          seed: Number(values.seed),
-          linesMax,
-          rules: getCaseRules({ dropped: disabledRules }),
-          code: values.code,
-        })
-      : createCaseRun(initialCase, linesMax),
-    chart,
-  );
+  hasPassed = await runAndPrint(createCaseRun(initialCase, linesMax), chart);
 }
 process.exitCode = hasPassed ? 0 : 1;

@@ -107,9 +107,10 @@ function formatRow({ atMs, from, to, text }: Row, nodes: readonly string[]): str
 }
 
 /** Returns null for frames that are hidden from the chart. */
-function formatFrame(bytes: Buffer): string | null {
+export function formatFrame(bytes: Buffer): string | null {
   const decoder = new FrameDecoder(FRAME_LIMITS);
-  decoder.push(bytes);
+  // The decoder clears the checksum in place, and the `repeat` fault may still replay these bytes.
+  decoder.push(Buffer.from(bytes));
   const frame = decoder.next();
   if (frame.kind !== 'frame') return 'invalid frame';
   if (isHandshakeType(frame.type)) {

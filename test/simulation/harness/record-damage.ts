@@ -1,12 +1,15 @@
-/** A fault that corrupts the record of one register on one running node. */
+/** Faults that corrupt the record or inline body of one register on one running node. */
 import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { RecordLocation } from '../../../src/storage/index/range-walk.ts';
+import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import type { SimNode } from './sim-node.ts';
 import { peek } from '../../support/peek.ts';
 
 /** The offset of the log position in a segment's header (log-format.ts). */
 const POSITION_OFFSET = 24;
+/** The length of the prefix by which a body is found in the log. */
+const BODY_PREFIX_BYTES = 64;
 
 /**
  * Flips one bit of the node's accepted record. The node sees it once the record has left its cache.
@@ -29,4 +32,18 @@ export function corruptRecord(node: SimNode, name: string): (() => void) | null 
     node.disk.flipBit(segment.path, SEGMENT_HEADER_BYTES + segment.offset + RECORD_HEADER_BYTES, 2);
   flip();
   return flip;
+}
+
+/** Flips one bit of the accepted record's inline body. Returns false if the node has no such body. */
+export async function corruptInlineBody(node: SimNode, name: string): Promise<boolean> {
+  const instance = node.instance();
+  const layout = instance?.layout() ?? null;
+  if (instance === null || layout === null) return false;
+  const key = objectKey(name, layout.keyBits);
+  const bodyId = peek(instance.store).getSummary(key)?.bodyId ?? null;
+  const prefix = bodyId === null ? null : await instance.store.readBody(key, bodyId, 0, BODY_PREFIX_BYTES);
+  if (prefix === null) return false;
+  const segments = [...node.disk.snapshot(SEGMENT_SUFFIX)].filter(([, bytes]) => bytes.includes(prefix.bytes));
+  for (const [path, bytes] of segments) node.disk.flipBit(path, bytes.lastIndexOf(prefix.bytes), 0);
+  return segments.length > 0;
 }

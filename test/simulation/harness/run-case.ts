@@ -1,59 +1,47 @@
 /**
- * A serializable description of one simulation run. A seed alone produces different faults whenever the fault plan
- * generator changes. A case lists its faults and client operations explicitly, so it can be shrunk, read, and kept as a
- * regression test.
+ * A serializable description of one full-node simulation run. A seed alone produces another run whenever a generator
+ * changes. A case lists its configuration, faults and client operations, so it can be shrunk, read, edited and kept as
+ * a regression test.
  *
- * The seed still determines the cluster configuration, the content of each operation, and network and disk latencies.
- * `salt` varies the timing of the same case.
+ * The seed determines only the choices that are made during the run, such as IDs, latencies and client retries.
  */
-import type { Rules } from '../../../src/common/domain/rules.ts';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import type { FaultPlan } from './fault-plan.ts';
+import { readFileSync } from 'node:fs';
+import type { BodyLimits } from '../../../src/common/domain/bodies/body-limits.ts';
+import type { ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
+import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
+import type { IndexTuning } from '../../../src/storage/index/index-tables.ts';
+import type { RunScript } from './run-script.ts';
 
-/** Client index, then the index of the operation within that client. */
-export type OperationId = `${number}/${number}`;
+/** The node settings that differ between runs. */
+export interface ClusterConfig {
+  readonly keyBits: number;
+  readonly tokensPerNode: number;
+  /** The code at bootstrap, or null for copies. */
+  readonly code: ErasureCode | null;
+  /** Virtual milliseconds before a down node is removed automatically. */
+  readonly removalDelayMs: number;
+  readonly tombstoneAgeMs: number;
+  /** Overrides `SIM_BODIES`. */
+  readonly bodies: Partial<BodyLimits>;
+  readonly index: IndexTuning;
+}
 
-export interface RunCase {
+export interface RunCase extends RunScript {
   readonly seed: number;
-  readonly salt: number;
-  /** The `--code` option. Absent for copies. */
-  readonly code?: string | undefined;
-  readonly plan: FaultPlan;
-  /** Null means all operations. */
-  readonly operations: readonly OperationId[] | null;
-  /** Protocol rules to disable in order to inject a bug. `dropped` is the field name in case files. */
+  readonly config: ClusterConfig;
+  /** Protocol rules to disable in order to inject a bug. */
   readonly dropped: readonly (keyof Rules)[];
 }
 
-export function getCaseRules({ dropped }: Pick<RunCase, 'dropped'>): Rules {
-  return Object.fromEntries(
-    Object.entries(ALL_RULES).map(([rule, isOn]) => [rule, isOn && !dropped.includes(rule as keyof Rules)]),
-  ) as unknown as Rules;
+export function getCaseRules({ dropped }: RunCase): Rules {
+  return { ...ALL_RULES, ...Object.fromEntries(dropped.map((rule) => [rule, false])) };
 }
 
-export function serializeCase(runCase: RunCase): string {
-  const { plan, ...rest } = runCase;
-  const faults = plan.faults.map((planned) => `      ${JSON.stringify(planned)}`).join(',\n');
-  const planText = JSON.stringify({ ...plan, faults: [] }, null, 2).replace(
-    '"faults": []',
-    faults === '' ? '"faults": []' : `"faults": [\n${faults}\n    ]`,
-  );
-  const withoutPlan = JSON.stringify({ ...rest, plan: null }, null, 2);
-  const indented = planText.replaceAll('\n', '\n  ');
-  return `${withoutPlan.replace('"plan": null', () => `"plan": ${indented}`)}\n`;
-}
-
-/**
- * Parses a serialized case.
- *
- * @throws Error if a field is missing.
- */
-export function parseCase(text: string): RunCase {
-  const value = JSON.parse(text) as Partial<RunCase>;
-  for (const field of ['seed', 'salt', 'plan', 'operations', 'dropped'] as const) {
-    if (value[field] === undefined) throw new Error(`the case has no "${field}"`);
+/** @throws Error if a field is missing. */
+export function readCase(file: string): RunCase {
+  const value = JSON.parse(readFileSync(file, 'utf8')) as Partial<RunCase>;
+  for (const field of ['seed', 'salt', 'config', 'setup', 'plan', 'operations', 'dropped'] as const) {
+    if (value[field] === undefined) throw new Error(`${file} has no "${field}"`);
   }
-  const runCase = value as RunCase;
-  // Older case files have no `disaster` field (permanent loss of nodes, followed by a forced recovery).
-  return { ...runCase, plan: { ...runCase.plan, disaster: (runCase.plan as Partial<FaultPlan>).disaster ?? null } };
+  return value as RunCase;
 }

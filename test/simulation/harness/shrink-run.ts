@@ -1,5 +1,5 @@
 /** Minimizes a failing full-node simulation by removing faults and operations and running it again. */
-import type { OperationId, RunCase } from './run-case.ts';
+import type { RunCase } from './run-case.ts';
 import { Shrinker, type ShrinkOptions } from './shrink.ts';
 import { createCaseRun } from './swarm-run.ts';
 import type { FullNodeRun } from './full-node-run.ts';
@@ -15,20 +15,10 @@ export async function shrinkRun(
   onRun: (run: FullNodeRun) => void,
   onProgress: (text: string) => void,
 ): Promise<RunCase | null> {
-  let operations: readonly OperationId[] = [];
-  const shrinker = new Shrinker(
-    {
-      findViolation: async (runCase) => {
-        const run = createCaseRun(runCase, 0);
-        onRun(run);
-        const { violations } = await run.run();
-        if (violations.length > 0) operations = run.operations();
-        return violations[0] ?? null;
-      },
-      listOperations: () => operations,
-      onProgress,
-    },
-    options,
-  );
-  return await shrinker.shrink(originalCase);
+  const findViolation = async (runCase: RunCase): Promise<string | null> => {
+    const run = createCaseRun(runCase, 0);
+    onRun(run);
+    return (await run.run()).violations[0] ?? null;
+  };
+  return await new Shrinker({ findViolation, onProgress }, options).shrink(originalCase);
 }

@@ -7,14 +7,12 @@
  * instead of wall time, to stay deterministic. Source: [DeltaDebugging] "Simplifying and isolating failure-inducing
  * input".
  */
-import type { OperationId, RunCase } from './run-case.ts';
+import type { RunCase } from './run-case.ts';
 import { HEALTHY_NETWORK } from './sim-network.ts';
 
 export interface ShrinkDeps {
   /** Runs the case and returns its first violation, or null. */
   readonly findViolation: (runCase: RunCase) => Promise<string | null>;
-  /** Returns all operations that the case executed. */
-  readonly listOperations: (runCase: RunCase) => readonly OperationId[];
   readonly onProgress: (text: string) => void;
 }
 
@@ -76,10 +74,9 @@ export class Shrinker {
   }
 
   async #shrinkOperations(initialCase: RunCase): Promise<RunCase> {
-    const operations = initialCase.operations ?? this.#deps.listOperations(initialCase);
     return await this.#reduce(
       initialCase,
-      operations,
+      initialCase.operations,
       (runCase, remainingItems) => ({ ...runCase, operations: remainingItems }),
       'operations',
     );

@@ -10,6 +10,7 @@ import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
 import type { NodeView } from '../../../src/node/status/node-service.ts';
 import type { Timer } from '../../../src/common/ports/clock.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
 import { checkIndex, IndexCoverage } from './checkers/indexes.ts';
 import { LayoutChecker } from './checkers/layouts.ts';
 import { RegisterChecker } from './checkers/registers.ts';
@@ -40,6 +41,8 @@ export interface SimClusterDeps {
 
 export interface SimClusterOptions {
   readonly disk: SimDiskOptions;
+  /** The source of disk latencies and torn writes. The default is that of the simulation. */
+  readonly diskRandom?: Random;
 }
 
 export class SimCluster {
@@ -80,7 +83,7 @@ export class SimCluster {
       otherLatency: { ...this.#options.disk.otherLatency },
     };
     const disk = new SimDisk(
-      { clock: sim.clock, random: sim.random.fork(`disk of ${name}`) },
+      { clock: sim.clock, random: (this.#options.diskRandom ?? sim.random).fork(`disk of ${name}`) },
       { ...this.#options.disk, ...latencies },
     );
     const attachment = { endpoint: network.endpoint(name), disconnect: () => network.crash(name) };
@@ -178,11 +181,15 @@ export class SimCluster {
     return { ...this.#indexes.counts, ...this.#indexFaults };
   }
 
-  /** On half of the seeds, damages single copies of index files during the next 20 seconds or so. */
+  /** Calls `damageIndexes` on half of the seeds. */
   async injectIndexFaults(): Promise<void> {
+    const random = this.#deps.sim.random.fork('index faults');
+    if (!chance(random, 0.5)) await this.damageIndexes(random);
+  }
+
+  /** Damages single copies of index files during the next 20 seconds or so. */
+  async damageIndexes(random: Random): Promise<void> {
     const { sim } = this.#deps;
-    const random = sim.random.fork('index faults');
-    if (chance(random, 0.5)) return;
     for (let i = 0; i < INDEX_FAULTS_PER_RUN; i++) {
       await sim.clock.sleep(between(random, 0, 1_000));
       const victim = random.intBelow(this.#nodes.length);

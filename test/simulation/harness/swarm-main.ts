@@ -6,7 +6,6 @@
 import { spawn } from 'node:child_process';
 // eslint-disable-next-line @typescript-eslint/no-restricted-imports -- Picks the first seed, outside any simulation.
 import { randomInt } from 'node:crypto';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import {
   addComponentTotals,
@@ -18,7 +17,7 @@ import {
   type ComponentTotals,
 } from './component-swarm.ts';
 import { formatErrorStack } from './simulation.ts';
-import { createSwarmRun } from './swarm-run.ts';
+import { createCaseRun, seedToCase } from './swarm-run.ts';
 import type { SwarmTotals } from './swarm-summary.ts';
 import { addRun, addTotals, NO_TOTALS, formatTotals } from './swarm-summary.ts';
 import type { FullNodeRun } from './full-node-run.ts';
@@ -49,11 +48,11 @@ async function runSeeds(from: number, seeds: number, rerunInterval: number): Pro
   let currentRun: FullNodeRun | null = null;
   process.on('unhandledRejection', (error) => currentRun?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
   for (let seed = from; seed < from + seeds && failed < MAX_FAILED_SEEDS; seed++) {
-    currentRun = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES, code });
+    currentRun = createCaseRun(seedToCase(seed, [], code), 0);
     const result = await currentRun.run();
     const violations = [...result.violations];
     if (rerunInterval > 0 && seed % rerunInterval === 0) {
-      currentRun = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES, code });
+      currentRun = createCaseRun(seedToCase(seed, [], code), 0);
       const rerun = await currentRun.run();
       if (rerun.digest !== result.digest)
         violations.push(`nondeterministic run: digests ${result.digest} and ${rerun.digest} differ`);

@@ -3,13 +3,11 @@
  * limits are scaled down so that log segments, pages and chunks fill up quickly. On one seed in four, an uploaded body
  * may expire before its write commits.
  */
-import type { BodyLimits } from '../../../src/common/domain/bodies/body-limits.ts';
 import { getCodeWidth, type ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
-import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
-import type { RunCase } from './run-case.ts';
-import { getCaseRules } from './run-case.ts';
+import { getCaseRules, type ClusterConfig, type RunCase } from './run-case.ts';
+import { drawRunScript } from './run-script.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
 import { createDhtInstance } from './dht-program.ts';
@@ -48,25 +46,27 @@ const SIM_SPACE: SpaceTuning = {
   retryMs: 200,
 };
 
-export interface SwarmRunOptions {
-  readonly seed: number;
-  /** Maximum transcript lines to keep. */
-  readonly linesMax: number;
-  readonly rules: Rules;
-  /** `K+M` or `random`. Absent for copies. */
-  readonly code?: string | undefined;
-}
-
-/** Builds the reproducible test case for a seed. `dropped` names the protocol rules to disable. */
-export function seedToCase(seed: number, dropped: RunCase['dropped'], code?: string): RunCase {
-  return {
-    seed,
-    salt: 0,
-    ...(code !== undefined && { code }),
-    operations: null,
-    dropped,
-    plan: createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES, code }).plan,
+/**
+ * Generates the case of a seed.
+ *
+ * @param dropped - The protocol rules to disable.
+ * @param codeOption - `K+M` or `random`. Absent for copies.
+ */
+export function seedToCase(seed: number, dropped: RunCase['dropped'], codeOption?: string): RunCase {
+  const code = selectCode(codeOption, seed);
+  const converts = changesCode(codeOption, seed);
+  const config = drawConfig(seed, code, converts);
+  const faults: FaultPlanOptions = {
+    removesLostNodes: config.removalDelayMs <= SHORT_REMOVAL_DELAY_MS,
+    ...getClusterSizes(code),
+    changesCode: converts,
+    durationMs: 20_000,
+    extraFaultsMax: 14,
+    livenessModeShare: 0.3,
+    disasterShare: 0.15,
   };
+  const operations = { clients: 5, operationsPerClient: 40, thinkMsMax: 1000, bodies: SIM_BODIES, code };
+  return { seed, dropped, config, ...drawRunScript(seed, faults, operations) };
 }
 
 /** Builds a seed's test case with online changes of the replication factor and the weights. */
@@ -75,12 +75,22 @@ export function seedToTopologyCase(seed: number): RunCase {
   return { ...runCase, plan: addTopologyChanges(runCase.plan, new SimRandom(`seed ${seed}`).fork('topology')) };
 }
 
-export function createCaseRun(runCase: RunCase, linesMax: number): FullNodeRun {
-  return buildRun({ seed: runCase.seed, linesMax, rules: getCaseRules(runCase), code: runCase.code }, runCase);
-}
-
-export function createSwarmRun(options: SwarmRunOptions): FullNodeRun {
-  return buildRun(options, null);
+function drawConfig(seed: number, code: ErasureCode | null, converts: boolean): ClusterConfig {
+  const random = new SimRandom(`seed ${seed}`).fork('shape of the ring');
+  return {
+    // Half of the conversions start from a cluster that has never been coded.
+    code: converts && seed % 2 === 0 ? null : code,
+    tokensPerNode: pick(random, [1, 2, 4]),
+    bodies: {
+      ...drawBodyLimits(seed),
+      ...(codesSmallBodies(seed) && { codedBytesMin: 100 }),
+      stagingTtlMs: pick(random, [STAGING_TTL_MS, STAGING_TTL_MS, STAGING_TTL_MS, SHORT_STAGING_TTL_MS]),
+    },
+    removalDelayMs: pick(random, REMOVAL_DELAYS_MS),
+    keyBits: pick(random, [16, 48]),
+    tombstoneAgeMs: pick(random, TOMBSTONE_AGES_MS),
+    index: drawTinyIndex(seed),
+  };
 }
 
 /** A coded cluster has at least as many members as its code has shards. */
@@ -92,24 +102,14 @@ function getClusterSizes(
   return { initialNodesMin: width, initialNodesMax: width + (width > 5 ? 1 : 2), membersMin: width };
 }
 
-function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCase: RunCase | null): FullNodeRun {
-  const code = selectCode(options.code, seed);
-  const converts = changesCode(options.code, seed);
-  // Half of the conversions start from a cluster that has never been coded.
-  const initialCode = converts && seed % 2 === 0 ? null : code;
-  const random = new SimRandom(`seed ${seed}`).fork('shape of the ring');
-  const tokensPerNode = pick(random, [1, 2, 4]);
-  const bodies: BodyLimits = {
-    ...SIM_BODIES,
-    ...drawBodyLimits(seed),
-    ...(codesSmallBodies(seed) && { codedBytesMin: 100 }),
-    stagingTtlMs: pick(random, [STAGING_TTL_MS, STAGING_TTL_MS, STAGING_TTL_MS, SHORT_STAGING_TTL_MS]),
-  };
-  const removalDelayMs = pick(random, REMOVAL_DELAYS_MS);
-  const keyBits = pick(random, [16, 48]);
-  const tombstoneAgeMs = pick(random, TOMBSTONE_AGES_MS);
+/** @param linesMax - Maximum transcript lines to keep. */
+export function createCaseRun(runCase: RunCase, linesMax: number): FullNodeRun {
+  const { seed, config, plan } = runCase;
+  const { keyBits, tokensPerNode, code, removalDelayMs, tombstoneAgeMs } = config;
+  const isCoded = code !== null || plan.faults.some(({ fault }) => fault.kind === 'set-code');
+  const bodies = { ...SIM_BODIES, ...config.bodies };
   const instance = createDhtInstance({
-    ring: { keyBits, ...toRingOptions(initialCode), tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
+    ring: { keyBits, ...toRingOptions(code), tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
     tuning: {
       ...NODE_TUNING,
       bodies,
@@ -118,7 +118,7 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
         recordCacheBytes: 2 ** 12,
         bodyCacheBytes: 2 ** 18,
         stagedBodiesMax: 1000,
-        ...drawTinyIndex(seed),
+        ...config.index,
         maintenance: { checkpointBytes: 2 ** 14, minLiveFraction: 0.5, bytesPerSecond: 2 ** 24, settleMs: 500 },
         space: SIM_SPACE,
       },
@@ -134,35 +134,16 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
     },
     outAfterMs: removalDelayMs,
     getVersions: () => PROTOCOL_VERSIONS,
-    rules,
+    rules: getCaseRules(runCase),
   });
   return new FullNodeRun(instance, {
-    simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: code === null ? 3_000_000 : 10_000_000 },
+    simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: isCoded ? 10_000_000 : 3_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
-    faults: {
-      removesLostNodes: removalDelayMs <= SHORT_REMOVAL_DELAY_MS,
-      ...getClusterSizes(code),
-      changesCode: converts,
-      durationMs: 20_000,
-      extraFaultsMax: 14,
-      livenessModeShare: 0.3,
-      disasterShare: 0.15,
-    },
-    workload: {
-      clients: 5,
-      operationsPerClient: 40,
-      durationMsMax: 60_000,
-      thinkMsMax: 1000,
-      attemptsMax: 6,
-      bodies,
-      code,
-    },
-    namesMin: 4,
-    namesMax: 8,
+    script: runCase,
+    workload: { durationMsMax: 60_000, attemptsMax: 6, inlineBytesMax: bodies.inlineBytesMax, isCoded },
     bootMsMax: 30_000,
     quiesceMsMax: 90_000,
     convergeMsMax: 90_000,
-    runCase,
     tombstoneGcTimeoutMs: tombstoneAgeMs <= 3_000 ? 30_000 : null,
   });
 }

@@ -7,10 +7,8 @@
  * the first attempt may still be in flight. If a retry succeeds, the operation is recorded as applied once.
  */
 import { hash } from 'node:crypto';
-import { assertNever } from '../../../src/common/domain/errors/assert.ts';
+import { assertDefined, assertNever } from '../../../src/common/domain/errors/assert.ts';
 import type { Ballot } from '../../../src/common/domain/registers/ballot.ts';
-import type { BodyLimits } from '../../../src/common/domain/bodies/body-limits.ts';
-import type { ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import { getOperationPrefix, type BodyId, type OpId } from '../../../src/common/domain/ids.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import type { ByteRange, GetOutcome, ListOutcome } from '../../../src/common/domain/registers/object-operation.ts';
@@ -20,34 +18,11 @@ import { checkOrder, type Listing } from './checkers/listings.ts';
 import type { ModelCondition, ModelOp, ModelResult } from './checkers/object-model.ts';
 import { generateBody, Upload, type UploadKind } from './client-body.ts';
 import type { History } from './history.ts';
-import type { OperationId } from './run-case.ts';
+import type { PlannedCondition, PlannedOperation } from './run-script.ts';
 import type { SimClock } from './sim-clock.ts';
 import { chance, pick } from './sim-random.ts';
 import type { DeleteOutcome, ObjectService, PutOutcome, WriteCondition } from '../../support/conditional-writes.ts';
 
-/** Returns weighted body sizes, concentrated around the size limits at which the storage path changes. */
-function getBodySizes(options: WorkloadOptions): readonly (readonly [bytes: number, weight: number])[] {
-  const { inlineBytesMax, chunkBytes, lagBytesMax } = options.bodies;
-  const stripeBytes = (options.code?.dataShards ?? 0) * chunkBytes;
-  return [
-    [0, 2],
-    [1, 2],
-    [100, 5],
-    [inlineBytesMax >> 1, 2],
-    [inlineBytesMax, 1],
-    [inlineBytesMax + 1, 2],
-    [chunkBytes, 1],
-    [chunkBytes + 1, 1],
-    [3 * chunkBytes + 7, 3],
-    [2 * lagBytesMax, 2],
-    [stripeBytes, stripeBytes === 0 ? 0 : 2],
-    [2 * stripeBytes + 1, stripeBytes === 0 ? 0 : 3],
-  ];
-}
-
-/** Fraction of operations on the hot key, in normal and in high-contention runs. */
-const HOT_KEY_SHARE = 0.3;
-const HIGH_CONTENTION_SHARE = 0.85;
 /** Fraction of writes that retry after a long delay, so that many other writes intervene. */
 const LATE_RETRY_SHARE = 0.25;
 const MAX_LATE_RETRY_MS = 15_000;
@@ -73,8 +48,6 @@ export interface WorkloadDeps {
   readonly history: History;
   /** Returns the nodes currently accepting requests, possibly none. */
   readonly gateways: () => readonly Gateway[];
-  /** Whether to run this operation. Shrinking a failed run omits operations. */
-  readonly includes: (operation: OperationId) => boolean;
   /** Called as soon as a put is acknowledged. */
   readonly onStored: (name: string, version: string) => void;
   readonly note: (clientName: string, text: string) => void;
@@ -83,17 +56,13 @@ export interface WorkloadDeps {
 
 export interface WorkloadOptions {
   readonly names: readonly string[];
-  readonly clients: number;
-  readonly operationsPerClient: number;
   /** Virtual milliseconds after which no new operation starts. Uploads can be slow on a faulty network. */
   readonly durationMsMax: number;
-  /** Maximum virtual milliseconds between a client's operations. */
-  readonly thinkMsMax: number;
   /** Maximum attempts per operation. Each write picks a random limit up to this value. */
   readonly attemptsMax: number;
-  readonly bodies: BodyLimits;
-  /** Adds body sizes around the code's stripe boundaries. */
-  readonly code?: ErasureCode | null;
+  readonly inlineBytesMax: number;
+  /** Whether the cluster is erasure-coded at any time. */
+  readonly isCoded: boolean;
 }
 
 /** Counts by operation kind and outcome. */
@@ -129,42 +98,54 @@ interface Write {
 export class Workload {
   readonly counts: WorkloadCounts = new Map();
   readonly listings: Listing[] = [];
-  /** Operations in the order started. */
-  readonly operations: OperationId[] = [];
   readonly #deps: WorkloadDeps;
   readonly #options: WorkloadOptions;
   /** The last version read for each key, used for conditional writes. */
   readonly #lastRead = new Map<string, KnownVersion>();
+  /** The node that each client's current operation is restricted to. */
+  readonly #plannedGateways = new Map<string, string | undefined>();
 
   constructor(deps: WorkloadDeps, options: WorkloadOptions) {
     this.#deps = deps;
     this.#options = options;
   }
 
-  async run(): Promise<void> {
-    const clients = Array.from({ length: this.#options.clients }, (_, i) => this.#runClient(i));
-    await Promise.all(clients);
+  async run(operations: readonly PlannedOperation[]): Promise<void> {
+    const byClient = Map.groupBy(operations, ({ client }) => `client ${client}`);
+    await Promise.all(Array.from(byClient, ([clientName, planned]) => this.#runClient(clientName, planned)));
+  }
+
+  async #runClient(clientName: string, operations: readonly PlannedOperation[]): Promise<void> {
+    const { clock } = this.#deps;
+    const endAt = clock.nowMs() + this.#options.durationMsMax;
+    let previousMs = 0;
+    for (const operation of operations) {
+      if (clock.nowMs() >= endAt) return;
+      await clock.sleep(operation.atMs - previousMs);
+      previousMs = operation.atMs;
+      this.#plannedGateways.set(clientName, operation.gateway);
+      await this.#perform(clientName, operation);
+    }
   }
 
   /**
    * Each operation has its own random stream, so that omitting one to minimize a failure does not affect the others.
    */
-  async #runClient(client: number): Promise<void> {
-    const clientName = `client ${client}`;
-    const { clock } = this.#deps;
-    const endAt = clock.nowMs() + this.#options.durationMsMax;
-    const hotShare = chance(this.#deps.random.fork('busy name'), 0.3) ? HIGH_CONTENTION_SHARE : HOT_KEY_SHARE;
-    for (let i = 0; i < this.#options.operationsPerClient && clock.nowMs() < endAt; i++) {
-      const random = this.#deps.random.fork(`${clientName}, operation ${i}`);
-      await clock.sleep(random.float() * this.#options.thinkMsMax);
-      if (!this.#deps.includes(`${client}/${i}`)) continue;
-      this.operations.push(`${client}/${i}`);
-      const name = chance(random, hotShare) ? (this.#options.names[0] as string) : pick(random, this.#options.names);
-      const roll = random.float();
-      if (roll < 0.38) await this.get(clientName, name, random, 'partial');
-      else if (roll < 0.8) await this.put(clientName, name, random);
-      else if (roll < 0.95) await this.remove(clientName, name, random);
-      else await this.list(clientName, random);
+  #perform(clientName: string, operation: PlannedOperation): Promise<unknown> {
+    const random = this.#deps.random.fork(`${clientName} at ${operation.atMs}`);
+    if (operation.kind === 'list') return this.#list(clientName, random);
+    const name = assertDefined(this.#options.names[operation.key], `key ${operation.key}`);
+    switch (operation.kind) {
+      case 'get':
+        return this.get(clientName, name, random, 'partial');
+      case 'put':
+        return this.#put(clientName, name, random, operation);
+      case 'failing-upload':
+        return this.#performFailingUpload(clientName, name, random, operation.bytes);
+      case 'delete':
+        return this.#remove(clientName, name, random, operation);
+      default:
+        return assertNever(operation);
     }
   }
 
@@ -183,7 +164,7 @@ export class Workload {
     const entryId = this.#invoke(clientName, name, { kind: 'get' });
     let hasReturned = false;
     for (let attempt = 0; attempt < this.#options.attemptsMax; attempt++) {
-      const gateway = this.#pickGateway(random);
+      const gateway = this.#pickGateway(clientName, random);
       const outcome =
         gateway === null
           ? NO_GATEWAY
@@ -278,16 +259,19 @@ export class Workload {
     );
   }
 
-  async put(clientName: string, name: string, random: Random): Promise<void> {
+  async #put(
+    clientName: string,
+    name: string,
+    random: Random,
+    planned: PlannedOperation & { readonly kind: 'put' },
+  ): Promise<void> {
     const { writeId, initialKey } = this.#createOperation(random);
-    const body = generateBody(writeId, drawSize(random, this.#options));
-    const isLarge = body.length > this.#options.bodies.inlineBytesMax;
-    if (body.length > 0 && chance(random, 0.1))
-      return await this.#performFailingUpload(clientName, name, random, writeId, body);
+    const body = generateBody(writeId, planned.bytes);
+    const isLarge = body.length > this.#options.inlineBytesMax;
     this.#deps.history.recordDigest(writeId, hash('sha256', body));
-    const { condition, model } = this.#drawCondition(name, random);
+    const { condition, model } = this.#resolveCondition(name, planned.condition);
     const entryId = this.#invoke(clientName, name, { kind: 'put', writeId, condition: model });
-    const isStreamed = isLarge || chance(random, 0.3);
+    const isStreamed = isLarge || planned.isStreamed === true;
     const fields = { name, contentType: 'text/plain', meta: [[WRITE_ID_METADATA_KEY, writeId]] as const, condition };
     await this.#write<PutOutcome>(
       {
@@ -315,14 +299,10 @@ export class Workload {
   /**
    * Performs an upload that must not be stored. Its write ID is not in the history, so any read of it fails the run.
    */
-  async #performFailingUpload(
-    clientName: string,
-    name: string,
-    random: Random,
-    writeId: string,
-    body: Buffer,
-  ): Promise<void> {
-    const gateway = this.#pickGateway(random);
+  async #performFailingUpload(clientName: string, name: string, random: Random, bytes: number): Promise<void> {
+    const { writeId } = this.#createOperation(random);
+    const body = generateBody(writeId, bytes);
+    const gateway = this.#pickGateway(clientName, random);
     if (gateway === null) return;
     const kind = pick<UploadKind>(random, ['aborted', 'rejected', 'truncated']);
     this.#deps.note(clientName, `put ${name} ${writeId.slice(0, 8)}, ${kind}`);
@@ -349,7 +329,7 @@ export class Workload {
   }
 
   /** Lists a random prefix through all pages. Returns null if a page fails. */
-  async list(clientName: string, random: Random): Promise<Listing | null> {
+  async #list(clientName: string, random: Random): Promise<Listing | null> {
     const prefix = pick(random, [
       '',
       '',
@@ -376,7 +356,7 @@ export class Workload {
       const from: string | null = cursor;
       for (let attempt = 0; attempt < this.#options.attemptsMax && page.kind !== 'page'; attempt++) {
         if (attempt > 0) await this.#backOff(random);
-        const gateway = this.#pickGateway(random);
+        const gateway = this.#pickGateway(clientName, random);
         if (gateway !== null)
           page = await this.#call<ListOutcome>(gateway, (objects) =>
             objects.list({ prefix, delimiter, limit, cursor: from }),
@@ -413,9 +393,14 @@ export class Workload {
     return listing;
   }
 
-  async remove(clientName: string, name: string, random: Random): Promise<void> {
+  async #remove(
+    clientName: string,
+    name: string,
+    random: Random,
+    planned: PlannedOperation & { readonly kind: 'delete' },
+  ): Promise<void> {
     const { initialKey } = this.#createOperation(random);
-    const { condition, model } = this.#drawCondition(name, random);
+    const { condition, model } = this.#resolveCondition(name, planned.condition);
     const entryId = this.#invoke(clientName, name, { kind: 'delete', condition: model });
     await this.#write<DeleteOutcome>(
       {
@@ -456,7 +441,7 @@ export class Workload {
     let idempotencyKey = initialKey;
     const maxBackoffMs = chance(random, LATE_RETRY_SHARE) ? MAX_LATE_RETRY_MS : MAX_BACKOFF_MS;
     for (let attempt = 0; attempt < maxAttempts && !(isUncertain && idempotencyKey.opId === null); attempt++) {
-      const gateway = this.#pickGateway(random);
+      const gateway = this.#pickGateway(clientName, random);
       const outcome: Attempt<PutOutcome | DeleteOutcome> =
         gateway === null
           ? NO_GATEWAY
@@ -504,8 +489,9 @@ export class Workload {
     return false;
   }
 
-  #pickGateway(random: Random): Gateway | null {
-    const gateways = this.#deps.gateways();
+  #pickGateway(clientName: string, random: Random): Gateway | null {
+    const planned = this.#plannedGateways.get(clientName);
+    const gateways = this.#deps.gateways().filter(({ name }) => planned === undefined || name === planned);
     return gateways.length === 0 ? null : pick(random, gateways);
   }
 
@@ -530,17 +516,20 @@ export class Workload {
     return await Promise.race([done, gateway.exited.then(() => 'disconnected' as const)]);
   }
 
-  #drawCondition(name: string, random: Random): { readonly condition: WriteCondition; readonly model: ModelCondition } {
+  #resolveCondition(
+    name: string,
+    planned: PlannedCondition | undefined,
+  ): { readonly condition: WriteCondition; readonly model: ModelCondition } {
     const lastRead = this.#lastRead.get(name);
-    if (chance(random, 0.6)) return { condition: { kind: 'none' }, model: { kind: 'none' } };
-    if (lastRead !== undefined && chance(random, 0.7)) {
+    if (planned === undefined) return { condition: { kind: 'none' }, model: { kind: 'none' } };
+    if (planned === 'unchanged' && lastRead !== undefined) {
       // Recoding advances the version.
-      const condition: WriteCondition = this.#options.code
+      const condition: WriteCondition = this.#options.isCoded
         ? { kind: 'meta', field: WRITE_ID_METADATA_KEY, value: lastRead.writeId }
         : { kind: 'version', versions: [lastRead.version] };
       return { condition, model: { kind: 'tag', tag: lastRead.writeId } };
     }
-    const kind = chance(random, 0.5) ? 'absent' : 'present';
+    const kind = planned === 'unchanged' ? 'absent' : planned;
     return { condition: { kind }, model: { kind } };
   }
 
@@ -606,13 +595,3 @@ export function getWriteId({ meta, ops }: LiveRecord): string {
 }
 
 const formatBodyId = (bodyId: BodyId): string => bodyId.slice(-8);
-
-function drawSize(random: Random, options: WorkloadOptions): number {
-  const sizes = getBodySizes(options);
-  let roll = random.intBelow(sizes.reduce((sum, [, weight]) => sum + weight, 0));
-  for (const [bytes, weight] of sizes) {
-    roll -= weight;
-    if (roll < 0) return bytes;
-  }
-  return 0;
-}

@@ -2,9 +2,10 @@
  * Stores the runs that must-fail tests replay, in `cases/SIMULATION/RULE.json`. With `UPDATE_CASES=1`, a test first
  * searches for a failing run and records it.
  */
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect } from '@jest/globals';
+import { writeCase } from '../harness/case-file.ts';
 
 const IS_UPDATING = process.env['UPDATE_CASES'] === '1';
 const SALTS_MAX = 20;
@@ -47,23 +48,19 @@ export async function loadCase<Case>(name: string, search: () => Case | Promise<
   return JSON.parse(readFileSync(file, 'utf8')) as Case;
 }
 
-async function writeCase(file: string, runCase: unknown): Promise<void> {
-  // Imported here because Prettier is slow to load, and a replay does not need it.
-  const { format, resolveConfig } = await import('prettier');
-  mkdirSync(path.dirname(file), { recursive: true });
-  writeFileSync(file, await format(JSON.stringify(runCase), { ...(await resolveConfig(file)), filepath: file }));
-}
-
 /**
  * Asserts that a stored case produces the expected violation. Unrelated code changes shift the timing of a run, so the
  * case is retried with other salts.
+ *
+ * @returns The case with the salt that produced the violation.
  */
-export async function expectStoredViolation<Case extends SaltedCase>(test: ViolationTest<Case>): Promise<void> {
+export async function expectStoredViolation<Case extends SaltedCase>(test: ViolationTest<Case>): Promise<Case> {
   const storedCase = await loadCase(test.name, () => searchSeeds(test));
   const outcomes = new Set<string>();
   for (let attempt = 0; attempt < SALTS_MAX; attempt++) {
-    const violation = await test.findViolation({ ...storedCase, salt: storedCase.salt + attempt });
-    if (violation !== null && test.expected.test(violation)) return;
+    const runCase = { ...storedCase, salt: storedCase.salt + attempt };
+    const violation = await test.findViolation(runCase);
+    if (violation !== null && test.expected.test(violation)) return runCase;
     outcomes.add(violation ?? 'no violation');
   }
   throw new Error(

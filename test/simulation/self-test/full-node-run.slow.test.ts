@@ -1,40 +1,41 @@
 import { describe, expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
+import { scaled } from '../../support/long-run.ts';
 import { addRun, NO_TOTALS, findCoverageGaps } from '../harness/swarm-summary.ts';
 import type { FullNodeRunResult } from '../harness/full-node-run.ts';
 import { FullNodeRun } from '../harness/full-node-run.ts';
+import { drawRunScript, type OperationOptions } from '../harness/run-script.ts';
 import type { InjectedBug } from './fake-node.ts';
 import { MAX_INLINE_BYTES, FakeCluster } from './fake-node.ts';
 
+const OPERATIONS: OperationOptions = {
+  clients: 4,
+  operationsPerClient: 30,
+  thinkMsMax: 1400,
+  bodies: { ...BODY_LIMITS, inlineBytesMax: MAX_INLINE_BYTES, chunkBytes: 8192, lagBytesMax: 16_384 },
+  code: null,
+};
+
 function run(seed: number, bug: InjectedBug): Promise<FullNodeRunResult> {
   const cluster = new FakeCluster(bug);
+  const faults = {
+    removesLostNodes: false,
+    initialNodesMin: 3,
+    initialNodesMax: 5,
+    durationMs: 20_000,
+    extraFaultsMax: 8,
+    // Liveness mode heals a majority of the nodes and requires that majority (the core) to make progress.
+    livenessModeShare: bug === 'stuck layout' ? 1 : 0.2,
+    disasterShare: 0,
+  };
   return new FullNodeRun(cluster.startInstance, {
     simulation: { seed, linesMax: 0, durationMsMax: 600_000, eventsMax: 1_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
-    faults: {
-      removesLostNodes: false,
-      initialNodesMin: 3,
-      initialNodesMax: 5,
-      durationMs: 20_000,
-      extraFaultsMax: 8,
-      // Liveness mode heals a majority of the nodes and requires that majority (the core) to make progress.
-      livenessModeShare: bug === 'stuck layout' ? 1 : 0.2,
-      disasterShare: 0,
-    },
-    workload: {
-      clients: 4,
-      operationsPerClient: 30,
-      durationMsMax: 60_000,
-      thinkMsMax: 1400,
-      attemptsMax: 6,
-      bodies: { ...BODY_LIMITS, inlineBytesMax: MAX_INLINE_BYTES, chunkBytes: 8192, lagBytesMax: 16_384 },
-    },
-    namesMin: 4,
-    namesMax: 8,
+    script: drawRunScript(seed, faults, OPERATIONS),
+    workload: { durationMsMax: 60_000, attemptsMax: 6, inlineBytesMax: MAX_INLINE_BYTES, isCoded: false },
     bootMsMax: 30_000,
     quiesceMsMax: 60_000,
     convergeMsMax: 30_000,
-    runCase: null,
     tombstoneGcTimeoutMs: null,
   }).run();
 }
@@ -50,7 +51,7 @@ async function findFirstViolation(bug: InjectedBug, seedsMax: number): Promise<s
 describe('FullNodeRun with fake nodes', () => {
   test('reports no violations for a correct store and injects every fault kind', async () => {
     let totals = NO_TOTALS;
-    for (let seed = 1; seed <= 80; seed++) {
+    for (let seed = 1; seed <= scaled(30, 80); seed++) {
       const result = await run(seed, 'none');
       expect({ seed, violations: result.violations }).toEqual({ seed, violations: [] });
       totals = addRun(totals, result);

@@ -1,18 +1,19 @@
+import { mkdtempDisposableSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import type { PlannedFault } from '../harness/fault-plan.ts';
-import type { OperationId, RunCase } from '../harness/run-case.ts';
-import { serializeCase, parseCase } from '../harness/run-case.ts';
+import { writeCase } from '../harness/case-file.ts';
+import { readCase, type RunCase } from '../harness/run-case.ts';
+import { seedToCase } from '../harness/swarm-run.ts';
 import { Shrinker, normalizeViolation } from '../harness/shrink.ts';
 import { HEALTHY_NETWORK } from '../harness/sim-network.ts';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 
 const crashAt = (atMs: number): PlannedFault => ({ atMs, fault: { kind: 'crash', victim: atMs, downMs: 100 } });
-const OPERATIONS: readonly OperationId[] = Array.from({ length: 40 }, (_, i): OperationId => `${i % 4}/${i}`);
 const ORIGINAL_CASE: RunCase = {
-  seed: 1,
-  salt: 0,
-  operations: null,
-  dropped: [],
+  ...seedToCase(1, ['readWriteBack']),
+  operations: Array.from({ length: 40 }, (_, i) => ({ atMs: i, client: i % 4, kind: 'list' })),
   plan: {
     initialNodes: 3,
     membersMin: 3,
@@ -29,7 +30,6 @@ function shrink(findViolation: (runCase: RunCase) => string | null, runsMax = 50
   return new Shrinker(
     {
       findViolation: (runCase) => Promise.resolve(findViolation(runCase)),
-      listOperations: () => OPERATIONS,
       onProgress: () => {},
     },
     { runsMax, timingVariations: 2 },
@@ -38,16 +38,16 @@ function shrink(findViolation: (runCase: RunCase) => string | null, runsMax = 50
 
 const hasFaults = (runCase: RunCase, ...required: number[]): boolean =>
   required.every((atMs) => runCase.plan.faults.some((fault) => fault.atMs === atMs));
-const hasOperations = (runCase: RunCase, ...required: OperationId[]): boolean =>
-  required.every((operation) => runCase.operations?.includes(operation) ?? true);
+const hasOperations = (runCase: RunCase, ...required: number[]): boolean =>
+  required.every((atMs) => runCase.operations.some((operation) => operation.atMs === atMs));
 
 describe('shrinking', () => {
   test('keeps only the required faults and operations, and removes unneeded network faults', async () => {
     const minimized = await shrink((runCase) =>
-      hasFaults(runCase, 3, 8) && hasOperations(runCase, '1/5', '3/39') ? '"a" was lost at 17' : null,
+      hasFaults(runCase, 3, 8) && hasOperations(runCase, 5, 39) ? '"a" was lost at 17' : null,
     );
     expect(minimized?.plan.faults.map(({ atMs }) => atMs)).toEqual([3, 8]);
-    expect(minimized?.operations).toEqual(['1/5', '3/39']);
+    expect(minimized?.operations.map(({ atMs }) => atMs)).toEqual([5, 39]);
     expect(minimized?.plan.network).toEqual(HEALTHY_NETWORK);
     expect(minimized?.plan.addsFallbackFaults).toBe(false);
   });
@@ -86,12 +86,16 @@ describe('shrinking', () => {
     );
   });
 
-  test('round-trips a case through serialization', () => {
-    expect(parseCase(serializeCase({ ...ORIGINAL_CASE, operations: OPERATIONS, dropped: ['readWriteBack'] }))).toEqual({
-      ...ORIGINAL_CASE,
-      operations: OPERATIONS,
-      dropped: ['readWriteBack'],
-    });
-    expect(() => parseCase('{"seed":1}')).toThrow('no "salt"');
+  test('round-trips a case through a file', async () => {
+    const directory = mkdtempDisposableSync(path.join(tmpdir(), 'dht-case-'));
+    const file = path.join(directory.path, 'case.json');
+    try {
+      await writeCase(file, ORIGINAL_CASE);
+      expect(readCase(file)).toEqual(ORIGINAL_CASE);
+      await writeCase(file, { seed: 1 });
+      expect(() => readCase(file)).toThrow('no "salt"');
+    } finally {
+      directory.remove();
+    }
   });
 });

@@ -1,13 +1,14 @@
 /** A few erasure-coded seeds of the simulations. `npm run test:release -- swarm` runs thousands. */
 import { expect, test } from '@jest/globals';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { scaled } from '../../support/long-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 import { CODING_EVENTS } from '../harness/coding-coverage.ts';
 import { runComponent } from '../harness/component-swarm.ts';
-import { createSwarmRun } from '../harness/swarm-run.ts';
+import { createCaseRun, seedToCase } from '../harness/swarm-run.ts';
 
-const REGISTER_SEEDS = 15;
-/** Few seeds complete a widening, so the range is chosen to include one. */
+const REGISTER_SEEDS = scaled(5, 15);
+const REQUIRED_EVENTS = scaled<readonly string[]>(['coded bodies', 'shards swept', 'code changes'], CODING_EVENTS);
+/** Few seeds complete a widening, so the long form's range is chosen to include one. */
 const SEED_OFFSET = 13;
 
 test('coded registers are linearizable and keep their shards through rebalances and changes of the code', async () => {
@@ -16,7 +17,7 @@ test('coded registers are linearizable and keep their shards through rebalances 
     REGISTER_SEEDS,
   );
   expect(failures).toEqual([]);
-  expect(CODING_EVENTS.filter((event) => !totals.has(event))).toEqual([]);
+  expect(REQUIRED_EVENTS.filter((event) => !totals.has(event))).toEqual([]);
 }, 300_000);
 
 test.each([
@@ -50,7 +51,7 @@ test.each(['notifications', 'offsite'] as const)(
 );
 
 test('complete nodes satisfy every invariant with a code', async () => {
-  const { violations, counts } = await createSwarmRun({ seed: 1, linesMax: 0, rules: ALL_RULES, code: '2+1' }).run();
+  const { violations, counts } = await createCaseRun(seedToCase(1, [], '2+1'), 0).run();
   expect(violations).toEqual([]);
   expect(counts.get('shards swept')).toBeGreaterThan(0);
 }, 300_000);

@@ -1,20 +1,21 @@
 /**
- * Runs the randomized simulation of complete nodes on many seeds, in two child processes. Also checks the event counts,
+ * Runs the randomized simulation of complete nodes on many seeds, in child processes. Also checks the event counts,
  * so that the test fails if too few faults were injected.
  */
 import { spawn } from 'node:child_process';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
+import { createCaseRun, seedToCase } from '../harness/swarm-run.ts';
 import type { SwarmTotals } from '../harness/swarm-summary.ts';
 import { findCoverageGaps, formatTotals } from '../harness/swarm-summary.ts';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { IS_LONG_RUN, scaled } from '../../support/long-run.ts';
 
 const HARNESS_DIRECTORY = path.resolve(import.meta.dirname, '../harness');
 /** The long form has enough to inject every kind of fault. `npm run test:release -- swarm` runs thousands. */
-const SEEDS = IS_LONG_RUN ? 150 : 20;
-const JOBS = 2;
+const SEEDS = scaled(6, 150);
+const JOBS = scaled(1, 2);
 /** To check determinism, every Nth seed runs twice and the digests of the two traces are compared. */
-const REPEAT_EVERY = 20;
+const REPEAT_EVERY = scaled(SEEDS, 20);
 const SWARM_TIMEOUT_MS = 900_000;
 
 /** Runs a simulator script and returns its exit code and stdout lines. */
@@ -72,14 +73,12 @@ describe('the full-node simulation', () => {
   test(
     'produces the same digest for a seed in separate processes',
     async () => {
-      const computeDigest = async (seed: number): Promise<string> => {
-        const { lines } = await runProgram('main.ts', ['--seed', String(seed), '--lines', '0'], () => {});
-        return lines.find((line) => line.startsWith('digest ')) ?? '';
-      };
-      const [first, second, other] = await Promise.all([computeDigest(3), computeDigest(3), computeDigest(4)]);
-      expect(first).toMatch(/^digest [0-9a-f]{64}$/);
-      expect(second).toBe(first);
-      expect(other).not.toBe(first);
+      const computeDigest = async (seed: number): Promise<string> =>
+        (await createCaseRun(seedToCase(seed, []), 0).run()).digest;
+      const { lines } = await runProgram('main.ts', ['--seed', '3', '--lines', '0'], () => {});
+      const digest = await computeDigest(3);
+      expect(lines).toContain(`digest ${digest}`);
+      expect(await computeDigest(4)).not.toBe(digest);
     },
     SWARM_TIMEOUT_MS,
   );

@@ -1,9 +1,8 @@
 import { expect, test } from '@jest/globals';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { INDEX_EVENTS } from '../harness/checkers/indexes.ts';
 import { runComponent, type ComponentRun } from '../harness/component-swarm.ts';
 import { INDEX_FAULTS } from '../harness/index-damage.ts';
-import { createSwarmRun } from '../harness/swarm-run.ts';
+import { createCaseRun, seedToCase } from '../harness/swarm-run.ts';
 import { grow, ServerRun } from '../servers/server-run.ts';
 
 /** Has index faults. */
@@ -11,7 +10,9 @@ const SEED = 2;
 const WITH_FAULTS = [...INDEX_EVENTS, ...INDEX_FAULTS];
 
 async function runSwarm(): Promise<ComponentRun> {
-  const { violations, counts } = await createSwarmRun({ seed: SEED, linesMax: 0, rules: ALL_RULES }).run();
+  const runCase = seedToCase(SEED, []);
+  const setup = { ...runCase.setup, hasIndexFaults: true };
+  const { violations, counts } = await createCaseRun({ ...runCase, setup }, 0).run();
   return { violation: violations[0] ?? null, counts: Object.fromEntries(counts) };
 }
 
