@@ -5,7 +5,9 @@
  * Each actor is one client operation. Its arguments are its precondition and the ballot timestamps of its attempts.
  */
 import { describe, expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 import { ALL_LAYOUT_PAXOS_RULES, type LayoutPaxosRules } from '../harness/explorer/layout-paxos-rules.ts';
 import type { LayoutPaxosScope } from '../harness/explorer/layout-paxos-scope.ts';
 import { SMALL_LAYOUT_PAXOS_SCOPES } from '../harness/explorer/layout-paxos-scopes.ts';
@@ -13,9 +15,10 @@ import { LayoutPaxosSpace } from '../harness/explorer/layout-paxos-space.ts';
 import { toNodeId, type RegisterScope } from '../harness/explorer/register-scope.ts';
 import { get, MOVEMENT_SCOPE, BASE_SCOPE, put, remove } from '../harness/explorer/register-scopes.ts';
 import { RegisterSpace } from '../harness/explorer/register-space.ts';
-import { startAfter, search } from '../harness/explorer/search.ts';
+import { replayTrace, startAfter, search } from '../harness/explorer/search.ts';
 import { LayoutSkipSpace } from '../harness/explorer/layout-skip-space.ts';
 import { LAYOUT_SKIP_SCOPE } from '../harness/explorer/targets.ts';
+import { formatUpdateAdvice, loadCase } from './stored-case.ts';
 
 const MAX_STATES = 100_000;
 
@@ -141,7 +144,7 @@ describe('the register model checker finds a violation during a rebalance if pro
 });
 
 /** With R11 (a rebalance transfers promises to new replicas) enabled, this scope has no violation even without R2. */
-test('the register model checker finds a violation if ballots omit the epoch and rebalances drop promises', () => {
+test('the register model checker finds a violation if ballots omit the epoch and rebalances drop promises', async () => {
   const rules = { ...ALL_RULES, catchUpKeepsPromises: false };
   const scope: RegisterScope = {
     ...MOVEMENT_SCOPE,
@@ -149,9 +152,11 @@ test('the register model checker finds a violation if ballots omit the epoch and
     actors: [put('first', 20), put('none', 10)],
     isEpochInBallot: false,
   };
-  const faultyRun = search(new RegisterSpace(scope), 1_000_000);
-  console.log(`R2 disabled: caught after ${faultyRun.states} states: ${faultyRun.violation?.message}`);
-  expect(faultyRun.violation?.message).toMatch('would return');
+  const space = new RegisterSpace(scope);
+  const findTrace = (): readonly string[] => assertDefined(search(space, 1_000_000).violation, 'a violation').trace;
+  // This search takes as long as all the others together, so the short form replays its result.
+  const trace = IS_LONG_RUN ? findTrace() : await loadCase('search/isEpochInBallot', findTrace);
+  expect(replayTrace(space, trace) ?? `No violation. ${formatUpdateAdvice()}`).toMatch('would return');
 }, 60_000);
 
 const [CHANGE_SCOPE, , COMPLETION_SCOPE, , LEAVE_SCOPE] = SMALL_LAYOUT_PAXOS_SCOPES as readonly [

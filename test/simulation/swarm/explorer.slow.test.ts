@@ -1,14 +1,16 @@
 /**
  * Exhaustively model checks small configurations (scopes) of the per-key register and cluster layout Paxos protocols.
+ * The short form searches only the states that are closest to the initial one.
  */
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { IS_LONG_RUN, scaled } from '../../support/long-run.ts';
 import { search } from '../harness/explorer/search.ts';
 import { SMALL_TARGETS } from '../harness/explorer/targets.ts';
 
-const MAX_STATES = 200_000;
+const MAX_STATES = scaled(10_000, 200_000);
 
-describe('no reachable state violates an invariant:', () => {
+describe(`no invariant is violated in a search of up to ${MAX_STATES} states:`, () => {
   test.each(SMALL_TARGETS.map(({ name, createSpace }) => [name, createSpace] as const))(
     '%s',
     (name, createSpace) => {
@@ -19,7 +21,7 @@ describe('no reachable state violates an invariant:', () => {
         `explorer, ${name}: ${states} states, ${transitions} transitions, ${Math.round(states / seconds)} states/s`,
       );
       expect(violation).toBeNull();
-      expect(isComplete).toBe(true);
+      if (IS_LONG_RUN) expect(isComplete).toBe(true);
       // Guard against a vacuous search.
       expect(states).toBeGreaterThan(20);
     },

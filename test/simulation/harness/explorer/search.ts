@@ -50,6 +50,22 @@ export function startAfter(space: StateSpace, actions: readonly RegExp[]): State
   };
 }
 
+/** Returns the violation at the end of a trace. Returns null if there is none, or if an action is not possible. */
+export function replayTrace(space: StateSpace, trace: readonly string[]): string | null {
+  // Several actions can have the same description.
+  let states = new Set([space.initial]);
+  for (const description of trace) {
+    const successors = new Set<string>();
+    for (const state of states) {
+      space.forEachSuccessor(state, (next, action) => {
+        if (action() === description) successors.add(next);
+      });
+    }
+    states = successors;
+  }
+  return Array.from(states, (state) => space.findViolation(state)).find((violation) => violation !== null) ?? null;
+}
+
 export function search(space: StateSpace, statesMax: number): SearchReport {
   const states: string[] = [];
   const parents: number[] = [];
