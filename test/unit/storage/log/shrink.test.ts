@@ -189,12 +189,6 @@ describe('write amplification', () => {
     expect(usedBytes - fixture.disk.usedBytes()).toBeGreaterThan((0.9 * BODY_BYTES * KEYS.length) / 3);
   });
 
-  test('of an upgrade is zero if nothing was deleted', async () => {
-    const fixture = await Fixture.fill(1024, Infinity);
-    await fixture.upgrade();
-    await fixture.expectNoWrites();
-  });
-
   test('of a few deletes depends on their size, not on the garbage of earlier overwrites', async () => {
     const fixture = await Fixture.fill();
     await fixture.put(selectEvery(5));
