@@ -72,8 +72,10 @@ const SUITES: Readonly<Record<string, Suite>> = {
     ],
   },
   'long-forms': {
-    description: 'the long form of the suites that CI runs without a cluster; needs their programs (see .ci/run)',
+    description: 'the long form of the suites that CI runs without a cluster; needs root and the programs in .ci/run',
     checkPrerequisites: () => {
+      requireRoot();
+      requireCommand('mkfs.xfs', '-V');
       requireCommand('prometheus', '--version');
       requireCommand('promtool', '--version');
       requireCommand('helm', 'version');
@@ -338,14 +340,6 @@ const SUITES: Readonly<Record<string, Suite>> = {
         throw new Error('Run as root, and set MINIO_RELEASES_DIR; see docs/internals/minio-format.md.');
     },
     commands: [[...JEST, 'minio-volume/deletion.release']],
-  },
-  'full-disk': {
-    description: 'deletes and restarts on file systems that another program has filled; needs root and mkfs.xfs',
-    checkPrerequisites: () => {
-      if (process.getuid?.() !== 0) throw new Error('Run as root.');
-      requireCommand('mkfs.xfs', '-V');
-    },
-    commands: [[...JEST, 'platforms/full-disk.release']],
   },
   standby: {
     description: 'an idle server causes no I/O on real block devices; takes 42 minutes, and needs root and mergerfs',

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import * as s3 from '@aws-sdk/client-s3';
 import pMap from 'p-map';
 import { ConvertingServer, ROOT } from '../../support/converting-server.ts';
+import { scaled } from '../../support/long-run.ts';
 import { directory, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 
@@ -15,14 +16,21 @@ const Bucket = 'photos';
 const MKFS = { ext4: 'mkfs.ext4 -q -m 0 -N 50000 -J size=16', xfs: 'mkfs.xfs -q -l size=64m' };
 const TIMEOUT_MS = 60_000;
 
-test.each([
+type Volume = [type: keyof typeof MKFS, size: string, drives: number];
+
+const ONE_DRIVE: Volume[] = [
   ['ext4', '300M', 1],
-  ['ext4', '200G', 4],
   ['xfs', '200G', 1],
+];
+const FOUR_DRIVES: Volume[] = [
+  ['ext4', '200G', 4],
   ['xfs', '2G', 4],
-] as const)(
+];
+
+test.each(scaled(ONE_DRIVE, [...ONE_DRIVE, ...FOUR_DRIVES]))(
   'a full %s of %s with %i drives accepts deletes across restarts, and recovers',
   async (type, size, count) => {
+    if (process.getuid?.() !== 0) throw new Error('This test mounts file systems. Run it as root.');
     const disk = `${directory}/disk`;
     using stack = new DisposableStack();
     const script = `mkdir disk && truncate -s ${size} image && ${MKFS[type]} image && mount -o loop image disk`;
