@@ -16,6 +16,7 @@ export abstract class FaultLoops {
   readonly counts = new Map<string, number>();
   readonly #random: SimRandom;
   readonly #logEvent: (event: string) => void;
+  readonly #stopped = Promise.withResolvers<void>();
   #isStopped = false;
   #isSuspended = false;
   #activeFaults = 0;
@@ -30,6 +31,7 @@ export abstract class FaultLoops {
 
   stop(): void {
     this.#isStopped = true;
+    this.#stopped.resolve();
   }
 
   protected get isStopped(): boolean {
@@ -94,9 +96,10 @@ export abstract class FaultLoops {
 
   /** Sleeps for `ms`, or until the injector is stopped. */
   protected async sleep(ms: number): Promise<void> {
-    const deadline = performance.now() + ms;
+    const elapsed = Promise.withResolvers<void>();
     // Unlike node:timers/promises, the global setTimeout follows Jest's fake timers.
-    while (performance.now() < deadline && !this.#isStopped)
-      await new Promise((resolve) => setTimeout(resolve, Math.min(POLL_INTERVAL_MS, ms)));
+    const timer = setTimeout(elapsed.resolve, ms);
+    await Promise.race([elapsed.promise, this.#stopped.promise]);
+    clearTimeout(timer);
   }
 }

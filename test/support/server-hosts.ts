@@ -72,12 +72,16 @@ export class Host {
     return this.waitFor(async () => (await this.check('cluster')) === 200);
   }
 
-  async readRing(): Promise<Ring> {
+  async readAdmin(target: string): Promise<string> {
     const { adminPort } = await this.program.waitForLog('Supervisor listening');
     const headers = { authorization: `Bearer admin:${this.#password}` };
-    const response = await fetch(`http://127.0.0.1:${String(adminPort)}/v1/ring`, { headers });
+    const response = await fetch(`http://127.0.0.1:${String(adminPort)}${target}`, { headers });
     expect(response.status).toBe(200);
-    return (await response.json()) as Ring;
+    return await response.text();
+  }
+
+  async readRing(): Promise<Ring> {
+    return JSON.parse(await this.readAdmin('/v1/ring')) as Ring;
   }
 
   /** @param warning - Part of the only warning that is expected. */

@@ -10,7 +10,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { CrashRun } from './crash-run.ts';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { scaled } from '../../support/long-run.ts';
 
 /** Wraps a disk so that it skips an fsync required for durability. */
 function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk: Disk) => Disk {
@@ -44,7 +44,7 @@ function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk:
 }
 
 describe('crash recovery', () => {
-  test.each(IS_LONG_RUN ? [1, 2, 3] : [1])(
+  test.each(scaled([1], [1, 2, 3]))(
     'changes stay atomic and durable after a crash at any operation and a crash during recovery (workload %i)',
     async (workload) => {
       const baseline = await new CrashRun(`every ${workload}`).run();
@@ -53,7 +53,7 @@ describe('crash recovery', () => {
       expect(baseline.compactedSegments).toBeGreaterThan(0);
       expect(baseline.removedSegments).toBeGreaterThan(0);
       expect(baseline.operations).toBeGreaterThan(150);
-      for (let crashAt = 1; crashAt <= baseline.operations; crashAt += IS_LONG_RUN ? 1 : 7) {
+      for (let crashAt = 1; crashAt <= baseline.operations; crashAt += scaled(17, 1)) {
         const outcome = await new CrashRun(`every ${workload}`, { crashAt }).run();
         expect({ crashAt, failure: outcome.failure }).toEqual({ crashAt, failure: null });
       }
@@ -65,7 +65,7 @@ describe('crash recovery', () => {
     'survives a crash at any operation when one copy of the index is %s',
     async (indexCopy) => {
       const { operations } = await new CrashRun('twins').run();
-      const stride = IS_LONG_RUN ? 1 : 23;
+      const stride = scaled(47, 1);
       let fallbackCount = 0;
       for (let crashAt = 1; crashAt <= operations; crashAt += stride) {
         const { failure, usedTwins } = await new CrashRun('twins', { crashAt, indexCopy }).run();
@@ -78,7 +78,7 @@ describe('crash recovery', () => {
   );
 
   test('survives crashes at random points of long workloads', async () => {
-    for (let seed = 0; seed < (IS_LONG_RUN ? 60 : 15); seed++) {
+    for (let seed = 0; seed < scaled(5, 60); seed++) {
       const outcome = await new CrashRun(`long ${seed}`, { steps: 150, crashAt: 100 + ((seed * 7919) % 1500) }).run();
       expect({ seed, failure: outcome.failure }).toEqual({ seed, failure: null });
     }
@@ -95,7 +95,7 @@ describe('disk errors', () => {
         const { counts } = await new CrashRun(`errors ${operation}`).run();
         const count = counts.get(operation) ?? 0;
         expect(count).toBeGreaterThan(0);
-        for (let skip = 0; skip < count; skip += Math.ceil(count / (IS_LONG_RUN ? 40 : 15))) {
+        for (let skip = 0; skip < count; skip += Math.ceil(count / scaled(5, 40))) {
           const { failure } = await new CrashRun(`errors ${operation}`, { fault: { operation, code, skip } }).run();
           expect({ operation, skip, failure }).toEqual({ operation, skip, failure: null });
         }

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { scaled } from '../../support/long-run.ts';
 import { createTestRandom } from '../../unit/storage/test-disk.ts';
 import { IndexRun, type Fault } from './index-run.ts';
 
@@ -14,7 +14,7 @@ test.each(FAULTS)(
     await baseline.runLifetime(STEPS);
     expect(baseline.store?.state.index.tables.stats().merges).toBeGreaterThan(0);
     expect(baseline.store?.maintenanceStats().compactedSegments).toBeGreaterThan(0);
-    for (let faultAt = 1; faultAt <= baseline.writes; faultAt += IS_LONG_RUN ? 1 : 7) {
+    for (let faultAt = 1; faultAt <= baseline.writes; faultAt += scaled(29, 1)) {
       const run = new IndexRun(fault);
       await run.runLifetime(STEPS, fault, faultAt);
       await run.runLifetime(10, 'crash', 1 + (faultAt % 40));
@@ -24,7 +24,7 @@ test.each(FAULTS)(
   TIMEOUT_MS,
 );
 
-test.each(Array.from({ length: IS_LONG_RUN ? 20 : 2 }, (_, seed) => seed))(
+test.each(Array.from({ length: scaled(1, 20) }, (_, seed) => seed))(
   'the index matches the model after repeated faults (seed %i)',
   async (seed) => {
     const run = new IndexRun(`repeated ${seed}`);

@@ -12,7 +12,7 @@ import { scaled } from '../../support/long-run.ts';
 import { buildKeyAt } from '../../unit/storage/store-fixture.ts';
 import { createCrashTestBody, openCrashTestStore } from './kill-store.ts';
 
-const ROUNDS = scaled(8, 100);
+const ROUNDS = scaled(4, 100);
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-kill-'));
 afterAll(() => {
   rmSync(directory, { recursive: true, force: true });

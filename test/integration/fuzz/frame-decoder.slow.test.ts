@@ -6,6 +6,7 @@
  * A frame consists of a fixed header, a "metadata" (the message's small fields) and a body.
  */
 import { describe, expect, test } from '@jest/globals';
+import { scaled } from '../../support/long-run.ts';
 import { fc } from '../../support/property-testing.ts';
 import type { Ballot } from '../../../src/common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../../src/common/domain/ids.ts';
@@ -109,7 +110,7 @@ describe('corrupt stream', () => {
           for (const message of decoded) expect(sentFrames.has(encodeFrame(message).toString('latin1'))).toBe(true);
         },
       ),
-      { numRuns: 600 },
+      { numRuns: scaled(150, 600) },
     );
   });
 });
@@ -138,7 +139,7 @@ describe('frame with a valid checksum', () => {
               expect(decodeStream([encodeFrame(decoded)]).messages).toEqual([decoded]);
         },
       ),
-      { numRuns: 3000 },
+      { numRuns: scaled(750, 3000) },
     );
   });
 
@@ -245,7 +246,7 @@ describe.each([
         for (let end = 0; end < bytes.length; end += 1 + Math.floor(bytes.length / 60))
           expect(tryDecode(bytes.subarray(0, end))).toBeNull();
       }),
-      { numRuns: 200 },
+      { numRuns: scaled(50, 200) },
     );
   });
 
@@ -259,7 +260,7 @@ describe.each([
           if (decoded !== null) expect(tryDecode(encode(decoded))).toEqual(decoded);
         },
       ),
-      { numRuns: 2000 },
+      { numRuns: scaled(500, 2000) },
     );
   });
 });

@@ -6,6 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { scaled } from '../../support/long-run.ts';
 import { fc } from '../../support/property-testing.ts';
 import type { ClusterId, NodeId } from '../../../src/common/domain/ids.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
@@ -181,7 +182,7 @@ describe('peer port', () => {
             expectRunning();
           },
         ),
-        { numRuns: 12 },
+        { numRuns: scaled(4, 12) },
       );
       await expectAlive();
     },

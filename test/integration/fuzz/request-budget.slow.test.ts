@@ -24,7 +24,7 @@ import { useTestDirectory } from '../../support/program.ts';
 useTestDirectory();
 
 /** Requests per fuzz target. */
-const RUNS = scaled(100, 3000);
+const RUNS = scaled(30, 3000);
 const HEAP_LIMIT = '--max-old-space-size=512';
 const cpuBudgetMs = (bytes: number): number => 250 + bytes / 500;
 const memoryBudgetMiB = (bytes: number): number => 64 + (16 * bytes) / 2 ** 20;

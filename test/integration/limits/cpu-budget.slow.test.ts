@@ -1,7 +1,7 @@
 /**
  * Sends every declared operation its largest and most repetitive valid input, and bounds the CPU time between two turns
- * of the node's event loop. The caller has no role, and owns more policies than the caches hold. The same input from
- * callers without any permission must leave only a few audit entries and no log lines.
+ * of the node's event loop. The caller has no role. The same input from callers without any permission must leave only
+ * a few audit entries and no log lines.
  *
  * A new operation gets an input that is derived from its declaration. If the node rejects that as invalid, the test
  * fails until the operation has an entry in one of the tables below.
@@ -24,6 +24,7 @@ import { deriveArgon2Key } from '../../../src/platform/runtime/secrets/node-argo
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
 import { buildCostlyPolicy, fillList, POLICY_KINDS } from '../../support/costly-policies.ts';
+import { IS_LONG_RUN, scaled } from '../../support/long-run.ts';
 import { encodeForm, FORM_TYPE, sendRaw, type RawResponse } from '../../support/raw-request.ts';
 import { NODE_KEY, startSecuredNode, type SecuredNode } from '../../support/secured-node.ts';
 import { buildSignedHeaders, type SigningKey } from '../../support/sign-request.ts';
@@ -35,7 +36,11 @@ useTestDirectory();
 const MAX_TURN_CPU_MS = 500;
 /** One for each of the first rejected items of a batch, one for the others, and one for the request. */
 const MAX_DENIED_ENTRIES = MAX_REJECTED_ITEMS + 2;
-const KEY_COUNT = 60;
+/**
+ * At least one for each kind of policy, and three that operations change or delete. In the long form, the caller owns
+ * more policies than the caches hold.
+ */
+const KEY_COUNT = scaled(POLICY_KINDS.length + 3, 60);
 const BUCKET_COUNT = 15;
 const BUCKET = 'tenant-0';
 const REWOUND_BUCKET = 'tenant-9';
@@ -57,7 +62,7 @@ interface Input {
   readonly isEncrypted?: boolean;
   /** Signs the request for this service instead of presenting the key. */
   readonly service?: 's3' | 'sts';
-  /** Evaluates policies many times, so it is sent with every kind of inline policy instead of one. */
+  /** Evaluates policies many times, so the long form sends it with every kind of inline policy instead of one. */
   readonly isBatch?: true;
   /** The status of a valid input, if it is an error other than a denial or a missing resource. */
   readonly status?: number;
@@ -456,7 +461,7 @@ test('no operation blocks the event loop, or lets a caller without permissions f
           : status === input.status;
       if (!isValid || status === 0) invalidInputs.push(`${name}: ${status} ${text.slice(0, 300)}`);
       const limitedKeys = LIMITED_KEYS.slice(0, POLICY_KINDS.length).filter(
-        (_, kind) => input.isBatch ?? kind === i % POLICY_KINDS.length,
+        (_, kind) => (IS_LONG_RUN && input.isBatch === true) || kind === i % POLICY_KINDS.length,
       );
       for (const key of [NO_PERMISSIONS, null, ...limitedKeys]) await send(key, input);
     });

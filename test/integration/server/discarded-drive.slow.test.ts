@@ -25,7 +25,7 @@ function readDrives(...drives: string[]): string {
 
 /** Waits until no member is in this state. A host is ready before all of its drives have reported. */
 function waitForReports(host: Host, outdatedState: string): Promise<void> {
-  return host.waitFor(async () => !(await host.runCommand('cluster-secret', '--json')).includes(outdatedState));
+  return host.waitFor(async () => !(await host.readAdmin('/v1/cluster-secret')).includes(outdatedState));
 }
 
 async function expectRefusal(host: Host, message: string): Promise<void> {
@@ -76,6 +76,7 @@ test('an external secret leaves the drives on command, unless it is their own fi
   const second = new Host(port, DRIVES, NEW_PASSWORD, { DHT_CLUSTER_SECRET_FILE: 'external' });
   await second.waitUntilReady();
   await waitForReports(second, 'plaintext');
+  expect(await second.runCommand('cluster-secret', '--json')).toContain('protectable');
   await second.runCommand('cluster-secret', 'protect', '--have-backup');
   await second.expectObject();
   await second.stop();

@@ -2,6 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../src/common/domain/limits.ts';
 import { MAX_FORM_OVERHEAD_BYTES, MAX_FORM_PARTS } from '../../../src/api/http/bodies/form-reader.ts';
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
+import { scaled } from '../../support/long-run.ts';
 import { readProblem, type ProblemJson } from '../http-fixture.ts';
 import { fixture, restartFixture, useHttpFixture } from '../per-test-fixture.ts';
 
@@ -457,7 +458,8 @@ describe('fuzzed form', () => {
       'Content-Disposition: form-data; filename="a"\r\n\r\n',
     ];
     const statuses = new Map<string, number>();
-    for (let run = 0; run < 1500; run++) {
+    const runs = scaled(400, 1500);
+    for (let run = 0; run < runs; run++) {
       let form = Buffer.from(validForm);
       for (let change = random.intBelow(4); change >= 0; change--) {
         const offset = random.intBelow(form.length);
@@ -479,8 +481,8 @@ describe('fuzzed form', () => {
       statuses.set(status, (statuses.get(status) ?? 0) + 1);
       if (!isTruncated) expect(['200', '207', '400']).toContain(status);
     }
-    expect((statuses.get('200') ?? 0) + (statuses.get('207') ?? 0)).toBeGreaterThan(100);
-    expect(statuses.get('400')).toBeGreaterThan(100);
+    expect((statuses.get('200') ?? 0) + (statuses.get('207') ?? 0)).toBeGreaterThan(runs / 15);
+    expect(statuses.get('400')).toBeGreaterThan(runs / 15);
     expect(fixture.logLines).toEqual([]);
     expect((await uploadForm(file('after', 'all')))[0]).toMatchObject({
       name: 'after',

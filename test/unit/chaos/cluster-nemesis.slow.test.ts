@@ -3,9 +3,6 @@ import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globa
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
 import { ClusterNemesis, type NemesisTarget } from '../../e2e/chaos/cluster-nemesis.ts';
 
-/** Simulating hours of short delays fires hundreds of thousands of fake timers. */
-jest.setTimeout(120_000);
-
 const FAULT_MS = 3_000;
 
 class FakeRelease implements NemesisTarget {

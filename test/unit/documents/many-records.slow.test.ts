@@ -5,11 +5,12 @@ import { createAdminUser } from '../../../src/iam/access/principal.ts';
 import { BUCKET_PREFIX, KEY_PREFIX, KMS_KEY_PREFIX, USER_PREFIX } from '../../../src/documents/reserved-names.ts';
 import { Identities } from '../../../src/iam/identity/identities.ts';
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
+import { scaled } from '../../support/long-run.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { StoreFixture } from '../../support/store-fixture.ts';
 import { createTestEncryption } from '../../support/test-encryption.ts';
 
-const COUNT = 20_000;
+const COUNT = scaled(2_500, 20_000);
 const MAX_READS_IN_FLIGHT = 32;
 
 test.each([
@@ -17,7 +18,7 @@ test.each([
   ['users', USER_PREFIX],
   ['access keys', KEY_PREFIX],
   ['KMS keys', KMS_KEY_PREFIX],
-] as const)('20,000 %s are listed with a bounded number of reads in flight', async (kind, prefix) => {
+] as const)('thousands of %s are listed with a bounded number of reads in flight', async (kind, prefix) => {
   const { registers, clock, node } = await StoreFixture.create();
   const { keyring, kmsKeys } = createTestEncryption(registers, { clock });
   const deps = { documents: node.documents, keyring, clock, random: new SimRandom('users'), log: silentLog };

@@ -11,6 +11,7 @@ import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/cluster/layout.ts';
 import { SYSTEM_POSITION } from '../../../src/common/domain/registers/partition.ts';
+import { scaled } from '../../support/long-run.ts';
 import { fc } from '../../support/property-testing.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../cluster/ring/ring-fixture.ts';
 
@@ -64,7 +65,7 @@ describe('placement', () => {
         const smallestSet = Math.min(...listGroups(layout).map((group, i) => (i === 0 ? Infinity : group.length)));
         expect(smallestSet).toBe(Math.min(layout.replicas, layout.members.length));
       }),
-      { numRuns: 300 },
+      { numRuns: scaled(75, 300) },
     );
   });
 

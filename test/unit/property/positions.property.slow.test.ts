@@ -1,6 +1,7 @@
 /** Checks ring arithmetic against BigInt for 8 to 48 key bits, and token allocation for determinism and balance. */
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
+import { scaled } from '../../support/long-run.ts';
 import { fc } from '../../support/property-testing.ts';
 import type { LayoutMember } from '../../../src/common/domain/cluster/layout.ts';
 import {
@@ -39,7 +40,7 @@ describe('positions', () => {
         expect(isInTokenRange(x, from, to)).toBe(distance <= length);
         if (from !== to) expect(isInTokenRange(x, from, to)).toBe(!isInTokenRange(x, to, from));
       }),
-      { numRuns: 3000 },
+      { numRuns: scaled(750, 3000) },
     );
   });
 
@@ -50,7 +51,7 @@ describe('positions', () => {
         expect(forward).toBe((BigInt(b) - BigInt(a) + (1n << BigInt(bits))) % (1n << BigInt(bits)));
         expect(forward + BigInt(clockwiseDistance(b, a, bits))).toBe(a === b ? 0n : 1n << BigInt(bits));
       }),
-      { numRuns: 3000 },
+      { numRuns: scaled(750, 3000) },
     );
   });
 
@@ -63,7 +64,7 @@ describe('positions', () => {
         expect(getKeyPosition(objectKey(name, bits), bits)).toBe(expected);
         expect(objectKey(name, bits)).toMatch(/^[0-9a-f]{40}$/);
       }),
-      { numRuns: 1000 },
+      { numRuns: scaled(250, 1000) },
     );
   });
 
@@ -73,7 +74,7 @@ describe('positions', () => {
         const difference = hasher(a, bits) - hasher(b, bits);
         if (difference !== 0) expect(objectKey(a, bits) < objectKey(b, bits)).toBe(difference < 0);
       }),
-      { numRuns: 1000 },
+      { numRuns: scaled(250, 1000) },
     );
   });
 });
@@ -100,7 +101,7 @@ describe('a preference list', () => {
           );
         },
       ),
-      { numRuns: 2000 },
+      { numRuns: scaled(500, 2000) },
     );
   });
 });
@@ -160,7 +161,7 @@ describe('token allocation', () => {
           expect(new Set(tokens).size).toBe(tokens.length);
         },
       ),
-      { numRuns: 60 },
+      { numRuns: scaled(15, 60) },
     );
   });
 
@@ -175,7 +176,7 @@ describe('token allocation', () => {
         );
         expect(Math.max(...relativeLoads)).toBeLessThanOrEqual(1.2);
       }),
-      { numRuns: 12 },
+      { numRuns: scaled(3, 12) },
     );
   });
 });

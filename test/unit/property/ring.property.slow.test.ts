@@ -3,6 +3,7 @@
  * invariants in docs/internals/protocol.md.
  */
 import { describe, expect, test } from '@jest/globals';
+import { scaled } from '../../support/long-run.ts';
 import { fc } from '../../support/property-testing.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/cluster/layout.ts';
@@ -115,7 +116,7 @@ describe('any ring', () => {
           );
         }
       }),
-      { numRuns: 40 },
+      { numRuns: scaled(10, 40) },
     );
   });
 
@@ -189,7 +190,7 @@ describe('a membership change', () => {
         const leaveLayout = planNext(planNext(joinLayout, {}), { leaves: new Set([leavingNode]) });
         for (const sets of listRanges(leaveLayout)) expect(sets.isMoving).toBe(sets.old.includes(leavingNode));
       }),
-      { numRuns: 40 },
+      { numRuns: scaled(10, 40) },
     );
   });
 
@@ -228,7 +229,7 @@ describe('a membership change', () => {
           layout = stableLayout;
         }
       }),
-      { numRuns: 40 },
+      { numRuns: scaled(10, 40) },
     );
   });
 });

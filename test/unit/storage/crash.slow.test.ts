@@ -18,6 +18,7 @@ import {
   SEGMENT_HEADER_BYTES,
 } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { scaled } from '../../support/long-run.ts';
 import {
   createSmallLogOptions,
   tokenRange,
@@ -163,7 +164,7 @@ async function runWithCrash(seed: string, crashAt: number, steps: number): Promi
 }
 
 describe('crashes', () => {
-  test.each([1, 2, 3, 4])(
+  test.each(scaled([1], [1, 2, 3, 4]))(
     'a crash at any operation of a short workload loses no acknowledged change (workload %i)',
     async (workload) => {
       const operations = await runWithCrash(`short ${workload}`, Infinity, 8);
@@ -173,7 +174,7 @@ describe('crashes', () => {
   );
 
   test('repeated crashes in long workloads lose no acknowledged change', async () => {
-    for (let seed = 0; seed < 20; seed++) {
+    for (let seed = 0; seed < scaled(5, 20); seed++) {
       let crashAt = Infinity;
       let hasCrashed = false;
       const disk = createTestDisk(`long ${seed}`, (_operation, count) => {

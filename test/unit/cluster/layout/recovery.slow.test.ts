@@ -2,6 +2,7 @@
  * Forced recovery from permanent quorum loss: the resulting cluster layout, the data loss estimate and layout ancestry.
  */
 import { describe, expect, test } from '@jest/globals';
+import { scaled } from '../../../support/long-run.ts';
 import { fc } from '../../../support/property-testing.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -96,7 +97,7 @@ describe('a recovery layout', () => {
           }
         }
       }),
-      { numRuns: 300 },
+      { numRuns: scaled(75, 300) },
     );
   });
 
@@ -135,7 +136,7 @@ describe('a recovery layout', () => {
           ),
         ).toBeNull();
       }),
-      { numRuns: 100 },
+      { numRuns: scaled(25, 100) },
     );
   });
 
@@ -197,7 +198,7 @@ describe('recovery assessment', () => {
         const stillLost = new Set([...lostIds].filter((nodeId) => !membersToRestart.includes(nodeId)));
         expect(assessRecovery(layout, stillLost).isNeeded).toBe(false);
       }),
-      { numRuns: 300 },
+      { numRuns: scaled(75, 300) },
     );
   });
 

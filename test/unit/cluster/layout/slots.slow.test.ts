@@ -5,20 +5,23 @@ import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { encodeLayouts, tryDecodeLayout } from '../../../../src/rpc/protocol/message-fields.ts';
 import { pick, SimRandom } from '../../../simulation/harness/sim-random.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../ring/ring-fixture.ts';
 import { SlotChurn } from './slot-churn.ts';
 
-test('over 1,000 random changes, slots are distinct and no retained replica changes its slot', () => {
+const SEEDS = scaled(15, 50);
+
+test('over many random changes, slots are distinct and no retained replica changes its slot', () => {
   const totals: Record<string, number> = {};
-  for (let seed = 1; seed <= 50; seed++) {
+  for (let seed = 1; seed <= SEEDS; seed++) {
     const churn = new SlotChurn(seed, ALL_RULES);
     for (let i = 0; i < 25; i++) churn.step();
     expect({ seed, violations: churn.violations.slice(0, 3) }).toEqual({ seed, violations: [] });
     expect(tryDecodeLayout(encodeLayouts(churn.layout))).toEqual(churn.layout);
     for (const [name, count] of Object.entries(churn.counts)) totals[name] = (totals[name] ?? 0) + count;
   }
-  expect(Object.values(totals).reduce((sum, count) => sum + count)).toBeGreaterThan(1000);
-  expect(Math.min(...Object.values(totals))).toBeGreaterThan(25);
+  expect(Object.values(totals).reduce((sum, count) => sum + count)).toBeGreaterThan(20 * SEEDS);
+  expect(Math.min(...Object.values(totals))).toBeGreaterThan(SEEDS / 2);
 }, 120_000);
 
 test.each([

@@ -12,6 +12,7 @@ import type { ObjectRecord } from '../../../../src/common/domain/registers/store
 import type { Random } from '../../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
+import { scaled } from '../../../support/long-run.ts';
 import {
   createSmallLogOptions,
   ballot,
@@ -171,18 +172,19 @@ async function runWithCrash(seed: string, crashAt: number, steps: number): Promi
 }
 
 describe('crashes with large bodies', () => {
-  test.each([1, 2, 3])(
+  test.each(scaled([1], [1, 2, 3]))(
     'a crash at any operation loses no acknowledged change (workload %i)',
     async (workload) => {
       const operations = await runWithCrash(`bodies ${workload}`, Infinity, 8);
       expect(operations).toBeGreaterThan(100);
-      for (let crashAt = 1; crashAt <= operations; crashAt++) await runWithCrash(`bodies ${workload}`, crashAt, 8);
+      for (let crashAt = 1; crashAt <= operations; crashAt += scaled(7, 1))
+        await runWithCrash(`bodies ${workload}`, crashAt, 8);
     },
     60_000,
   );
 
   test('repeated crashes lose no acknowledged change', async () => {
-    for (let seed = 0; seed < 15; seed++) {
+    for (let seed = 0; seed < scaled(4, 15); seed++) {
       let crashAt = Infinity;
       let hasCrashed = false;
       let operations = 0;

@@ -10,6 +10,7 @@ import { WriteAheadLog } from '../../../../src/storage/log/write-ahead-log.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../../src/storage/log/log-format.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { dumpStore } from '../store-dump.ts';
 import {
   createSmallLogOptions,
@@ -103,7 +104,7 @@ describe('compaction', () => {
   });
 
   test('never undoes a concurrent Paxos promise, accept or key removal', async () => {
-    for (let seed = 0; seed < 4; seed++) {
+    for (let seed = 0; seed < scaled(1, 4); seed++) {
       const disk = createTestDisk(`races ${seed}`);
       const random = createTestRandom(`races ${seed}`);
       const store = await openStoreOrThrow(disk.boot(), OPTIONS);
