@@ -94,6 +94,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [
       [...JEST, 'histories/real-processes.release', 'misconfigured-node.release', 'tool-arguments.release'],
       [...JEST, 'object-write-cost.release', 'multipart-availability.release', 'dashboards-on-prometheus.release'],
+      [...JEST, 'memory-attacks.release'],
     ],
   },
   'file-systems': {

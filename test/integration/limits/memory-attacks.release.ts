@@ -11,7 +11,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import aws4 from 'aws4';
 import pMap from 'p-map';
-import { scaled } from '../../support/long-run.ts';
 import { readPeakRssMiB, readRssMiB } from '../../support/process-memory.ts';
 import {
   encodeChunks,
@@ -23,7 +22,7 @@ import {
 } from '../../support/raw-request.ts';
 import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
 
-const ATTACK_MS = scaled(10_000, 30_000);
+const ATTACK_MS = 30_000;
 const MEMORY_LIMIT_MIB = 1024;
 const HEAP_LIMIT = '--max-old-space-size=512';
 /** Each connection is abandoned after this long on average, and replaced. */
