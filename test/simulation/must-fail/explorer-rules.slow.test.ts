@@ -144,7 +144,7 @@ describe('the register model checker finds a violation during a rebalance if pro
 });
 
 /** With R11 (a rebalance transfers promises to new replicas) enabled, this scope has no violation even without R2. */
-test('the register model checker finds a violation if ballots omit the epoch and rebalances drop promises', async () => {
+test('the model checker finds a violation if ballots omit the epoch and rebalances drop promises', async () => {
   const rules = { ...ALL_RULES, catchUpKeepsPromises: false };
   const scope: RegisterScope = {
     ...MOVEMENT_SCOPE,

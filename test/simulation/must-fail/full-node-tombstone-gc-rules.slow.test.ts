@@ -37,7 +37,7 @@ describe('the full-node simulation finds a violation with a tombstone GC or iden
       title: 'R13, divergent tombstones are not reconciled',
       rule: 'purgeReconcilesReplicas',
       expected: /never purged/,
-      // A failed conditional write suffices, because it leaves a promise above the tombstone.
+      // The writes alone make replicas differ from a tombstone while it ages.
       faults: [],
       config: { tombstoneAgeMs: 3000 },
     },
