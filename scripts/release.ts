@@ -392,7 +392,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'cluster/erasure-coding/coded-write-faults'],
       [...JEST, 'coding/uploads.release'],
     ],
-    environment: { FAULT_STEP_MS: '5', LONG_RUN: '1' },
+    environment: { LONG_RUN: '1' },
   },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',

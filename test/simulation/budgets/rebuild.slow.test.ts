@@ -7,6 +7,7 @@ import { MAX_BATCH_DELAY_MS, MAX_BATCH_SHARDS } from '../../../src/kv/bodies/sha
 import { NODE_TUNING, type NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { watchDisk } from '../../support/disk-events.ts';
+import { scaled } from '../../support/long-run.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { peek } from '../../support/peek.ts';
@@ -17,6 +18,8 @@ interface Replacement {
   readonly names: readonly string[];
   /** Starts the node on an empty disk. */
   readonly replace: () => void;
+  /** Waits until the node has this fraction of the objects. */
+  readonly waitForShare: (share: number) => Promise<void>;
 }
 
 /** Runs the script, after which the node must end up with an intact shard of every object. */
@@ -34,8 +37,13 @@ async function run(
       node.wipe([gateway.name]);
       node.start();
     };
-    await script({ scenario, node, names, replace });
-    await scenario.waitUntil(() => listMissing(scenario, node, names).length === 0, 'the rebuild ends');
+    const waitForShare = async (share: number): Promise<void> => {
+      const isReached = (): boolean => listMissing(scenario, node, names).length <= names.length * (1 - share);
+      // Each poll looks up every object, which is too slow for the interval of `Scenario.waitUntil`.
+      expect(await scenario.sim.waitUntil(isReached, 60_000, 50)).toBe(true);
+    };
+    await script({ scenario, node, names, replace, waitForShare });
+    await waitForShare(1);
     expect(names.filter((name) => scenario.findShard(node, name) === null)).toEqual([]);
   });
   expect(violations).toEqual([]);
@@ -112,11 +120,9 @@ test('neither a stuck download nor a failed sync holds up the rest of its batch'
 test('the status projects the duration while the ranges are incomplete', () =>
   run(
     90,
-    async ({ scenario, node, names, replace }) => {
+    async ({ scenario, node, replace, waitForShare }) => {
       node.disk.bodyWriteDelayMs = 200;
       replace();
-      const waitForShare = (share: number): Promise<void> =>
-        scenario.waitUntil(() => listMissing(scenario, node, names).length <= names.length * (1 - share), 'progress');
       await waitForShare(0.2);
       const { coding } = await scenario.getStatus(node);
       const startedAt = scenario.sim.clock.monotonicNow();
@@ -131,14 +137,15 @@ test('the status projects the duration while the ranges are incomplete', () =>
 test('the projected duration does not shrink while the new drive is full', () =>
   run(
     90,
-    async ({ scenario, node, names, replace }) => {
+    async ({ scenario, node, replace, waitForShare }) => {
       node.disk.bodyWriteDelayMs = 200;
       replace();
-      await scenario.waitUntil(() => listMissing(scenario, node, names).length <= names.length * 0.6, 'progress');
+      await waitForShare(0.4);
       node.disk.setCapacity(node.disk.usedBytes());
-      await scenario.sleep(60_000);
+      const fullSeconds = scaled(20, 60);
+      await scenario.sleep(1000 * fullSeconds);
       const { coding } = await scenario.getStatus(node);
-      expect(coding?.rebuild.estimatedSeconds).toBeGreaterThan(30);
+      expect(coding?.rebuild.estimatedSeconds).toBeGreaterThan(fullSeconds / 2);
       node.disk.setCapacity(2 ** 40);
     },
     { pageEntriesMax: 3, downloads: { ...NODE_TUNING.downloads, downloadsMax: 2 } },

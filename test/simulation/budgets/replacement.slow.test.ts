@@ -5,7 +5,7 @@ import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { isInTokenRange } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { scaled } from '../../support/long-run.ts';
 
 jest.setTimeout(300_000);
 
@@ -55,9 +55,8 @@ test('a range that cannot be compared does not hold up the others of its batch',
   expect(violations).toEqual([]);
 });
 
-if (IS_LONG_RUN)
-  test('12+4 on 32 drives, whose ranges have different replicas: a replacement stays within its budget', async () => {
-    const { page, caught } = await measureReplacement('12+4', 32);
-    expect(page).toBeLessThan(3.5);
-    expect(caught).toBeLessThan(2.5);
-  });
+test('a replacement stays within its budget if the ranges have different replicas', async () => {
+  const { page, caught } = await measureReplacement(scaled('4+2', '12+4'), scaled(9, 32));
+  expect(page).toBeLessThan(3.5);
+  expect(caught).toBeLessThan(2.5);
+});

@@ -2,6 +2,7 @@
 import { expect, test } from '@jest/globals';
 import type { ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { Disk, DiskFile } from '../../../../src/common/ports/disk.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { SimGateway } from '../../budgets/sim-gateway.ts';
 import { runAtScale, type ScaleCluster } from '../../scale/scale-cluster.ts';
 
@@ -58,7 +59,7 @@ function measure(nodeCount: number, code: ErasureCode | null, keyCount: number):
 }
 
 test.each([
-  ['2+2', 4, 1000, { dataShards: 2, parityShards: 2 }],
+  ['2+2', 4, scaled(200, 1000), { dataShards: 2, parityShards: 2 }],
   ['three copies', 3, 100, null],
   ['three copies', 8, 200, null],
 ])('with %s on %d nodes, no hard disk reads twice its share of %d keys', async (_, nodeCount, keyCount, code) => {

@@ -7,6 +7,7 @@ import { replaceWallTime } from '../../../../src/common/ports/cluster-time.ts';
 import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import { readAllBytes } from '../../../../src/model/uploads/upload-data.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { BASE_NODE_OPTIONS } from '../../../support/node-options.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
@@ -19,6 +20,8 @@ const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const LARGE = 'x'.repeat(600_000);
 const TIMEOUT_MS = 300_000;
+/** The pings between drives take most of the CPU time of a long wait. */
+const SEVERAL_DRIVES = scaled(2, 4);
 /** The first maintenance window opens 72 minutes later. */
 const START_MS = Date.parse('2026-01-01T22:48:00Z');
 
@@ -84,7 +87,11 @@ class Host {
 
   async start(label = 'nas'): Promise<void> {
     const seeds = this.#machines.map(({ port }) => `localhost:${port}`);
-    const ring = { ...BASE_NODE_OPTIONS.ring, ...(seeds.length === 4 && { code: { dataShards: 2, parityShards: 2 } }) };
+    const ring = {
+      ...BASE_NODE_OPTIONS.ring,
+      ...(seeds.length === 2 && { replicas: 2 }),
+      ...(seeds.length === 4 && { code: { dataShards: 2, parityShards: 2 } }),
+    };
     const options = { ring, machine: label, bootstrapExpect: seeds.length };
     this.nodes = await Promise.all(this.#machines.map((each) => this.cluster.start(each, seeds, undefined, options)));
     await this.cluster.waitUntil('all are ready', () => this.nodes.every((node) => node.readiness().isOk));
@@ -156,18 +163,24 @@ async function simulate(count: number, script: (host: Host) => Promise<void>, la
   expect(violations).toEqual([]);
 }
 
-test.each([1, 4])(
-  '%i drives are silent after the last request and after a restart',
-  (count) =>
+test.each([
+  [1, 40],
+  [4, scaled(15, 40)],
+])(
+  '%i drives are silent for %i minutes after the last request and after a restart',
+  (count, minutes) =>
     simulate(count, async (host) => {
       await host.clock.sleep(4 * MINUTE_MS);
       await host.put('key-0', LARGE);
       await host.put('key-9', 'overwritten');
-      expect(await host.expectStandby(40)).toBe(0);
-      expect(host.node.ring().safety).toMatch(/\. Standby: drives were last checked 3\d min ago\.$/);
+      expect(await host.expectStandby(minutes)).toBe(0);
+      const [, ageMinutes] =
+        /\. Standby: drives were last checked (\d+) min ago\.$/.exec(host.node.ring().safety) ?? [];
+      expect(Number(ageMinutes)).toBeGreaterThanOrEqual(minutes - 10);
+      expect(Number(ageMinutes)).toBeLessThan(minutes);
       await Promise.all(host.nodes.map((node) => node.stop()));
       await host.start();
-      expect(await host.expectStandby(40)).toBe(0);
+      expect(await host.expectStandby(minutes)).toBe(0);
     }),
   TIMEOUT_MS,
 );
@@ -175,7 +188,7 @@ test.each([1, 4])(
 test(
   'the maintenance windows of several drives coincide',
   () =>
-    simulate(4, async (host) => {
+    simulate(SEVERAL_DRIVES, async (host) => {
       expect(await host.expectStandby(90)).toBe(1);
     }),
   TIMEOUT_MS,
@@ -201,7 +214,7 @@ test(
   TIMEOUT_MS,
 );
 
-test.each([1, 4])(
+test.each([1, SEVERAL_DRIVES])(
   'the scans of %i drives walk the index only after a write',
   (count) =>
     simulate(count, async (host) => {
@@ -220,9 +233,11 @@ test.each([1, 4])(
   TIMEOUT_MS,
 );
 
-test.each([[[20]], [[20, 20, 20, 20]], [[20, 0, 10, 15]]])(
-  'requests wait for drives that spin up in %j s',
-  (seconds) =>
+const SPIN_UP_SECONDS = [[20], [20, 0, 10, 15], ...scaled([], [[20, 20, 20, 20]])];
+
+test.each(SPIN_UP_SECONDS.map((seconds) => ({ seconds })))(
+  'requests wait for drives that spin up in $seconds s',
+  ({ seconds }) =>
     simulate(seconds.length, async (host) => {
       for (const [i, drive] of host.drives.entries()) drive.spinUpMs = 1000 * (seconds[i] ?? 0);
       const requests = [() => host.get('key-1'), () => host.put('small', 'small'), () => host.put('large', LARGE)];

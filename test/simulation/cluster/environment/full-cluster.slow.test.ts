@@ -5,7 +5,7 @@ import { ReplicaCleanup } from '../../../../src/kv/repair/replica-cleanup.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';
 import { limitVolume } from '../../../support/limit-volume.ts';
-import { IS_LONG_RUN } from '../../../support/long-run.ts';
+import { scaled } from '../../../support/long-run.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { FAST_RECODER, SMALL_CACHES } from '../../harness/sim-tuning.ts';
 
@@ -14,6 +14,8 @@ type Nodes = readonly [SimNode, SimNode, SimNode, SimNode];
 
 const TEXT = generateText('body', 16_000);
 const COUNT = 48;
+/** A case with a disabled rule waits this long for a recovery that never comes. */
+const RECOVERY_SECONDS = scaled(12, 25);
 /** Keeps the volumes small enough for their reserve to be a fraction of their size. */
 const SCALE = 2 ** 12;
 /** Simulated transfers are so fast that they would fill a volume between two ordinary samples. */
@@ -105,8 +107,8 @@ class FullCluster extends CodedScenario {
   }
 
   /** Resolves to whether the cluster becomes stable and healthy with this many members. */
-  async heals(memberCount: number): Promise<boolean> {
-    for (let seconds = 0; seconds < 25; seconds++) {
+  async heals(memberCount: number, maxSeconds = 25): Promise<boolean> {
+    for (let seconds = 0; seconds < maxSeconds; seconds++) {
       await this.sleep(1_000);
       if (this.isIn('stable', memberCount) && (await this.getStatus(this.getNode('node:1'))).isSafe) return true;
     }
@@ -123,7 +125,7 @@ function listCases(disabled: Partial<Rules>): Case[] {
     ['coded', disabled, false],
     ['replicated', {}, true],
   ];
-  return IS_LONG_RUN ? cases : cases.slice(0, 2);
+  return scaled(cases.slice(0, 2), cases);
 }
 
 describe('a node that returns with stale data', () => {
@@ -139,13 +141,14 @@ describe('a node that returns with stale data', () => {
         await cluster.delete('old');
         await cluster.write('new');
         await cluster.rejoin(away);
-        expect(await cluster.heals(4)).toBe(heals);
+        expect(await cluster.heals(4, RECOVERY_SECONDS)).toBe(heals);
       });
     },
   );
 
-  if (IS_LONG_RUN)
-    test.each<Kind>(['coded', 'replicated'])('before its removal has completed rejoins (%s)', async (kind) => {
+  test.each(scaled<Kind[]>(['coded'], ['coded', 'replicated']))(
+    'before its removal has completed rejoins (%s)',
+    async (kind) => {
       const cluster = new FullCluster(kind);
       await cluster.check(async ([, , , away]) => {
         await cluster.write('old');
@@ -160,7 +163,8 @@ describe('a node that returns with stale data', () => {
         hold.drop();
         expect(await cluster.heals(4)).toBe(true);
       });
-    });
+    },
+  );
 
   test.each(listCases({ repairWhenFull: false }))(
     'to a full volume, without a removal, catches up (%s, %j): %s',
@@ -173,7 +177,7 @@ describe('a node that returns with stale data', () => {
         await cluster.delete('old');
         await cluster.write('new', 4);
         away.start();
-        expect(await cluster.heals(3)).toBe(heals);
+        expect(await cluster.heals(3, RECOVERY_SECONDS)).toBe(heals);
       });
     },
   );
@@ -218,21 +222,20 @@ describe('a full cluster', () => {
     });
   });
 
-  if (IS_LONG_RUN)
-    test.each(listCases({ commitRanges: false, sweepUnsettled: false }))(
-      'applies automatic weights (%s, %j): %s',
-      async (kind, rules, heals) => {
-        const cluster = new FullCluster(kind, rules, 6);
-        await cluster.check(async (nodes) => {
-          await cluster.write('file', 2 * COUNT);
-          for (const [i, node] of nodes.entries()) cluster.fill(node, i < 4 ? 0.975 : 0.3);
-          await cluster.sleep(1_000);
-          const weights = Object.fromEntries(nodes.map(({ name }) => [name, 'auto' as const]));
-          await cluster.getInstance(nodes[0]).service.changeTopology({ weights });
-          expect(await cluster.heals(6)).toBe(heals);
-        });
-      },
-    );
+  test.each(listCases({ commitRanges: false, sweepUnsettled: false }))(
+    'applies automatic weights (%s, %j): %s',
+    async (kind, rules, heals) => {
+      const cluster = new FullCluster(kind, rules, 6);
+      await cluster.check(async (nodes) => {
+        await cluster.write('file', 2 * COUNT);
+        for (const [i, node] of nodes.entries()) cluster.fill(node, i < 4 ? 0.975 : 0.3);
+        await cluster.sleep(1_000);
+        const weights = Object.fromEntries(nodes.map(({ name }) => [name, 'auto' as const]));
+        await cluster.getInstance(nodes[0]).service.changeTopology({ weights });
+        expect(await cluster.heals(6, RECOVERY_SECONDS)).toBe(heals);
+      });
+    },
+  );
 
   test.each(listCases({ commitRanges: false }))(
     'accepts writes before the rebalance to new nodes ends (%s, %j): %s',
@@ -252,9 +255,9 @@ describe('a full cluster', () => {
         for (const name of ['node:4', 'node:5', 'node:6']) cluster.join(name);
         await cluster.sleep(2_000);
         batch.drop();
-        expect(await cluster.eventually(() => nodes.every((node) => cluster.hasAmpleSpace(node)), 20_000)).toBe(
-          accepts,
-        );
+        expect(
+          await cluster.eventually(() => nodes.every((node) => cluster.hasAmpleSpace(node)), scaled(10_000, 20_000)),
+        ).toBe(accepts);
         expect(cluster.isIn('moving', 6)).toBe(true);
         await cluster.sleep(2_000);
         if (accepts) await cluster.write('more', 8);
@@ -279,7 +282,7 @@ describe('a join that waits for a node that is too small, until it is rolled bac
   }
 
   // The fifth member comes with more replicas of the system records.
-  test.each(IS_LONG_RUN ? [4, 5] : [5])('gives way to new weights for node %i', async (count) => {
+  test.each(scaled([5], [4, 5]))('gives way to new weights for node %i', async (count) => {
     const cluster = new FullCluster('coded', NO_ROLLBACK, count - 1);
     await cluster.check(async (nodes) => {
       await stallJoin(cluster, nodes);
@@ -290,15 +293,14 @@ describe('a join that waits for a node that is too small, until it is rolled bac
     });
   });
 
-  if (IS_LONG_RUN)
-    test('gives way to further joins', async () => {
-      const cluster = new FullCluster('coded', NO_ROLLBACK, 3);
-      await cluster.check(async (nodes) => {
-        await stallJoin(cluster, nodes);
-        cluster.join('node:5');
-        expect(await cluster.eventually(() => cluster.isIn('moving', 5), 15_000)).toBe(true);
-      });
+  test('gives way to further joins', async () => {
+    const cluster = new FullCluster('coded', NO_ROLLBACK, 3);
+    await cluster.check(async (nodes) => {
+      await stallJoin(cluster, nodes);
+      cluster.join('node:5');
+      expect(await cluster.eventually(() => cluster.isIn('moving', 5), 15_000)).toBe(true);
     });
+  });
 });
 
 describe('automatic removal', () => {
@@ -307,7 +309,7 @@ describe('automatic removal', () => {
     ['replicated', 0.93, 4],
   ];
 
-  test.each(IS_LONG_RUN ? additions : additions.slice(0, 1))(
+  test.each(scaled(additions.slice(0, 1), additions))(
     'proceeds once new nodes make the data fit, although cleanup waits for the dead one (%s, %d, %d)',
     async (kind, usedFraction, addedCount) => {
       const { progress } = ReplicaCleanup.prototype as {

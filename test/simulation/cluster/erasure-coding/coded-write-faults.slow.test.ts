@@ -1,6 +1,6 @@
 /**
  * Fails one replica at successive moments of a coded write. The request must succeed, and what it acknowledged must
- * survive the loss of another node. `npm run test:release -- coded-uploads` tries every moment, on more codes.
+ * survive the loss of another node. The long form tries every moment, on more codes.
  */
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
@@ -11,7 +11,7 @@ import { formatManifestName } from '../../../../src/model/uploads/upload-records
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import type { PeerMessage } from '../../../../src/rpc/protocol/message.ts';
 import { CodedScenario, generateText, isCopyEnd, isShardEnd } from '../../../support/coded-scenario.ts';
-import { IS_LONG_RUN } from '../../../support/long-run.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { NETWORK_LATENCY_MS } from '../../../support/scenario.ts';
 import { createModel } from '../../../support/staged-writes.ts';
@@ -32,8 +32,8 @@ const SETUPS: readonly Setup[] = [
   { code: '2+2', nodeCount: 4, victimCount: 1 },
   { code: '4+2', nodeCount: 6, victimCount: 1 },
   { code: '4+2', nodeCount: 6, victimCount: 2 },
-].slice(0, process.env['FAULT_STEP_MS'] === undefined ? 1 : Infinity);
-const STEP_MS = Number(process.env['FAULT_STEP_MS'] ?? 13 * NETWORK_LATENCY_MS);
+];
+const STEP_MS = scaled(13, 1) * NETWORK_LATENCY_MS;
 const AUTHZ = authorizeOwner(BUCKET, 'a');
 const OLD_TEXT = generateText('old');
 /** Longer than the flow-control window. */
@@ -130,21 +130,24 @@ async function runWithFault(
   return isInjected;
 }
 
-describe.each(SETUPS)('on $code with $nodeCount nodes, of which $victimCount fail,', (setup) => {
-  describe.each(Object.entries(OPERATIONS))('%s succeeds and survives one more loss', (name, operation) => {
-    const faults = Object.entries(FAULTS).map(([title, inject], i) => ({ title, inject, i }));
-    test.each(IS_LONG_RUN || name === 'PutObject' ? faults : faults.slice(0, 1))(
-      'if a replica $title at any moment',
-      async ({ inject, i }) => {
-        // With the coarse step, each fault samples other moments.
-        let delayMs = (2 * i * NETWORK_LATENCY_MS) % STEP_MS;
-        expect(await runWithFault(setup, operation, inject, delayMs)).toBe(true);
-        while (await runWithFault(setup, operation, inject, (delayMs += STEP_MS)));
-      },
-      600_000,
-    );
-  });
-});
+describe.each(scaled(SETUPS.slice(0, 1), SETUPS))(
+  'on $code with $nodeCount nodes, of which $victimCount fail,',
+  (setup) => {
+    describe.each(Object.entries(OPERATIONS))('%s succeeds and survives one more loss', (name, operation) => {
+      const faults = Object.entries(FAULTS).map(([title, inject], i) => ({ title, inject, i }));
+      test.each(name === 'PutObject' ? faults : scaled(faults.slice(0, 1), faults))(
+        'if a replica $title at any moment',
+        async ({ inject, i }) => {
+          // With the coarse step, each fault samples other moments.
+          let delayMs = (2 * i * NETWORK_LATENCY_MS) % STEP_MS;
+          expect(await runWithFault(setup, operation, inject, delayMs)).toBe(true);
+          while (await runWithFault(setup, operation, inject, (delayMs += STEP_MS)));
+        },
+        600_000,
+      );
+    });
+  },
+);
 
 describe('restaging that outlasts the shard sweeper, which leaves a tombstone on the register,', () => {
   test.each([

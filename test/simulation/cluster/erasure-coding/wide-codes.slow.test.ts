@@ -50,6 +50,7 @@ test('12+4: a converted object is rebuilt on a replaced disk, and is then readab
   expect(violations).toEqual([]);
 });
 
+// The short form of these is the host swarm, which runs the same faults with narrower codes.
 if (IS_LONG_RUN)
   test.each(HOST_FAULTS.map((fault, seed) => [fault, seed] as const))(
     '12+4 on four hosts: %s, seed %i',
