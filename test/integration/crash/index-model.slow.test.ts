@@ -24,7 +24,8 @@ test.each(FAULTS)(
   TIMEOUT_MS,
 );
 
-test.each(Array.from({ length: scaled(1, 20) }, (_, seed) => seed))(
+// Only about two in three seeds detect a compaction move without a base entry, and storage changes shift which.
+test.each(Array.from({ length: scaled(4, 20) }, (_, seed) => seed))(
   'the index matches the model after repeated faults (seed %i)',
   async (seed) => {
     const run = new IndexRun(`repeated ${seed}`);
