@@ -2,6 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/simulation/must-fail/domain-rules.slow.test.ts'];
+const HOSTS = ['test/simulation/swarm/hosts.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/bodies/body-sweeper.ts', TESTS, [
@@ -25,4 +26,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/cluster/layout/domain-catch-up.test.ts'],
     [['a rebalance ends with its data on one host', '(sets) => awaitsDomain(layout, sets, input)', '() => false']],
   ),
+  ...createMutants('src/cluster/layout/next-layout.ts', HOSTS, [
+    ['a rebalance completes on the reports of a lost host', 'sets.new, () => true,', 'sets.new, (id) => live.has(id),'],
+  ]),
 ];

@@ -1,24 +1,4 @@
 import { ALL_RULES, type Rules } from '../../src/common/domain/rules.ts';
-import type { SeedReport } from '../simulation/harness/memory/register-run.ts';
-
-/**
- * Runs a simulation with up to `maxSeeds` consecutive seeds. Returns the first report that has a violation, or null.
- *
- * @param rules - Flags that enable each protocol safety rule.
- * @param firstSeed - A seed that is known to fail saves the search, until a code change shifts it.
- */
-export async function findFirstViolation(
-  run: (seed: number, rules: Rules) => Promise<SeedReport>,
-  rules: Rules,
-  maxSeeds: number,
-  firstSeed = 1,
-): Promise<SeedReport | null> {
-  for (let seed = firstSeed; seed < firstSeed + maxSeeds; seed++) {
-    const report = await run(seed, rules);
-    if (report.violation !== null) return report;
-  }
-  return null;
-}
 
 /** Runs seeds 1 to `seeds` with all rules enabled. Returns the violations and the sum of each event count. */
 export async function runSeeds(

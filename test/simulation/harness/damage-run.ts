@@ -60,7 +60,6 @@ import { exportCopy } from './offline-copy.ts';
 import { corruptRecord } from './record-damage.ts';
 import { RecordOracle } from './record-oracle.ts';
 import { createDhtInstance } from './dht-program.ts';
-import type { SeedReport } from './memory/register-run.ts';
 import { SimCluster } from './sim-cluster.ts';
 import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
@@ -74,7 +73,7 @@ import {
   SMALL_CACHES,
   toRingOptions,
 } from './sim-tuning.ts';
-import { Simulation } from './simulation.ts';
+import { ComponentSimulation, type ComponentReport, type SeedOrCase } from './component-simulation.ts';
 import { peek } from '../../support/peek.ts';
 
 const KEY_BITS = 48;
@@ -83,6 +82,8 @@ const SMALL_KEYS = Array.from({ length: 5 }, (_, i) => `k${i}`);
 const ROUNDS = 2;
 const LOST = 'DHT_ERR_DATA_LOST';
 const ABSENT = 'absent';
+const INTERRUPTIONS = ['crash in a rebuild', 'crash in a rebuild', 'crash-all', 'ENOSPC', 'full disks'];
+const CRASH_POINTS = ['write', 'sync', 'rename', 'sync-directory'] as const;
 const CLOCK_JUMPS_MS = [5_000, 3_600_000, 730 * 86_400_000];
 const CLOCK_TOLERANCE_MS = 1_000;
 /** The length of log damage that no checksum can correct. */
@@ -116,16 +117,19 @@ interface StoredObject extends DamageTarget {
 /** Ends a run whose logs lost so much that only a restore or the salvage report tells what remains. */
 class UnpredictableLoss extends Error {}
 
-export async function runDamageSimulation(seed: number, code: ErasureCode | null = null): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 1_200_000, eventsMax: 5_000_000 });
+export async function runDamageSimulation(
+  source: SeedOrCase,
+  code: ErasureCode | null = null,
+): Promise<ComponentReport> {
+  const sim = new ComponentSimulation(source, { durationMsMax: 1_200_000, eventsMax: 5_000_000 });
   const run = new DamageRun(sim, code);
   const { violations } = await sim.run(() => run.main());
-  return { seed, violation: violations[0] ?? null, counts: run.counts };
+  return { violation: violations[0] ?? null, counts: run.counts, runCase: sim.toCase() };
 }
 
 class DamageRun {
   readonly counts: Record<string, number> = {};
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #random: SimRandom;
   readonly #cluster: SimCluster;
   readonly #chunkBytes: number;
@@ -151,17 +155,20 @@ class DamageRun {
   #storedCount = 0;
   #writableAtMs = 0;
 
-  constructor(sim: Simulation, code: ErasureCode | null) {
+  constructor(sim: ComponentSimulation, code: ErasureCode | null) {
     this.#sim = sim;
     this.#code = code;
     this.#replicaCount = toRingOptions(code).replicas;
     const random = (this.#random = sim.random.fork('damage'));
     // Only the larger chunks have block checksums.
-    this.#chunkBytes = pick(random, [4096, 32_768]);
-    this.#enabled = { records: chance(random, 0.6), logs: chance(random, 0.5), clocks: chance(random, 0.6) };
-    this.#cluster = createCluster(sim, code, this.#chunkBytes, pick(random, [2 ** 13, 2 ** 20]), (...args) =>
-      this.#onSalvaged(...args),
-    );
+    this.#chunkBytes = sim.choose('chunk bytes', pick(random, [4096, 32_768]));
+    this.#enabled = sim.choose('enabled damage', {
+      records: chance(random, 0.6),
+      logs: chance(random, 0.5),
+      clocks: chance(random, 0.6),
+    });
+    const checkpointBytes = sim.choose('checkpoint bytes', pick(random, [2 ** 13, 2 ** 20]));
+    this.#cluster = createCluster(sim, code, this.#chunkBytes, checkpointBytes, (...args) => this.#onSalvaged(...args));
   }
 
   async main(): Promise<void> {
@@ -179,7 +186,8 @@ class DamageRun {
   async #runPhases(): Promise<void> {
     const n = this.#replicaCount;
     const sizes = this.#code === null ? [1, 1, 2, 3, 3, 3, 4] : [n, n, n + 1];
-    const seeds = Array.from({ length: pick(this.#random, sizes) }, (_, i) => `node:${i + 1}`);
+    const nodeCount = this.#sim.choose('nodes', pick(this.#random, sizes));
+    const seeds = Array.from({ length: nodeCount }, (_, i) => `node:${i + 1}`);
     this.#count(`clusters of ${seeds.length}`);
     for (let port = 1; port <= seeds.length; port++)
       this.#cluster.add({ host: 'node', port, seeds, bootstrapExpect: seeds.length }).expectLostBodies();
@@ -201,9 +209,10 @@ class DamageRun {
   async #runRound(): Promise<void> {
     const random = this.#random;
     const nodes = this.#cluster.nodes();
-    const hasJoin = nodes.length <= this.#replicaCount && chance(random, 0.3);
+    const hasJoin = nodes.length <= this.#replicaCount && this.#sim.choose('join', chance(random, 0.3));
     if (this.#enabled.clocks) this.#jumpClock();
-    const stale = nodes.length >= 3 && chance(random, 0.4) ? pick(random, nodes) : null;
+    const hasStaleNode = nodes.length >= 3 && this.#sim.choose('missed writes', chance(random, 0.4));
+    const stale = hasStaleNode ? this.#sim.chooseItem('stale node', random, nodes) : null;
     stale?.crash();
     // Replacing a lost record needs every replica.
     for (const name of SMALL_KEYS.filter((key) => stale === null || !this.#records.mayBeLost(key)))
@@ -212,9 +221,10 @@ class DamageRun {
     if (this.#enabled.records) await this.#damageRecords();
     stale?.start();
     this.#damageBodies(hasJoin);
-    if (stale === null && chance(random, 0.7)) await this.#checkReads();
+    if (stale === null && this.#sim.choose('read before repair', chance(random, 0.7))) await this.#checkReads();
     if (hasJoin) this.#join();
-    for (let faults = random.intBelow(4); faults > 0; faults--) await this.#interruptRepair();
+    for (let faults = this.#sim.choose('interruptions', random.intBelow(4)); faults > 0; faults--)
+      await this.#interruptRepair();
     if (this.#enabled.logs) this.#damageLogs();
     await this.#checkExport();
     await this.#waitForQuiescence();
@@ -229,15 +239,15 @@ class DamageRun {
 
   #jumpClock(): void {
     const nodes = this.#cluster.nodes();
-    const skewMs = pick(this.#random, CLOCK_JUMPS_MS) * pick(this.#random, [1, -1]);
+    const skewMs = this.#sim.choose('clock skew ms', pick(this.#random, CLOCK_JUMPS_MS) * pick(this.#random, [1, -1]));
     this.#count(skewMs > 0 ? 'fast clock' : 'slow clock');
-    pick(this.#random, nodes).skew.skewMs = skewMs;
+    this.#sim.chooseItem('skewed node', this.#random, nodes).skew.skewMs = skewMs;
     this.#isMajorityRight &&= nodes.length >= 3;
   }
 
   #damageBodies(hasJoin: boolean): void {
     for (const object of this.#objects.slice(1)) {
-      if (chance(this.#random, 0.7)) {
+      if (this.#sim.choose('recoverable damage', chance(this.#random, 0.7))) {
         const replicas = this.#findReplicas(object.names[0]);
         // A node rebuilds a file without checksums only while it is a replica.
         const node = damageRecoverably(this.#random, replicas, object, !hasJoin, (kind) => this.#count(kind));
@@ -250,12 +260,16 @@ class DamageRun {
   async #damageRecords(): Promise<void> {
     const random = this.#random;
     const names = [...SMALL_KEYS, ...this.#objects.slice(1).flatMap((object) => object.names)];
-    for (const name of names.filter((key) => !this.#records.mayBeLost(key) && chance(random, 0.5))) {
+    const victims = names.filter(
+      (key) => !this.#records.mayBeLost(key) && this.#sim.choose('key is damaged', chance(random, 0.5)),
+    );
+    for (const name of victims) {
       for (const node of this.#findReplicas(name))
-        if (chance(random, 0.6) && corruptRecord(node, name) !== null) this.#records.damage(name, node);
+        if (this.#sim.choose('replica is damaged', chance(random, 0.6)) && corruptRecord(node, name) !== null)
+          this.#records.damage(name, node);
       this.#count(this.#records.mayBeLost(name) ? 'lost record' : 'corrupt record');
     }
-    if (chance(random, 0.3)) return;
+    if (this.#sim.choose('no checkpoint', chance(random, 0.3))) return;
     for (const { store } of this.#cluster.programs()) (store as LocalStore).requestCheckpoint();
     await this.#sim.clock.sleep(300);
   }
@@ -263,8 +277,10 @@ class DamageRun {
   #damageLogs(): void {
     const random = this.#random;
     const nodes = this.#cluster.nodes();
-    const isBurst = chance(random, 0.4);
-    const victims = isBurst ? [pick(random, nodes)] : nodes.filter(() => chance(random, 0.5));
+    const isBurst = this.#sim.choose('burst in a log', chance(random, 0.4));
+    const victims = isBurst
+      ? [this.#sim.chooseItem('node with a burst', random, nodes)]
+      : nodes.filter(() => this.#sim.choose('flipped bit in a log', chance(random, 0.5)));
     for (const node of victims) {
       this.#count(isBurst ? 'burst in a log' : 'flipped bit in a log');
       node.crash();
@@ -309,7 +325,8 @@ class DamageRun {
     const random = this.#random;
     object.lostAt = random.intBelow(object.fileBytes);
     // Usually the stripe is only one cell short.
-    object.survivorCount = object.dataShards === 1 ? 0 : object.dataShards - pick(random, [1, 1, 1, 2]);
+    object.survivorCount =
+      object.dataShards === 1 ? 0 : object.dataShards - this.#sim.choose('missing cells', pick(random, [1, 1, 1, 2]));
     const survivors = pickDistinct(random, this.#findReplicas(object.names[0]), object.survivorCount);
     flipEverywhere(
       this.#cluster.nodes().filter((node) => !survivors.includes(node)),
@@ -358,7 +375,8 @@ class DamageRun {
 
   /** Rebalancing with a lost body must complete, and leave the other objects fully replicated. */
   async #changeMembers(change: () => Promise<void> | void): Promise<void> {
-    if (chance(this.#random, 0.5)) this.#loseChunk(assertDefined(this.#objects[1], 'an object'));
+    if (this.#sim.choose('lost chunk in a rebalance', chance(this.#random, 0.5)))
+      this.#loseChunk(assertDefined(this.#objects[1], 'an object'));
     await change();
     await this.#waitForQuiescence();
     await this.#waitForRepair();
@@ -368,7 +386,7 @@ class DamageRun {
 
   async #leave(): Promise<void> {
     this.#count('leave');
-    const node = pick(this.#random, this.#cluster.nodes());
+    const node = this.#sim.chooseItem('leaving node', this.#random, this.#cluster.nodes());
     await node.instance()?.service.leave();
     if (!(await this.#sim.waitUntil(() => node.isGone() || node.instance()?.status().state === 'left', TIMEOUT_MS, 50)))
       throw new Error(`${node.name} has not left.`);
@@ -384,16 +402,17 @@ class DamageRun {
   async #interruptRepair(): Promise<void> {
     const random = this.#random;
     const nodes = this.#cluster.nodes();
-    const node = pick(random, nodes);
-    const fault = pick(random, ['crash in a rebuild', 'crash in a rebuild', 'crash-all', 'ENOSPC', 'full disks']);
+    const node = this.#sim.chooseItem('interrupted node', random, nodes);
+    const fault = this.#sim.choose('interruption', pick(random, INTERRUPTIONS));
     this.#count(fault);
     if (fault === 'crash in a rebuild')
-      node.crashAfter(pick(random, ['write', 'sync', 'rename', 'sync-directory']), 'staging', 'crash');
+      node.crashAfter(this.#sim.choose('crash point', pick(random, CRASH_POINTS)), 'staging', 'crash');
     if (fault === 'ENOSPC') node.failDisk('write', 'staging', 'ENOSPC', random.intBelow(3));
     if (fault === 'full disks')
-      for (const victim of nodes.slice(nodes.indexOf(node))) victim.fillVolume(pick(random, [0.93, 0.98, 1]));
+      for (const victim of nodes.slice(nodes.indexOf(node)))
+        victim.fillVolume(this.#sim.choose('usage', pick(random, [0.93, 0.98, 1])));
     this.#raceWriters();
-    await this.#sim.clock.sleep(between(random, 200, 2_500));
+    await this.#sim.clock.sleep(this.#sim.choose('interruption ms', between(random, 200, 2_500)));
     for (const { disk } of nodes) disk.clearFaults();
     if (fault === 'full disks') this.#writableAtMs = this.#sim.clock.nowMs() + SPACE_GOSSIP_MS;
     await this.#sim.clock.sleep(1);
@@ -424,7 +443,7 @@ class DamageRun {
   #replaceDisk(): void {
     this.#count('wipe');
     const nodes = this.#cluster.nodes();
-    const node = pick(this.#random, nodes);
+    const node = this.#sim.chooseItem('wiped node', this.#random, nodes);
     this.#records.damageAll(node);
     for (const object of this.#objects) object.survivorCount--;
     node.wipe(nodes.filter((other) => other !== node).map(({ name }) => name));
@@ -739,7 +758,7 @@ function describeProblem(node: SimNode, { names, bodyId, restoredNodes }: Stored
 }
 
 function createCluster(
-  sim: Simulation,
+  sim: ComponentSimulation,
   code: ErasureCode | null,
   chunkBytes: number,
   checkpointBytes: number,
@@ -785,7 +804,7 @@ function createCluster(
     rules: ALL_RULES,
   });
   const startInstance = salvageOnFailure(startNode, onSalvaged);
-  const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
+  const network = new SimNetwork({ clock: sim.clock, random: sim.forkTiming('network') }, HEALTHY_NETWORK);
   const diskLatencies = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0.5 } };
   return new SimCluster({ sim, network, startInstance }, { disk: { capacityBytes: 2 ** 30, ...diskLatencies } });
 }

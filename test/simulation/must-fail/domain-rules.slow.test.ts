@@ -7,7 +7,7 @@ import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import type { Registers } from '../../../src/common/domain/registers/register-update.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { scaled } from '../../support/long-run.ts';
 import { authorizeOwner } from '../../support/object-model-factory.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
 import {
@@ -160,7 +160,7 @@ test.each(WRITES)('%s survives the loss of a domain', async (_, shape, script) =
   expect((await run(shape, {}, script)) === TEXT).toBe(true);
 });
 
-test.each(IS_LONG_RUN ? WRITES : WRITES.slice(0, 2))('%s is lost if only nodes count', async (_, shape, script) => {
+test.each(scaled(WRITES.slice(0, 2), WRITES))('%s is lost if only nodes count', async (_, shape, script) => {
   expect((await run(shape, { countDomains: false }, script)) === TEXT).toBe(false);
 });
 

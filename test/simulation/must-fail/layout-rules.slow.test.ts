@@ -1,17 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { runLayouts } from '../harness/memory/layout-run.ts';
-import { findFirstViolation } from '../../support/seed-search.ts';
-
-const MAX_SEEDS = 1000;
-const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
-  acceptedIsNotDecided: 554,
-  adoptHighest: 1001,
-  rebalanceWaitsForCatchUp: 29,
-  catchUpResetsOnNewEpoch: 159,
-  abortsWithoutMajority: 30,
-  leavingNodeAwaitsQuorum: 1849,
-};
+import { expectComponentViolation } from './component-case.ts';
+import { CASE_TIMEOUT_MS } from './stored-case.ts';
 
 describe('the cluster layout simulation detects the injected bug:', () => {
   const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
@@ -35,10 +26,11 @@ describe('the cluster layout simulation detects the injected bug:', () => {
     async (_title, rule, expectedViolation) => {
       // These stores have no capacity. Polling for it staggers the proposers, which then rarely compete.
       const rules = { ...ALL_RULES, removalChecksSpace: false, [rule]: false };
-      const failure = await findFirstViolation(runLayouts, rules, MAX_SEEDS, KNOWN_SEEDS[rule]);
-      console.log(`${rule} disabled: caught by seed ${failure?.seed}: ${failure?.violation?.slice(0, 100)}`);
-      expect(failure?.violation).toMatch(expectedViolation);
+      const runCase = await expectComponentViolation(`layouts/${rule}`, expectedViolation, (source) =>
+        runLayouts(source, rules),
+      );
+      expect((await runLayouts(runCase, { ...rules, [rule]: true })).violation).toBeNull();
     },
-    300_000,
+    CASE_TIMEOUT_MS,
   );
 });

@@ -1,6 +1,8 @@
 /** I32 holds, and fails for the two designs that the outbox replaces. See also notifications.mutants.ts. */
 import { expect, test } from '@jest/globals';
 import { runNotificationSimulation } from '../harness/s3/notification-run.ts';
+import { expectComponentViolation } from './component-case.ts';
+import { CASE_TIMEOUT_MS } from './stored-case.ts';
 
 const SEEDS = [1, 2, 3, 4, 5, 6];
 
@@ -16,22 +18,27 @@ test.each([1, 2, 3])('a broker receives exactly the changes that happened for se
   expect(counts['acknowledged']).toBeGreaterThan(0);
 });
 
-test('a broker that confirms what it has not stored violates the invariant', async () => {
-  // A lost event that is sent again later shows as a wrong order instead, so not every violating seed will do.
-  const expected = /I32: target all:nats.*was never delivered/;
-  let violation: string | null = null;
-  for (const seed of SEEDS) {
-    ({ violation } = await runNotificationSimulation(seed, 'best-effort', null, true));
-    if (expected.test(violation ?? '')) break;
-  }
-  expect(violation).toMatch(expected);
-});
+test(
+  'a broker that confirms what it has not stored violates the invariant',
+  async () => {
+    await expectComponentViolation(
+      'notifications/best-effort-broker',
+      /I32: target all:nats.*was never delivered/,
+      (source) => runNotificationSimulation(source, 'best-effort', null, true),
+    );
+  },
+  CASE_TIMEOUT_MS,
+);
 
 test.each([
   ['best-effort', /I32.*was never delivered/],
   ['before-commit', /I32.*did not happen/],
-] as const)('%s delivery violates the invariant', async (bug, expected) => {
-  let violation: string | null = null;
-  for (const seed of SEEDS) violation ??= (await runNotificationSimulation(seed, bug)).violation;
-  expect(violation).toMatch(expected);
-});
+] as const)(
+  '%s delivery violates the invariant',
+  async (bug, expected) => {
+    await expectComponentViolation(`notifications/${bug}`, expected, (source) =>
+      runNotificationSimulation(source, bug),
+    );
+  },
+  CASE_TIMEOUT_MS,
+);

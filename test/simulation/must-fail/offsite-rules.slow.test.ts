@@ -1,6 +1,8 @@
 /** The invariants of replication, restores and quotas hold, and fail without their fixes. */
 import { expect, test } from '@jest/globals';
 import { runOffsiteSimulation } from '../harness/s3/offsite-run.ts';
+import { expectComponentViolation } from './component-case.ts';
+import { CASE_TIMEOUT_MS } from './stored-case.ts';
 
 const SEEDS = [1, 2, 3, 4, 5, 6];
 
@@ -13,8 +15,10 @@ test.each([
   ['no-gap-report', /a restore silently misses/],
   ['no-count-after-restart', /quota: .* was admitted/],
   ['abort-frees-nothing', /quota: .* was rejected/],
-] as const)('the bug %s is found', async (bug, expected) => {
-  let violation: string | null = null;
-  for (const seed of SEEDS) violation ??= (await runOffsiteSimulation(seed, bug)).violation;
-  expect(violation).toMatch(expected);
-});
+] as const)(
+  'the bug %s is found',
+  async (bug, expected) => {
+    await expectComponentViolation(`offsite/${bug}`, expected, (source) => runOffsiteSimulation(source, bug));
+  },
+  CASE_TIMEOUT_MS,
+);

@@ -1,3 +1,4 @@
+/** Each test disables one safety rule of the per-key Paxos register and expects a consistency violation. */
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/registers/ballot.ts';
@@ -8,26 +9,12 @@ import { decideCatchUp } from '../../../src/kv/register/copy-decision.ts';
 import { checkLinearizability, type HistoryEntry } from '../harness/checkers/linearizability.ts';
 import { OBJECT_MODEL, type ModelOp, type ModelResult } from '../harness/checkers/object-model.ts';
 import { runRegisters } from '../harness/memory/register-run.ts';
-import { findFirstViolation } from '../../support/seed-search.ts';
 import { peek } from '../../support/peek.ts';
 import { DurableReplica } from '../../support/durable-replica.ts';
 import { ballot, createLiveRecord, nodeId, RegisterReplica } from '../../support/register-replica.ts';
 import { createSingleRangeLayout, ReplicaCluster } from '../../support/replica-cluster.ts';
-
-/** Each test disables one safety rule of the per-key Paxos register and expects a consistency violation. */
-const MAX_SEEDS = 1000;
-const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
-  replyAfterFsync: 102,
-  retryChecksPurgedHistory: 4,
-  emptyDiskGetsNewId: 18,
-  readWriteBack: 21,
-  retainedCatchUp: 75,
-  discardsStaleRanges: 563,
-  epochFence: 91,
-  jointQuorum: 46,
-  requiresNewSetQuorum: 7,
-  purgeReconcilesReplicas: 13,
-};
+import { expectComponentViolation } from './component-case.ts';
+import { CASE_TIMEOUT_MS } from './stored-case.ts';
 
 const historyEntry = (
   invokeAt: number,
@@ -54,15 +41,22 @@ describe('the register simulation finds a violation with a rule disabled:', () =
     ['a replica purges a key without rechecking that it is still a tombstone', 'purgeRechecksTombstone'],
     ['tombstone GC does not repair replicas whose tombstones differ', 'purgeReconcilesReplicas'],
   ];
+  const otherViolations: Partial<Record<keyof Rules, RegExp>> = {
+    acceptNeedsBody: /without holding its body/,
+    discardWithLayout: /not linearizable|never purged/,
+    purgeReconcilesReplicas: /never purged/,
+  };
   test.each(cases)(
     '%s',
     async (_title, rule) => {
       const rules = { ...ALL_RULES, [rule]: false };
-      const failure = await findFirstViolation(runRegisters, rules, MAX_SEEDS, KNOWN_SEEDS[rule]);
-      expect(failure).not.toBeNull();
-      console.log(`${rule} disabled: caught by seed ${assertDefined(failure, 'seed').seed}`);
+      const expected = otherViolations[rule] ?? /not linearizable/;
+      const runCase = await expectComponentViolation(`registers/${rule}`, expected, (source) =>
+        runRegisters(source, rules),
+      );
+      expect((await runRegisters(runCase, ALL_RULES)).violation).toBeNull();
     },
-    300_000,
+    CASE_TIMEOUT_MS,
   );
 });
 

@@ -1,9 +1,10 @@
 /** Keys and sessions lose access in time, and faulty designs do not. */
 import { expect, test } from '@jest/globals';
 import { runSessionSimulation } from '../harness/s3/session-run.ts';
+import { expectComponentViolation } from './component-case.ts';
+import { CASE_TIMEOUT_MS } from './stored-case.ts';
 
 const SEED = 1;
-const MAX_SEEDS = 10;
 
 test('no request succeeds after a revocation or expiry', async () => {
   const { violation, counts } = await runSessionSimulation(SEED);
@@ -18,9 +19,10 @@ test.each([
   ['no-expiry', /after its expiry/],
   ['stateless-sign-in', /session outlived its revocation/],
   ['unordered-tokens', /key kept a group/],
-] as const)('the %s design violates the invariant', async (bug, expected) => {
-  let violation: string | null = null;
-  for (let seed = SEED; violation === null && seed < SEED + MAX_SEEDS; seed++)
-    ({ violation } = await runSessionSimulation(seed, bug));
-  expect(violation).toMatch(expected);
-});
+] as const)(
+  'the %s design violates the invariant',
+  async (bug, expected) => {
+    await expectComponentViolation(`sessions/${bug}`, expected, (source) => runSessionSimulation(source, bug));
+  },
+  CASE_TIMEOUT_MS,
+);

@@ -42,10 +42,18 @@ export function formatUpdateAdvice(): string {
 
 /** Reads the case `SIMULATION/RULE`. With `UPDATE_CASES=1`, first replaces it with the result of `search`. */
 export async function loadCase<Case>(name: string, search: () => Case | Promise<Case>): Promise<Case> {
-  const file = path.join(import.meta.dirname, 'cases', `${name}.json`);
-  if (IS_UPDATING) await writeCase(file, await search());
+  if (IS_UPDATING) await writeCase(getCasePath(name), await search());
+  return readCase(name) as Case;
+}
+
+export function readCase(name: string): unknown {
+  const file = getCasePath(name);
   if (!existsSync(file)) throw new Error(`The case ${name} does not exist. ${formatUpdateAdvice()}`);
-  return JSON.parse(readFileSync(file, 'utf8')) as Case;
+  return JSON.parse(readFileSync(file, 'utf8'));
+}
+
+function getCasePath(name: string): string {
+  return path.join(import.meta.dirname, 'cases', `${name}.json`);
 }
 
 /**

@@ -1,42 +1,58 @@
 /**
- * `npm run test:release -- swarm` runs many more seeds. Each mutant in scripts/mutation/rebuild.mutants.ts that names
- * this file must make one of these seeds fail.
+ * The stored cases cover each kind of damage, and kill the mutants that name this file. `npm run test:release -- swarm`
+ * runs many more seeds.
  */
 import { expect, test } from '@jest/globals';
-import { IS_LONG_RUN, IS_MUTATION_RUN } from '../../support/long-run.ts';
+import { scaled } from '../../support/long-run.ts';
 import { runDamageSimulation } from '../harness/damage-run.ts';
 import { selectCode } from '../harness/sim-tuning.ts';
+import { expectSituation } from '../must-fail/component-case.ts';
+import { CASE_TIMEOUT_MS } from '../must-fail/stored-case.ts';
 
-const SEEDS = [1, 3, 7, 11, 26, 200_066, 302_798, 402_870, 500_693, 501_583];
+const SEEDS = scaled([11], [11, 26, 200_066, 302_798, 402_870, 500_693, 501_583]);
+/** Seeds from 10,000,000 also code small bodies. */
 const CODED_SEEDS: [code: string, seed: number][] = [
-  ['2+1', 8],
-  ['4+2', 1_700_015],
+  ['2+1', 10_000_004],
   ['2+1', 30],
   ['2+1', 1_700_010],
-  ['2+1', 10_000_004],
   ['3+2', 1],
+  ['4+2', 1_700_015],
   ['4+2', 1_700_021],
+  ['random', 10_001_027],
 ];
-const SEEDS_PER_LIST = IS_LONG_RUN || IS_MUTATION_RUN ? Infinity : 2;
 
-test.each(SEEDS.slice(0, SEEDS_PER_LIST))(
-  'damage stays local, for seed %i',
-  async (seed) => {
-    expect((await runDamageSimulation(seed)).violation).toBeNull();
-  },
-  120_000,
+test.each([
+  ['single-node', ['clusters of 1', 'lost record', 'lost chunk', 'join', 'ENOSPC', 'crash in a rebuild']],
+  [
+    'three-nodes',
+    ['clusters of 3', 'corrupt record', 'corrupt chunk', 'fast clock', 'crash-all', 'full disks', 'wipe'],
+  ],
+  ['four-nodes', ['clusters of 4', 'flipped bit in a log', 'burst in a log', 'slow clock', 'leave']],
+])(
+  'damage stays local: %s',
+  (name, events) => expectSituation(`damage/${name}`, events, runDamageSimulation),
+  CASE_TIMEOUT_MS,
 );
 
-test.each(CODED_SEEDS.slice(0, SEEDS_PER_LIST))(
+test(
+  'damage stays local to a stripe',
+  async () => {
+    const events = ['corrupt record', 'corrupt chunk', 'lost chunk', 'crash in a rebuild', 'wipe'];
+    await expectSituation('damage/coded', events, (source) =>
+      runDamageSimulation(source, { dataShards: 2, parityShards: 1 }),
+    );
+  },
+  CASE_TIMEOUT_MS,
+);
+
+test.each(SEEDS)('damage stays local, for seed %i', async (seed) => {
+  expect((await runDamageSimulation(seed)).violation).toBeNull();
+});
+
+test.each(scaled(CODED_SEEDS.slice(0, 1), CODED_SEEDS))(
   'damage stays local to a stripe with %s, for seed %i',
   async (code, seed) => {
     expect((await runDamageSimulation(seed, selectCode(code, seed))).violation).toBeNull();
   },
-  120_000,
+  600_000,
 );
-
-if (IS_LONG_RUN)
-  test('no garbage remains of racing writes that full disks reject after their upload', async () => {
-    const seed = 10_001_027;
-    expect((await runDamageSimulation(seed, selectCode('random', seed))).violation).toBeNull();
-  }, 600_000);

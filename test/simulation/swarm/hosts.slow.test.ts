@@ -1,20 +1,12 @@
 /** `npm run test:release -- swarm` runs many more seeds. */
 import { expect, test } from '@jest/globals';
 import type { Rules } from '../../../src/common/domain/rules.ts';
-import { HOST_FAULTS } from '../harness/hosts/host-plan.ts';
-import { runHostSimulation, type HostRunOptions } from '../harness/hosts/host-run.ts';
+import { HOST_FAULTS, type HostFault } from '../harness/hosts/host-plan.ts';
+import { runHostSimulation } from '../harness/hosts/host-run.ts';
+import { expectComponentViolation, expectSituation } from '../must-fail/component-case.ts';
+import { CASE_TIMEOUT_MS } from '../must-fail/stored-case.ts';
 
 const TIMEOUT_MS = 240_000;
-const SEARCHED_SEEDS = 40;
-
-/** If a change has shifted the pinned seed's run, this continues with the next seeds that have the same fault. */
-async function findViolation(firstSeed: number, options: HostRunOptions): Promise<string | null> {
-  for (let i = 0; i < SEARCHED_SEEDS; i++) {
-    const { violation } = await runHostSimulation(firstSeed + i * HOST_FAULTS.length, options);
-    if (violation !== null) return violation;
-  }
-  return null;
-}
 
 test.each(HOST_FAULTS.map((fault, seed) => [fault, seed] as const))(
   'the invariants hold: %s, seed %i',
@@ -25,47 +17,34 @@ test.each(HOST_FAULTS.map((fault, seed) => [fault, seed] as const))(
 );
 
 test(
-  'a new replica that learns late of the end of a rebalance does not count as complete, seed 51',
-  async () => {
-    expect((await runHostSimulation(51)).violation).toBeNull();
-  },
-  TIMEOUT_MS,
+  'a rebalance does not complete on the reports of a lost host',
+  () => expectSituation('hosts/host-lost-in-a-rebalance', ['losses in a rebalance', 'recoveries'], runHostSimulation),
+  CASE_TIMEOUT_MS,
 );
 
-test(
-  'a write waits for a restarted drive that had stalled before it was suspected, seed 10001060',
-  async () => {
-    expect((await runHostSimulation(10_001_060)).violation).toBeNull();
-  },
-  TIMEOUT_MS,
-);
-
-test(
-  'a rebalance does not complete on the reports of a lost host, seed 10001100',
-  async () => {
-    expect((await runHostSimulation(10_001_100)).violation).toBeNull();
-  },
-  TIMEOUT_MS,
-);
-
-test.each<[keyof Rules, number, RegExp]>([
-  ['countDomains', 15, /^I35: .* would not survive/],
-  ['relieveSlowDisk', 19, /^I36: the slow drive gets more than its share/],
-  ['statusCountsData', 22, /^I37: the status claims/],
-  ['listWithoutShards', 22, /^I37: a listing fails/],
-  ['syncWithQuorum', 7, /^I38: .* the status counts the losses to spare/],
-  ['sweepUnsettled', 135, /^I38: .* the layout is stable/],
-  ['repairWhenFull', 37, /^I38: .* the cluster is healthy/],
-  ['removalChecksSpace', 11, /^I38: .* has filled up/],
-  ['fenceSecondCluster', 13, /^I39: a second cluster acknowledges a write/],
-  ['keepLastAddress', 12, /^I36: .* fails/],
-  ['reportFailedDials', 54, /^I37: the status is healthy, but a write fails/],
+test.each<[keyof Rules, HostFault, RegExp]>([
+  ['countDomains', 'host loss with a slow drive', /^I35: .* would not survive/],
+  ['relieveSlowDisk', 'slow drive', /^I36: the slow drive gets more than its share/],
+  ['statusCountsData', 'stale drive', /^I37: the status claims/],
+  ['listWithoutShards', 'drive pulled in a rebuild', /^I37: a listing fails/],
+  ['syncWithQuorum', 'restart with a dead drive', /^I38: .* the status counts the losses to spare/],
+  ['sweepUnsettled', 'stale drive', /^I38: .* the layout is stable/],
+  ['repairWhenFull', 'stale drive', /^I38: .* the cluster is healthy/],
+  ['removalChecksSpace', 'dead drive in a full cluster', /^I38: .* has filled up/],
+  ['fenceSecondCluster', 'wiped first machine', /^I39: a second cluster acknowledges a write/],
+  ['keepLastAddress', 'failing lookups', /^I36: .* fails/],
+  ['reportFailedDials', 'failing lookups', /^I37: the status is healthy, but a write fails/],
 ])(
-  'without %s, seed %i fails',
-  async (rule, seed, message) => {
-    expect(await findViolation(seed, { rules: { [rule]: false } })).toMatch(message);
+  'without %s, an invariant fails: %s',
+  async (rule, fault, expected) => {
+    await expectComponentViolation(
+      `hosts/${rule}`,
+      expected,
+      (source) => runHostSimulation(source, { rules: { [rule]: false } }),
+      (attempt) => attempt * HOST_FAULTS.length + HOST_FAULTS.indexOf(fault),
+    );
   },
-  TIMEOUT_MS,
+  CASE_TIMEOUT_MS,
 );
 
 test(
@@ -73,7 +52,9 @@ test(
   async () => {
     const code = { dataShards: 4, parityShards: 2 };
     const plan = { driveCounts: [3, 3], zones: ['', ''], code, isDefaultCode: true };
-    expect((await runHostSimulation(0, { plan })).violation).toMatch(/^I35: .* would not survive host/);
+    await expectComponentViolation('hosts/former-default-code', /^I35: .* would not survive host/, (source) =>
+      runHostSimulation(source, { plan }),
+    );
   },
-  TIMEOUT_MS,
+  CASE_TIMEOUT_MS,
 );

@@ -3,11 +3,11 @@ import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runComponent } from '../harness/component-swarm.ts';
 import { runLayouts } from '../harness/memory/layout-run.ts';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { scaled } from '../../support/long-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 
-const SEEDS = IS_LONG_RUN ? 80 : 40;
-const CODED_SEEDS = 6;
+const SEEDS = scaled(40, 80);
+const CODED_SEEDS = scaled(3, 6);
 
 test("nodes agree on each epoch's layout, no data is lost or resurrected, and the cluster converges", async () => {
   const { failures, totals } = await runSeeds(runLayouts, SEEDS);

@@ -6,11 +6,12 @@ import { expect, test } from '@jest/globals';
 import { runBootstrapStress } from '../harness/membership/bootstrap-stress.ts';
 import { runMembershipStress } from '../harness/membership/membership-stress.ts';
 import { runRejoinStress } from '../harness/membership/rejoin-stress.ts';
+import { scaled } from '../../support/long-run.ts';
 
-const SEEDS = 120;
-const CODED_SEEDS = 25;
-const BOOTSTRAP_SEEDS = 400;
-const REJOIN_SEEDS = 60;
+const SEEDS = scaled(30, 120);
+const CODED_SEEDS = scaled(6, 25);
+const BOOTSTRAP_SEEDS = scaled(100, 400);
+const REJOIN_SEEDS = scaled(15, 60);
 
 test(`${SEEDS} randomized runs converge to one ring with correct ring neighbors and no pending join or leave`, () => {
   const totals: Record<string, number> = {};

@@ -2,8 +2,9 @@ import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runRegisters } from '../harness/memory/register-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
+import { scaled } from '../../support/long-run.ts';
 
-const SEEDS = 80;
+const SEEDS = scaled(20, 80);
 
 test("each key's history is linearizable, and every key is readable after the faults stop", async () => {
   const { failures, totals } = await runSeeds(runRegisters, SEEDS);

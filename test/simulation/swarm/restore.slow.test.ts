@@ -1,25 +1,24 @@
 /** `npm run test:release -- swarm` runs many more seeds. */
-import { expect, test } from '@jest/globals';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { test } from '@jest/globals';
 import { runRestoreSimulation } from '../harness/s3/restore-run.ts';
-import { selectCode } from '../harness/sim-tuning.ts';
+import { expectSituation } from '../must-fail/component-case.ts';
+import { CASE_TIMEOUT_MS } from '../must-fail/stored-case.ts';
 
-/** Its snapshots are inconsistent. If the mutant "objects are not reconciled" survives, choose another such seed. */
-const SEED = 15;
-/** It lacks a snapshot, and rolls writes back. */
-const CODED_SEED = 29;
+test(
+  'a restore from snapshots keeps what was acknowledged before the first one (I31)',
+  async () => {
+    const events = ['restore-all', 'crash', 'partial-partition', 'no-space'];
+    await expectSituation('restore/replicated', events, runRestoreSimulation);
+  },
+  CASE_TIMEOUT_MS,
+);
 
-test('a restore from snapshots keeps what was acknowledged before the first one (I31)', async () => {
-  const { violation, counts } = await runRestoreSimulation(SEED);
-  expect(violation).toBeNull();
-  expect(Object.keys(counts)).toEqual(
-    expect.arrayContaining(['restore-all', 'crash', 'partial-partition', 'no-space']),
-  );
-}, 120_000);
-
-if (IS_LONG_RUN)
-  test('the same holds with the code 2+1', async () => {
-    const { violation, counts } = await runRestoreSimulation(CODED_SEED, selectCode('2+1', CODED_SEED));
-    expect(violation).toBeNull();
-    expect(counts['rollbacks']).toBeGreaterThan(0);
-  }, 120_000);
+test(
+  'the same holds with the code 2+1, if a snapshot is missing and writes are rolled back',
+  async () => {
+    await expectSituation('restore/missing-snapshot', ['missingSnapshots', 'rollbacks', 'droppedVersions'], (source) =>
+      runRestoreSimulation(source, { dataShards: 2, parityShards: 1 }),
+    );
+  },
+  CASE_TIMEOUT_MS,
+);

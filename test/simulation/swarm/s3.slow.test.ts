@@ -2,11 +2,11 @@ import { expect, test } from '@jest/globals';
 import { runS3Cluster } from '../harness/s3/s3-cluster-run.ts';
 import { runS3Simulation } from '../harness/s3/s3-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { scaled } from '../../support/long-run.ts';
 
-const SEEDS = 100;
+const SEEDS = scaled(40, 400);
 /** A full-node simulation takes about 30 times as long as an in-memory one. */
-const FULL_NODE_SEEDS = IS_LONG_RUN ? 3 : 1;
+const FULL_NODE_SEEDS = scaled(1, 3);
 
 test('the object model matches the reference model, delivers every change and leaks nothing', async () => {
   const { failures, totals } = await runSeeds(runS3Simulation, SEEDS);

@@ -21,7 +21,7 @@ import {
   SIM_BODIES,
   toRingOptions,
 } from '../sim-tuning.ts';
-import type { Simulation } from '../simulation.ts';
+import type { ComponentSimulation } from '../component-simulation.ts';
 import type { HostFault, HostPlan } from './host-plan.ts';
 
 export const KEY_BITS = 48;
@@ -75,19 +75,20 @@ export class HostCluster {
   /** Increases with each injected fault, so that a check can tell that one has overlapped it. */
   faultCount = 0;
   lastFaultAtMs = -Infinity;
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #random: SimRandom;
   readonly #plan: HostPlan;
   readonly #locations = new Map<string, { readonly zone: string; readonly machine: string }>();
   #layout: Layout | null = null;
 
-  constructor(sim: Simulation, plan: HostPlan, rules: Rules) {
+  constructor(sim: ComponentSimulation, plan: HostPlan, rules: Rules) {
     this.#sim = sim;
     this.#plan = plan;
     this.#random = sim.random.fork('host cluster');
     const { code, fault } = plan;
     const redundancy = code.dataShards === 1 ? { replicas: getCodeWidth(code) } : toRingOptions(code);
-    const tuning = fault === 'drive pulled in a rebuild' || chance(this.#random, 0.3) ? SERIAL_TUNING : TUNING;
+    const isSerial = fault === 'drive pulled in a rebuild' || sim.choose('serial tuning', chance(this.#random, 0.3));
+    const tuning = isSerial ? SERIAL_TUNING : TUNING;
     const startInstance = createDhtInstance({
       ring: { keyBits: KEY_BITS, ...redundancy, tokensPerNode: 2, candidatesPerToken: 4 },
       tuning: {
@@ -105,7 +106,7 @@ export class HostCluster {
       getLocation: (name) => this.#locations.get(name),
       rules,
     });
-    this.network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
+    this.network = new SimNetwork({ clock: sim.clock, random: sim.forkTiming('network') }, HEALTHY_NETWORK);
     const latencies = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
     this.cluster = new SimCluster(
       { sim, network: this.network, startInstance },

@@ -13,10 +13,9 @@ import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { buildPut } from '../../../support/builders.ts';
 import { put } from '../../../support/conditional-writes.ts';
 import { describeUnfinishedRecoding } from '../checkers/shards.ts';
-import type { SeedReport } from '../memory/register-run.ts';
 import type { SimNode } from '../sim-node.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
-import { Simulation } from '../simulation.ts';
+import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
 import { BODIES, HostCluster, KEY_BITS, VOLUME_BYTES, type Domain } from './host-cluster.ts';
 import { HostOracle } from './host-oracle.ts';
 import { createHostPlan, describePlan, doesMinioSurviveHost, type HostFault, type HostPlan } from './host-plan.ts';
@@ -49,25 +48,25 @@ const LISTING_MS = 25_000;
 /** A drive whose fsyncs take 400 ms needs about three seconds for each shard that it copies. */
 const SLOW_JOIN_MS = FILLERS_MAX * 4_000;
 
-export async function runHostSimulation(seed: number, options: HostRunOptions = {}): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 3_000_000 });
+export async function runHostSimulation(source: SeedOrCase, options: HostRunOptions = {}): Promise<ComponentReport> {
+  const sim = new ComponentSimulation(source, { durationMsMax: 900_000, eventsMax: 3_000_000 });
   if (options.onLine) sim.transcript.watch(options.onLine);
   sim.transcript.watch((_, source) => {
     if (source === 'VIOLATION') sim.clock.after(0, () => sim.abort('the run ends at its first violation'));
   });
-  const plan = { ...createHostPlan(seed), ...options.plan };
+  const plan = sim.choose('plan', { ...createHostPlan(sim.seed), ...options.plan });
   const run = new HostRun(sim, plan, { ...ALL_RULES, ...options.rules });
   const [violation] = (await sim.run(() => run.main())).violations;
   return {
-    seed,
     violation: violation === undefined ? null : `${violation} (${describePlan(plan)})`,
     counts: run.counts,
+    runCase: sim.toCase(),
   };
 }
 
 class HostRun {
   readonly counts: Record<string, number> = {};
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #plan: HostPlan;
   readonly #random: SimRandom;
   readonly #hosts: HostCluster;
@@ -93,7 +92,7 @@ class HostRun {
     'wiped first machine': () => this.#runWipedFirstMachine(),
   };
 
-  constructor(sim: Simulation, plan: HostPlan, rules: Rules) {
+  constructor(sim: ComponentSimulation, plan: HostPlan, rules: Rules) {
     this.#sim = sim;
     this.#plan = plan;
     this.#random = sim.random.fork('faults');
@@ -134,14 +133,15 @@ class HostRun {
     await this.#sleep(0, 1_000);
     await prepare();
     await this.#sleep(0, pick(random, [300, 2_000, 6_000]));
-    const { drives } = pick(random, hosts.listDomains());
+    const { drives } = this.#sim.chooseItem('lost domain', random, hosts.listDomains());
     const { promise: whenLost, resolve } = Promise.withResolvers<void>();
     const lose = (): void => {
       this.#onAcknowledged = null;
+      if (hosts.layout.phase === 'moving') this.#count('losses in a rebalance');
       this.#destroy(drives, 'more');
       resolve();
     };
-    if (chance(random, 0.5)) this.#onAcknowledged = lose;
+    if (this.#sim.choose('loss at an acknowledgment', chance(random, 0.5))) this.#onAcknowledged = lose;
     else lose();
     await Promise.race([whenLost, this.#sim.clock.sleep(5_000)]);
     if (this.#onAcknowledged !== null) lose();
@@ -190,7 +190,7 @@ class HostRun {
     // No request may wait for the drive's return.
     await this.#workload.stop();
     this.#workload.start();
-    if (chance(this.#random, 0.5)) drive.start();
+    if (this.#sim.choose('drive returns', chance(this.#random, 0.5))) drive.start();
     else this.#hosts.replaceDrive(drive);
     await this.#sleep(0, 3_000);
   }
@@ -218,12 +218,12 @@ class HostRun {
   async #runPulledDrive(): Promise<void> {
     const hosts = this.#hosts;
     await this.#waitUntilHealthy();
-    const { drives } = pick(this.#random, hosts.listDomains());
+    const { drives } = this.#sim.chooseItem('rebuilt domain', this.#random, hosts.listDomains());
     const rebuilt = drives.slice(0, Math.floor((getCodeWidth(this.#plan.code) - 1) / 2));
     const { epoch } = hosts.layout;
-    this.#rebuild(rebuilt, 'more', between(this.#random, 2_000, 4_500));
+    this.#rebuild(rebuilt, 'more', this.#sim.choose('write delay ms', between(this.#random, 2_000, 4_500)));
     const isReplaced = (): boolean => hosts.layout.epoch > epoch && hosts.layout.phase === 'stable';
-    await this.#sim.waitUntil(isReplaced, between(this.#random, 1_000, 20_000), 100);
+    await this.#sim.waitUntil(isReplaced, this.#sim.choose('rebuild ms', between(this.#random, 1_000, 20_000)), 100);
     const pulled = this.#pickDrive(rebuilt);
     this.#stop(pulled, 'more');
     this.#restoreSpeed();
@@ -255,7 +255,8 @@ class HostRun {
     const drive = this.#pickDrive();
     const fillers = await this.#fill([drive], () => drive.disk.usedBytes() > 0.7 * VOLUME_BYTES);
     this.#stop(drive, 'one drive');
-    if (chance(this.#random, 0.25)) return await this.#returnFull(drive, fillers);
+    if (this.#sim.choose('drive returns full', chance(this.#random, 0.25)))
+      return await this.#returnFull(drive, fillers);
     // Automatic removal spares a host or zone that is entirely down.
     await hosts.waitUntil('the drive is removed', async () => {
       const isMember = hosts.layout.members.some(({ name }) => name === drive.name);
@@ -264,13 +265,16 @@ class HostRun {
     });
     this.#oracle.areDomainsUp = false;
     for (const name of fillers) {
-      const change = pick(this.#random, ['overwrite', 'rotate', 'rotate', 'rotate', 'rotate', 'keep']);
+      const change = this.#sim.choose(
+        'change',
+        pick(this.#random, ['overwrite', 'rotate', 'rotate', 'rotate', 'rotate', 'keep']),
+      );
       if (change === 'rotate') await this.#workload.delete(name);
       if (change !== 'keep') await this.#workload.put(change === 'rotate' ? `new ${name}` : name, FILLER_BYTES);
     }
     hosts.noteFault('the stale drive returns', 'one drive');
     // With a realistic amount of data, the join starts long before the drive has deleted what it no longer replicates.
-    drive.setDiskLatency(pick(this.#random, [null, 200, 400]));
+    drive.setDiskLatency(this.#sim.choose('sync ms', pick(this.#random, [null, 200, 400])));
     drive.start();
     await this.#waitUntilStable(SLOW_JOIN_MS);
   }
@@ -293,13 +297,15 @@ class HostRun {
     const getUsage = ({ disk }: SimNode): number => disk.usedBytes() / VOLUME_BYTES;
     await this.#fill(hosts.drives, () => hosts.drives.some((drive) => getUsage(drive) > 0.7));
     // As with weights that ignore the sizes, every drive is nearly full, whatever its share.
-    for (const drive of hosts.drives.filter((other) => getUsage(other) > 0.2))
-      drive.disk.bodyScale = Math.floor((drive.disk.bodyScale * between(random, 0.88, 0.99)) / getUsage(drive));
+    for (const drive of hosts.drives.filter((other) => getUsage(other) > 0.2)) {
+      const usage = this.#sim.choose('usage', between(random, 0.88, 0.99));
+      drive.disk.bodyScale = Math.floor((drive.disk.bodyScale * usage) / getUsage(drive));
+    }
     await this.#sleep(1_000, 2_000);
     // Transfers would otherwise fill a volume between two samples of its free space.
     for (const { disk } of hosts.drives) disk.bodyWriteDelayMs = 100;
     const grown = this.#pickDrive();
-    if (hosts.drives.length > getCodeWidth(this.#plan.code) && chance(random, 0.5)) {
+    if (hosts.drives.length > getCodeWidth(this.#plan.code) && this.#sim.choose('drive grows', chance(random, 0.5))) {
       grown.disk.bodyScale = 1;
       await this.#sleep(1_000, 2_000);
       await this.#operate((node) => node.changeTopology({ weights: { [grown.name]: 4 } }));
@@ -335,15 +341,18 @@ class HostRun {
     const { network } = hosts;
     await this.#waitUntilHealthy();
     const { epoch } = hosts.layout;
-    const hasMoved = chance(random, 0.3);
+    const hasMoved = this.#sim.choose('addresses change', chance(random, 0.3));
     hosts.noteFault(`lookups fail${hasMoved ? ', and the addresses change' : ''}`, hasMoved ? 'more' : 'none');
-    network.setLookupFault(pick(random, ['servfail', 'nxdomain', 'hang', 30_000] as const));
+    network.setLookupFault(
+      this.#sim.choose('lookup fault', pick(random, ['servfail', 'nxdomain', 'hang', 30_000] as const)),
+    );
     if (hasMoved) {
       this.#oracle.stop();
       for (const host of this.#plan.driveCounts.keys()) network.moveHost(`host${host}`, `moved${host}`);
     }
     await this.#sleep(8_000, 10_000);
-    if (!hasMoved && chance(random, 0.5)) for (const { name } of hosts.drives) network.resetConnections(name);
+    if (!hasMoved && this.#sim.choose('connections reset', chance(random, 0.5)))
+      for (const { name } of hosts.drives) network.resetConnections(name);
     if (hasMoved) {
       const gateway = this.#pickDrive();
       const failure = await this.#workload.put('key 0', this.#workload.drawLargeSize(), gateway);
@@ -440,10 +449,10 @@ class HostRun {
 
   /** Slows either each fsync or only the writes of object data. Returns the latency of an fsync, or 0. */
   #slowDown(drive: SimNode): number {
-    const syncMs = pick(this.#random, [0, 0, 100, 600, 1_200, 1_200, 2_500]);
+    const syncMs = this.#sim.choose('sync ms', pick(this.#random, [0, 0, 100, 600, 1_200, 1_200, 2_500]));
     if (syncMs > NODE_TUNING.diskMonitor.slowMs) this.#oracle.unusableDrive = drive;
     if (syncMs > 0) drive.setDiskLatency(syncMs);
-    else drive.disk.bodyWriteDelayMs = pick(this.#random, [200, 1_000, 3_000]);
+    else drive.disk.bodyWriteDelayMs = this.#sim.choose('write delay ms', pick(this.#random, [200, 1_000, 3_000]));
     this.#hosts.noteFault(
       `${drive.name} is slow: fsync ${syncMs} ms, data ${drive.disk.bodyWriteDelayMs} ms`,
       'one drive',
@@ -467,9 +476,10 @@ class HostRun {
   }
 
   async #convert(): Promise<void> {
-    const target = pick(this.#random, this.#plan.targetCodes);
+    const target = this.#sim.choose('target code', pick(this.#random, this.#plan.targetCodes));
     const code = target.dataShards === 1 ? 'none' : formatCode(target);
-    for (const { disk } of this.#hosts.drives) disk.bodyWriteDelayMs = between(this.#random, 0, 100);
+    for (const { disk } of this.#hosts.drives)
+      disk.bodyWriteDelayMs = this.#sim.choose('write delay ms', between(this.#random, 0, 100));
     await this.#operate((node) => node.changeTopology({ code, acceptFewerReplicas: true }));
   }
 
@@ -478,13 +488,13 @@ class HostRun {
     const [hosts, random] = [this.#hosts, this.#random];
     const { name } = this.#pickDrive();
     const canShrink = hosts.drives.length > getCodeWidth(this.#plan.code);
-    const change = pick(random, canShrink ? ['join', 'leave', 'weight'] : ['join']);
+    const change = this.#sim.choose('rebalance', pick(random, canShrink ? ['join', 'leave', 'weight'] : ['join']));
     if (change === 'leave') await this.#operate((node) => node.remove(name));
     else if (change === 'weight') await this.#operate((node) => node.changeTopology({ weights: { [name]: 3 } }));
     else {
-      const host = random.intBelow(this.#plan.driveCounts.length + 1);
-      for (let count = 1 + random.intBelow(2); count > 0; count--)
-        hosts.addDrive(host).disk.bodyWriteDelayMs = pick(random, [0, 300, 1_000]);
+      const host = this.#sim.choose('growing host', random.intBelow(this.#plan.driveCounts.length + 1));
+      for (let count = this.#sim.choose('new drives', 1 + random.intBelow(2)); count > 0; count--)
+        hosts.addDrive(host).disk.bodyWriteDelayMs = this.#sim.choose('write delay ms', pick(random, [0, 300, 1_000]));
     }
   }
 
@@ -513,11 +523,11 @@ class HostRun {
 
   #pickDrive(except: readonly SimNode[] = []): SimNode {
     const candidates = this.#hosts.drives.filter((drive) => !except.includes(drive));
-    return assertDefined(pick(this.#random, candidates), 'a drive');
+    return this.#sim.chooseItem('drive', this.#random, candidates);
   }
 
   #sleep(minMs: number, maxMs: number): Promise<void> {
-    return this.#sim.clock.sleep(between(this.#random, minMs, maxMs));
+    return this.#sim.clock.sleep(this.#sim.choose('pause ms', between(this.#random, minMs, maxMs)));
   }
 
   #count(event: string): void {

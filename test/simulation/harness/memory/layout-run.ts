@@ -22,17 +22,19 @@ import { findMember } from '../../../../src/cluster/ring/placement.ts';
 import { SlotChecker } from '../checkers/slots.ts';
 import { between, chance, pick, shuffled, type SimRandom } from '../sim-random.ts';
 import { toRingOptions } from '../sim-tuning.ts';
-import { Simulation } from '../simulation.ts';
+import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
 import { KEY_BITS, REPLICAS } from './layout-oracle.ts';
 import { MemoryClients } from './memory-clients.ts';
 import { drawCodedTuning, MemoryCoding } from './memory-coding.ts';
 import { MemoryNetwork } from './memory-network.ts';
 import { MemoryNode, type MemoryNodeOptions } from './memory-node.ts';
 import { MemoryLog } from './memory-store.ts';
-import { drawTuning, type SeedReport } from './register-run.ts';
+import { drawTuning } from './register-run.ts';
 import { COLD_KEYS, TornWrites } from './torn-writes.ts';
 
 const OBJECT_KEYS = ['k0', 'k1', 'k2', 'k3'];
+const FAULTS = ['join', 'crash', 'wipe', 'loss', 'leave', 'partition'] as const;
+const CODED_FAULTS = ['batch', 'conversion'] as const;
 const CLIENT_COUNT = 4;
 const MAX_THINK_TIME_MS = 120;
 /** Duration of the fault phase, in virtual milliseconds. */
@@ -73,7 +75,7 @@ interface Host {
 }
 
 class LayoutRun {
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #random: SimRandom;
   readonly #network: MemoryNetwork;
   readonly #hosts: readonly Host[];
@@ -91,10 +93,8 @@ class LayoutRun {
   readonly #slots = new SlotChecker();
   #isFaultPhase = true;
 
-  constructor(seed: number, rules: Rules, code: ErasureCode | null) {
-    const sim = new Simulation({
-      seed,
-      linesMax: 0,
+  constructor(source: SeedOrCase, rules: Rules, code: ErasureCode | null) {
+    const sim = new ComponentSimulation(source, {
       durationMsMax: FAULT_PHASE_MS + (code === null ? 2 : 3) * QUIESCE_TIMEOUT_MS,
       eventsMax: 2_000_000,
     });
@@ -105,12 +105,13 @@ class LayoutRun {
     this.#coding = code && new MemoryCoding(sim, () => ({ nodes: this.#nodes, layout: this.#getNewestLayout() }));
     this.#replicas = toRingOptions(code).replicas;
     this.#addresses = Array.from({ length: this.#replicas + 3 }, (_, i) => `node:${i + 1}`);
-    this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
+    const messageFaults = sim.choose('message faults', {
       lossRate: chance(random, 0.5) ? between(random, 0, 0.2) : 0,
       duplicateRate: chance(random, 0.5) ? 0.1 : 0,
       delayMsMax: 2 + random.intBelow(10),
       slowRate: chance(random, 0.5) ? 0.1 : 0,
     });
+    this.#network = new MemoryNetwork(sim.clock, sim.forkTiming('network'), messageFaults);
     const options: MemoryNodeOptions = {
       zone: '',
       machine: '',
@@ -119,15 +120,18 @@ class LayoutRun {
       outAfterMs: 1_000,
       metricsPerPeer: false,
       tuning: {
-        ...(code === null ? drawTuning(random, seed) : drawCodedTuning(random, drawTuning(random, seed), code)),
+        ...(code === null ? drawTuning(sim, random) : drawCodedTuning(random, drawTuning(sim, random), code)),
         tickMs: 20,
         // With a takeover delay of 0, all voters propose at once and conflict.
-        membership: { ...TIMES, takeoverDelayMs: pick(random, [0, TIMES.takeoverDelayMs]) },
+        membership: {
+          ...TIMES,
+          takeoverDelayMs: sim.choose('takeover delay ms', pick(random, [0, TIMES.takeoverDelayMs])),
+        },
         antiEntropy: { intervalMs: 3_000, retryMs: 50, retryMaxMs: 500 },
         confirmRetryMs: 50,
         peerPositionSaveIntervalMs: 100,
       },
-      syncMsMax: pick(random, [1, 10, 60]),
+      syncMsMax: sim.choose('max sync ms', pick(random, [1, 10, 60])),
     };
     this.#hosts = this.#addresses.map((name) => {
       const host: Host = {
@@ -163,16 +167,17 @@ class LayoutRun {
     });
     this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS, code !== null);
     this.#tornWrites = code && new TornWrites(sim, this.#network, this.#nodes, this.#clients);
-    this.#clientCount = chance(random, code === null ? 0.6 : 0.9) ? CLIENT_COUNT : 0;
+    this.#clientCount = sim.choose('clients', chance(random, code === null ? 0.6 : 0.9) ? CLIENT_COUNT : 0);
   }
 
   get #nodes(): readonly MemoryNode[] {
     return this.#hosts.map(({ node }) => node);
   }
 
-  async run(seed: number): Promise<SeedReport> {
+  async run(): Promise<ComponentReport> {
     const { violations } = await this.#sim.run(async () => {
-      this.#bootstrap(this.#code === null ? 1 + this.#random.intBelow(4) : this.#replicas + this.#random.intBelow(2));
+      const nodeCount = this.#code === null ? 1 + this.#random.intBelow(4) : this.#replicas + this.#random.intBelow(2);
+      this.#bootstrap(this.#sim.choose('nodes', nodeCount));
       this.#scheduleFaults();
       this.#stopDepartedNodes();
       this.#tornWrites?.start();
@@ -183,7 +188,7 @@ class LayoutRun {
       await this.#checkFinalState();
     });
     const counts = { ...this.#counts, ...this.#clients.counts, ...this.#coding?.coverage.counts };
-    return { seed, violation: violations[0] ?? null, counts };
+    return { violation: violations[0] ?? null, counts, runCase: this.#sim.toCase() };
   }
 
   #bootstrap(count: number): void {
@@ -214,37 +219,25 @@ class LayoutRun {
 
   #scheduleFaults(): void {
     const random = this.#random;
-    const kinds: readonly (() => void)[] = [
-      () => {
-        this.#join();
-      },
-      () => {
-        this.#crash();
-      },
-      () => {
-        this.#wipe();
-      },
-      () => {
-        this.#destroyNode();
-      },
-      () => {
-        this.#leave();
-      },
-      () => {
-        this.#partition();
-      },
-    ];
-    const codedKinds = [() => this.#changeSeveralMembers(), () => this.#changeCode()];
-    const enabled = [...kinds, ...(this.#code === null ? [] : codedKinds)].filter(
-      (_, i) => i === 0 || chance(random, 0.7),
-    );
+    const injectors = {
+      join: () => this.#join(),
+      crash: () => this.#crash(),
+      wipe: () => this.#wipe(),
+      loss: () => this.#destroyNode(),
+      leave: () => this.#leave(),
+      partition: () => this.#partition(),
+      batch: () => this.#changeSeveralMembers(),
+      conversion: () => this.#changeCode(),
+    };
+    const kinds = [...FAULTS, ...(this.#code === null ? [] : CODED_FAULTS)];
+    const enabled = kinds.filter((kind) => kind === 'join' || chance(random, 0.7));
     const gapMs = between(random, 80, 500);
     const next = (): void => {
       if (!this.#isFaultPhase) return;
-      pick(random, enabled)();
-      this.#sim.clock.after(between(random, 0.3, 1.7) * gapMs, next);
+      injectors[this.#sim.choose('fault', pick(random, enabled))]();
+      this.#sim.clock.after(this.#sim.choose('gap ms', between(random, 0.3, 1.7) * gapMs), next);
     };
-    this.#sim.clock.after(gapMs, next);
+    this.#sim.clock.after(this.#sim.choose('gap ms', gapMs), next);
   }
 
   /** The first change starts a rebalance, and the others share the next one. */
@@ -276,7 +269,7 @@ class LayoutRun {
 
   #startLater(host: Host): void {
     const downMsMax = chance(this.#random, 0.3) ? 2_500 : 600;
-    this.#sim.clock.after(between(this.#random, 30, downMsMax), () => {
+    this.#sim.clock.after(this.#sim.choose('downtime ms', between(this.#random, 30, downMsMax)), () => {
       if (host.isOccupied) host.node.start();
     });
   }
@@ -284,7 +277,7 @@ class LayoutRun {
   #crash(): void {
     const running = this.#hosts.filter(({ node }) => node.process !== null);
     if (running.length === 0) return;
-    const host = pick(this.#random, running);
+    const host = this.#sim.chooseItem('crashed node', this.#random, running);
     host.node.crash();
     this.#counts.crashes++;
     this.#startLater(host);
@@ -325,7 +318,7 @@ class LayoutRun {
       !members.every(({ nodeId }) => this.#findHost(nodeId) !== null)
     )
       return null;
-    const victim = this.#findHost(pick(this.#random, members).nodeId);
+    const victim = this.#findHost(this.#sim.chooseItem('lost member', this.#random, members).nodeId);
     const isUpToDate = (nodeId: NodeId): boolean => {
       const host = this.#findHost(nodeId);
       return host !== victim && host?.node.process?.store.layout()?.epoch === epoch;
@@ -340,7 +333,7 @@ class LayoutRun {
   #join(): void {
     const free = this.#hosts.filter(({ isOccupied }) => !isOccupied);
     if (free.length === 0) return;
-    const host = pick(this.#random, free);
+    const host = this.#sim.chooseItem('joining node', this.#random, free);
     host.isOccupied = true;
     host.node.start();
     this.#counts.joins++;
@@ -359,13 +352,13 @@ class LayoutRun {
       (remainingHosts.length <= this.#replicas && (!areAllPresent || this.#code !== null))
     )
       return;
-    const host = pick(this.#random, remainingHosts);
+    const host = this.#sim.chooseItem('leaving node', this.#random, remainingHosts);
     host.isLeaving = true;
     host.node.process?.core.member.driver.dispatch({ kind: 'leave' });
     this.#counts.leaves++;
     // Sometimes also wipe a node, so that the rebalance starts before the failure detector reports the loss.
-    if (chance(this.#random, 0.3))
-      this.#sim.clock.after(between(this.#random, 0, 100), () => {
+    if (this.#sim.choose('wipe after a leave', chance(this.#random, 0.3)))
+      this.#sim.clock.after(this.#sim.choose('wipe delay ms', between(this.#random, 0, 100)), () => {
         this.#wipe();
       });
   }
@@ -387,8 +380,11 @@ class LayoutRun {
 
   #partition(): void {
     const { blockedLinks } = this.#network;
-    const side = shuffled(this.#random, this.#addresses).slice(0, 1 + this.#random.intBelow(3));
-    const isOneWay = chance(this.#random, 0.3);
+    const side = this.#sim.choose(
+      'partition side',
+      shuffled(this.#random, this.#addresses).slice(0, 1 + this.#random.intBelow(3)),
+    );
+    const isOneWay = this.#sim.choose('one-way partition', chance(this.#random, 0.3));
     const links = this.#addresses
       .filter((name) => !side.includes(name))
       .flatMap((name) =>
@@ -396,7 +392,7 @@ class LayoutRun {
       );
     for (const link of links) blockedLinks.add(link);
     this.#counts.partitions++;
-    this.#sim.clock.after(between(this.#random, 100, 2_000), () => {
+    this.#sim.clock.after(this.#sim.choose('partition ms', between(this.#random, 100, 2_000)), () => {
       for (const link of links) blockedLinks.delete(link);
     });
   }
@@ -496,7 +492,11 @@ class LayoutRun {
   }
 }
 
-/** Runs one seed. Deterministic for given arguments. */
-export function runLayouts(seed: number, rules: Rules, code: ErasureCode | null = null): Promise<SeedReport> {
-  return new LayoutRun(seed, rules, code).run(seed);
+/** Runs one seed or case. Deterministic for given arguments. */
+export function runLayouts(
+  source: SeedOrCase,
+  rules: Rules,
+  code: ErasureCode | null = null,
+): Promise<ComponentReport> {
+  return new LayoutRun(source, rules, code).run();
 }

@@ -14,7 +14,7 @@ import { checkLinearizability } from '../checkers/linearizability.ts';
 import { OBJECT_MODEL, type ModelCondition, type ModelOp, type ModelResult } from '../checkers/object-model.ts';
 import { History } from '../history.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
-import type { Simulation } from '../simulation.ts';
+import type { ComponentSimulation } from '../component-simulation.ts';
 import type { MemoryNode } from './memory-node.ts';
 import {
   type WriteCondition,
@@ -34,7 +34,7 @@ const WRITE_ID_FIELD = 'op';
 type WriteResult = { readonly kind: 'done'; readonly result: ModelResult } | ConditionalWriteFailure;
 
 export class MemoryClients {
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #random: SimRandom;
   readonly #nodes: readonly MemoryNode[];
   readonly #keys: readonly string[];
@@ -48,13 +48,13 @@ export class MemoryClients {
   #isRunning = true;
   readonly counts = { operations: 0, unknown: 0 };
 
-  constructor(sim: Simulation, nodes: readonly MemoryNode[], names: readonly string[], isCoded: boolean) {
+  constructor(sim: ComponentSimulation, nodes: readonly MemoryNode[], names: readonly string[], isCoded: boolean) {
     this.#isCoded = isCoded;
     this.#sim = sim;
     this.#random = sim.random.fork('clients');
     this.#nodes = nodes;
     this.#keys = names;
-    this.#deleteShare = pick(this.#random, [0.15, 0.4]);
+    this.#deleteShare = sim.choose('delete share', pick(this.#random, [0.15, 0.4]));
   }
 
   start(count: number, thinkMsMax: number): void {

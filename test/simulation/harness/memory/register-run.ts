@@ -19,7 +19,7 @@ import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../checkers/bodies.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import { drawTargetCode, toRingOptions } from '../sim-tuning.ts';
-import { Simulation } from '../simulation.ts';
+import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
 import { KEY_BITS, LayoutOracle, REPLICAS } from './layout-oracle.ts';
 import { MemoryClients } from './memory-clients.ts';
 import { drawCodedTuning, MemoryCoding } from './memory-coding.ts';
@@ -38,13 +38,6 @@ const CODE_CHANGE_RATE = 0.02;
 const FAULT_PHASE_MS = 6_000;
 const QUIESCE_TIMEOUT_MS = 60_000;
 
-export interface SeedReport {
-  readonly seed: number;
-  /** Null if the run passed. */
-  readonly violation: string | null;
-  readonly counts: Readonly<Record<string, number>>;
-}
-
 /** Probabilities per tick. `crash` and `wipe` apply to each node. */
 interface FaultRates {
   readonly crash: number;
@@ -58,14 +51,17 @@ interface FaultRates {
 }
 
 /** Draws node tuning with timeouts scaled down for short simulations. */
-export function drawTuning(random: SimRandom, seed: number): NodeTuning {
+export function drawTuning(sim: ComponentSimulation, random: SimRandom): NodeTuning {
+  const isBatched = sim.choose('batched catch-up', sim.seed >= 10_000);
   return {
     ...NODE_TUNING,
-    // Pinned seeds are lower, and keep their runs.
-    catchUp: seed < 10_000 ? { batchRangesMax: 1, reportDelayMs: 0 } : { batchRangesMax: 16, reportDelayMs: 100 },
+    catchUp: isBatched ? { batchRangesMax: 16, reportDelayMs: 100 } : { batchRangesMax: 1, reportDelayMs: 0 },
     bodies: {
       ...BODY_LIMITS,
-      stagingTtlMs: chance(random, 0.4) ? 20 + random.intBelow(400) : BODY_LIMITS.stagingTtlMs,
+      stagingTtlMs: sim.choose(
+        'staging TTL ms',
+        chance(random, 0.4) ? 20 + random.intBelow(400) : BODY_LIMITS.stagingTtlMs,
+      ),
     },
     operations: {
       ...NODE_TUNING.operations,
@@ -78,7 +74,7 @@ export function drawTuning(random: SimRandom, seed: number): NodeTuning {
     antiEntropy: { intervalMs: 600_000, retryMs: 50, retryMaxMs: 500 },
     hints: { ...NODE_TUNING.hints, intervalMs: 50 },
     tombstoneGc: {
-      ageMs: 1 + random.intBelow(100),
+      ageMs: sim.choose('tombstone age ms', 1 + random.intBelow(100)),
       minSinceAcceptMs: 1,
       staggerMs: 20,
       passDurationMs: 40,
@@ -92,7 +88,7 @@ export function drawTuning(random: SimRandom, seed: number): NodeTuning {
 }
 
 class RegisterRun {
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #random: SimRandom;
   readonly #rules: Rules;
   readonly #network: MemoryNetwork;
@@ -106,10 +102,8 @@ class RegisterRun {
   readonly #counts = { crashes: 0, wipes: 0 };
   #isFaultPhase = true;
 
-  constructor(seed: number, rules: Rules, code: ErasureCode | null) {
-    const sim = new Simulation({
-      seed,
-      linesMax: 0,
+  constructor(source: SeedOrCase, rules: Rules, code: ErasureCode | null) {
+    const sim = new ComponentSimulation(source, {
       durationMsMax: FAULT_PHASE_MS + (code === null ? 1 : 3) * QUIESCE_TIMEOUT_MS + 1_000,
       eventsMax: 1_000_000,
     });
@@ -121,18 +115,19 @@ class RegisterRun {
     this.#rules = rules;
     this.#addresses = Array.from({ length: toRingOptions(code).replicas + 2 }, (_, i) => `node:${i + 1}`);
     this.#coding = code && new MemoryCoding(sim, () => ({ nodes: this.#nodes, layout: this.#oracle.newestLayout }));
-    this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
+    const messageFaults = sim.choose('message faults', {
       lossRate: drawRate(0.5, 0.2),
       duplicateRate: drawRate(0.3, 0.1),
       delayMsMax: 2 + random.intBelow(30),
       slowRate: 0,
     });
+    this.#network = new MemoryNetwork(sim.clock, sim.forkTiming('network'), messageFaults);
     this.#rates = {
       crash: drawRate(0.6, 0.012),
       wipe: drawRate(0.4, 0.003),
       partition: drawRate(0.4, 0.01),
       rebalance: drawRate(0.7, 0.1),
-      announce: pick(random, [0.5, 1]),
+      announce: sim.choose('announce rate', pick(random, [0.5, 1])),
       downMsMax: pick(random, [100, 400, 2_000]),
     };
     const options = {
@@ -142,9 +137,9 @@ class RegisterRun {
       ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 1, candidatesPerToken: 1 },
       outAfterMs: null,
       metricsPerPeer: false,
-      tuning: code === null ? drawTuning(random, seed) : drawCodedTuning(random, drawTuning(random, seed), code),
-      syncMsMax: 1 + random.intBelow(30),
-      loadMsMax: pick(sim.random.fork('loads'), [0, 0, 5, 60]),
+      tuning: code === null ? drawTuning(sim, random) : drawCodedTuning(random, drawTuning(sim, random), code),
+      syncMsMax: sim.choose('max sync ms', 1 + random.intBelow(30)),
+      loadMsMax: sim.choose('max load ms', pick(sim.random.fork('loads'), [0, 0, 5, 60])),
     };
     const onLayout: LayoutOracle['onAdopted'] = (nodeId, layout) => {
       this.#oracle.onAdopted(nodeId, layout);
@@ -154,15 +149,16 @@ class RegisterRun {
     };
     const deps = { sim, network: this.#network, rules, onLayout, onStart, coverage: this.#coding?.coverage };
     this.#nodes = this.#addresses
-      .slice(0, this.#addresses.length - 1 + random.intBelow(2))
+      .slice(0, sim.choose('nodes', this.#addresses.length - 1 + random.intBelow(2)))
       .map((name) => new MemoryNode(deps, options, name));
     const skewMsMax = chance(random, 0.5) ? random.intBelow(300) : 0;
-    for (const node of this.#nodes) node.skew.skewMs = random.intBelow(2 * skewMsMax + 1) - skewMsMax;
+    for (const node of this.#nodes)
+      node.skew.skewMs = sim.choose('clock skew ms', random.intBelow(2 * skewMsMax + 1) - skewMsMax);
     this.#oracle = new LayoutOracle(sim.random.fork('layouts'), this.#nodes, OBJECT_KEYS, code);
     this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS, code !== null);
   }
 
-  async run(seed: number, changesCode: boolean): Promise<SeedReport> {
+  async run(changesCode: boolean): Promise<ComponentReport> {
     const { violations } = await this.#sim.run(async () => {
       for (const node of this.#nodes) this.#startAsMember(node);
       this.#runPeriodically(20, () => {
@@ -170,7 +166,8 @@ class RegisterRun {
       });
       this.#runPeriodically(15, () => {
         if (changesCode && this.#isFaultPhase && chance(this.#random, CODE_CHANGE_RATE)) this.#changeCode();
-        const shouldRebalance = this.#isFaultPhase && chance(this.#random, this.#rates.rebalance);
+        const shouldRebalance =
+          this.#isFaultPhase && this.#sim.occurs('rebalance', chance(this.#random, this.#rates.rebalance));
         if (this.#oracle.tick(this.#sim.clock.nowMs(), shouldRebalance)) this.#announceLayout();
       });
       this.#runPeriodically(GOSSIP_MS, () => {
@@ -190,7 +187,7 @@ class RegisterRun {
       purges: purges.length,
       bodyFetches: this.#network.requestCounts.get('chunk-fetch') ?? 0,
     };
-    return { seed, violation: violations[0] ?? null, counts };
+    return { violation: violations[0] ?? null, counts, runCase: this.#sim.toCase() };
   }
 
   #startAsMember(node: MemoryNode): void {
@@ -231,17 +228,18 @@ class RegisterRun {
     const shouldCrashAllNodes = rates.crash > 0 && chance(random, 0.002);
     for (const node of this.#nodes) {
       if (node.process === null) continue;
-      if (chance(random, rates.wipe) && this.#oracle.isIntact && this.#coding?.hasSpareShards() !== false)
-        this.#wipe(node);
-      else if (shouldCrashAllNodes || chance(random, rates.crash)) this.#crash(node);
+      const shouldWipe = this.#sim.occurs(`wipe ${node.name}`, chance(random, rates.wipe));
+      if (shouldWipe && this.#oracle.isIntact && this.#coding?.hasSpareShards() !== false) this.#wipe(node);
+      else if (this.#sim.occurs(`crash ${node.name}`, shouldCrashAllNodes || chance(random, rates.crash)))
+        this.#crash(node);
     }
-    if (!chance(random, rates.partition)) return;
+    if (!this.#sim.occurs('partition', chance(random, rates.partition))) return;
     const isolatedNode = pick(random, this.#addresses);
-    for (const other of this.#addresses) {
-      if (chance(random, 0.8)) blockedLinks.add(`${isolatedNode}>${other}`);
-      if (chance(random, 0.8)) blockedLinks.add(`${other}>${isolatedNode}`);
-    }
-    this.#sim.clock.after(100 + random.intBelow(900), () => {
+    const links = this.#addresses
+      .flatMap((other) => [`${isolatedNode}>${other}`, `${other}>${isolatedNode}`])
+      .filter(() => chance(random, 0.8));
+    for (const link of this.#sim.choose('blocked links', links)) blockedLinks.add(link);
+    this.#sim.clock.after(this.#sim.choose('partition ms', 100 + random.intBelow(900)), () => {
       blockedLinks.clear();
     });
   }
@@ -249,7 +247,7 @@ class RegisterRun {
   #crash(node: MemoryNode): void {
     node.crash();
     this.#counts.crashes++;
-    this.#sim.clock.after(20 + this.#random.intBelow(this.#rates.downMsMax), () => {
+    this.#sim.clock.after(this.#sim.choose('downtime ms', 20 + this.#random.intBelow(this.#rates.downMsMax)), () => {
       node.start();
     });
   }
@@ -262,7 +260,7 @@ class RegisterRun {
     node.log = new MemoryLog(this.#rules.emptyDiskGetsNewId ? (this.#random.hex(16) as NodeId) : nodeId);
     // Keep the boot count, or peers would detect a disk rollback.
     if (!this.#rules.emptyDiskGetsNewId) node.log.bootCount = bootCount;
-    this.#sim.clock.after(20 + this.#random.intBelow(this.#rates.downMsMax), () => {
+    this.#sim.clock.after(this.#sim.choose('downtime ms', 20 + this.#random.intBelow(this.#rates.downMsMax)), () => {
       this.#startAsMember(node);
     });
   }
@@ -324,12 +322,12 @@ class RegisterRun {
   }
 }
 
-/** Runs one seed. Deterministic for given arguments. */
+/** Runs one seed or case. Deterministic for given arguments. */
 export function runRegisters(
-  seed: number,
+  source: SeedOrCase,
   rules: Rules,
   code: ErasureCode | null = null,
   changesCode = false,
-): Promise<SeedReport> {
-  return new RegisterRun(seed, rules, code).run(seed, changesCode);
+): Promise<ComponentReport> {
+  return new RegisterRun(source, rules, code).run(changesCode);
 }

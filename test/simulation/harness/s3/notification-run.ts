@@ -21,13 +21,12 @@ import { MemoryReplica } from '../../../support/memory-replica.ts';
 import { createTestScope } from '../../../support/test-scope.ts';
 import { checkEvents, checkVersionOrder, type ObservedChange, type ReceivedEvent } from './notification-oracle.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
-import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessClock } from '../process-clock.ts';
 import { ProcessGate } from '../process-gate.ts';
 import { SimLog } from '../sim-log.ts';
 import { SIM_METER } from '../sim-meter.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
-import { Simulation } from '../simulation.ts';
+import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
 import { CodedRegisters } from './coded-registers.ts';
 import { FaultyRegisters, MAX_CLOCK_LAG_MS, NO_FAULTS } from './faulty-registers.ts';
 import { NO_ATTRIBUTES } from './reference.ts';
@@ -68,21 +67,21 @@ const BROKER_ID = 'all:nats';
 
 /** @param hasBroker - Makes the first rule's target a broker, whose definition some processes lack. */
 export async function runNotificationSimulation(
-  seed: number,
+  source: SeedOrCase,
   bug: NotificationBug | null = null,
   code: ErasureCode | null = null,
   hasBroker = false,
-): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 3_600_000, eventsMax: 1_000_000 });
+): Promise<ComponentReport> {
+  const sim = new ComponentSimulation(source, { durationMsMax: 3_600_000, eventsMax: 1_000_000 });
   const run = new NotificationRun(sim, bug, code, hasBroker);
   const { violations } = await sim.run(() => run.main());
-  return { seed, violation: violations[0] ?? null, counts: { ...run.counts, ...run.coded?.counts } };
+  return { violation: violations[0] ?? null, counts: { ...run.counts, ...run.coded?.counts }, runCase: sim.toCase() };
 }
 
 class NotificationRun {
   readonly counts = { crashes: 0, outages: 0, acknowledged: 0, 'failed writes': 0, deliveries: 0 };
   readonly coded: CodedRegisters | null;
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #bug: NotificationBug | null;
   readonly #random: SimRandom;
   readonly #registers: FaultyRegisters | CodedRegisters;
@@ -97,12 +96,12 @@ class NotificationRun {
   #startCount = 0;
   #isWriting = true;
 
-  constructor(sim: Simulation, bug: NotificationBug | null, code: ErasureCode | null, hasBroker: boolean) {
+  constructor(sim: ComponentSimulation, bug: NotificationBug | null, code: ErasureCode | null, hasBroker: boolean) {
     this.#rules = RULES.map((rule) => (hasBroker && rule.id === 'all' ? { ...rule, webhook: BROKER_ID } : rule));
     this.#received = new Map(this.#rules.map(({ webhook }) => [webhook, []]));
     this.#sim = sim;
     this.#bug = bug;
-    this.#random = sim.random.fork('notifications');
+    this.#random = sim.forkTiming('notifications');
     this.coded = code && new CodedRegisters(sim, code);
     this.#registers = this.coded ?? new FaultyRegisters(sim.clock, this.#random, () => undefined);
   }
@@ -111,12 +110,12 @@ class NotificationRun {
     const random = this.#random;
     this.#processes = Array.from({ length: NODES }, () => this.#startProcess());
     await this.#createBucket();
-    this.#registers.rates = {
+    this.#registers.rates = this.#sim.choose('register faults', {
       rejection: pick(random, [0, 0.01, 0.04]),
       unknownOutcome: pick(random, [0.03, 0.15]),
       pause: pick(random, [0.005, 0.03]),
       tombstonePurge: pick(random, [0, 0.1]),
-    };
+    });
     const clients = Promise.all(Array.from({ length: CLIENTS }, () => this.#runClient()));
     await Promise.all([clients.then(() => (this.#isWriting = false)), this.#injectFaults()]);
     this.#registers.rates = NO_FAULTS;
@@ -271,13 +270,13 @@ class NotificationRun {
 
   async #injectFaults(): Promise<void> {
     while (this.#isWriting) {
-      await this.#sim.clock.sleep(between(this.#random, 0, 2_000));
-      if (chance(this.#random, 0.5) && this.counts.crashes < MAX_CRASHES) {
-        this.#restart(pick(this.#random, this.#processes));
+      await this.#sim.clock.sleep(this.#sim.choose('gap ms', between(this.#random, 0, 2_000)));
+      if (this.#sim.choose('crash', chance(this.#random, 0.5)) && this.counts.crashes < MAX_CRASHES) {
+        this.#restart(this.#sim.chooseItem('crashed process', this.#random, this.#processes));
         this.counts.crashes++;
         continue;
       }
-      const { webhook } = pick(this.#random, this.#rules);
+      const { webhook } = this.#sim.chooseItem('toggled target', this.#random, this.#rules);
       if (this.#downWebhooks.delete(webhook)) continue;
       this.#downWebhooks.add(webhook);
       this.counts.outages++;

@@ -17,13 +17,12 @@ import { authorizeAsAdmin } from '../../../../src/services/bucket-replication/re
 import { MemoryReplica } from '../../../support/memory-replica.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
 import { createTestScope } from '../../../support/test-scope.ts';
-import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessClock } from '../process-clock.ts';
 import { ProcessGate } from '../process-gate.ts';
 import { SimLog } from '../sim-log.ts';
 import { SIM_METER } from '../sim-meter.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
-import { Simulation } from '../simulation.ts';
+import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
 import { CodedRegisters } from './coded-registers.ts';
 import { FaultyRegisters } from './faulty-registers.ts';
 import { OffsiteTarget } from './offsite-target.ts';
@@ -48,20 +47,20 @@ const MAX_LAG_MS = 20_000;
 const NEW_OBJECT = toNewObject({ ...NO_ATTRIBUTES, label: 'a' });
 
 export async function runOffsiteSimulation(
-  seed: number,
+  source: SeedOrCase,
   bug: OffsiteBug | null = null,
   code: ErasureCode | null = null,
-): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 3_600_000, eventsMax: 2_000_000 });
+): Promise<ComponentReport> {
+  const sim = new ComponentSimulation(source, { durationMsMax: 3_600_000, eventsMax: 2_000_000 });
   const run = new OffsiteRun(sim, bug, code);
   const { violations } = await sim.run(() => run.main());
-  return { seed, violation: violations[0] ?? null, counts: { ...run.counts, ...run.coded?.counts } };
+  return { violation: violations[0] ?? null, counts: { ...run.counts, ...run.coded?.counts }, runCase: sim.toCase() };
 }
 
 class OffsiteRun {
   readonly counts = { crashes: 0, 'rejected keys': 0, 'incomplete restores': 0, 'quota rejections': 0, aborts: 0 };
   readonly coded: CodedRegisters | null;
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #bug: OffsiteBug | null;
   readonly #random: SimRandom;
   readonly #registers: FaultyRegisters | CodedRegisters;
@@ -72,27 +71,27 @@ class OffsiteRun {
   readonly #sizes = new Map<string, number>();
   #process: Process;
 
-  constructor(sim: Simulation, bug: OffsiteBug | null, code: ErasureCode | null) {
+  constructor(sim: ComponentSimulation, bug: OffsiteBug | null, code: ErasureCode | null) {
     this.#sim = sim;
     this.#bug = bug;
-    this.#random = sim.random.fork('offsite');
+    this.#random = sim.forkTiming('offsite');
     this.coded = code && new CodedRegisters(sim, code);
     this.#registers = this.coded ?? new FaultyRegisters(sim.clock, this.#random, () => undefined);
     this.#process = this.#startProcess();
-    const status = pick(this.#random, [403, 413, 429, 500, 503]);
+    const status = sim.choose('rejection status', pick(this.#random, [403, 413, 429, 500, 503]));
     this.#target.rejectWrite = (key) =>
       key.startsWith('rejected/') ? status : bug === 'no-gap-report' && isGapReportKey(key) ? 403 : null;
   }
 
   async main(): Promise<void> {
     await this.#createBuckets();
-    this.counts['rejected keys'] = pick(this.#random, [0, 10, 30]);
+    this.counts['rejected keys'] = this.#sim.choose('rejected keys', pick(this.#random, [0, 10, 30]));
     for (let i = 0; i < this.counts['rejected keys']; i++) await this.#put('data', `rejected/${i}`, 'x');
     for (let step = 0; step < STEPS; step++) {
       await this.#changeReplicatedKey(
         String(step).padEnd(this.coded === null ? 0 : MAX_INLINE_BODY_BYTES + 1, 'padding'),
       );
-      await this.#useQuota(pick(this.#random, KEYS));
+      await this.#useQuota(this.#sim.choose('quota key', pick(this.#random, KEYS)));
     }
     this.#process.gate.kill();
     if (this.coded !== null) await this.coded.finish();
@@ -145,8 +144,8 @@ class OffsiteRun {
   }
 
   async #crashSometimes(): Promise<void> {
-    if (!chance(this.#random, 0.25)) return;
-    await this.#sim.clock.sleep(between(this.#random, 0, 1_500));
+    if (!this.#sim.choose('crash', chance(this.#random, 0.25))) return;
+    await this.#sim.clock.sleep(this.#sim.choose('crash delay ms', between(this.#random, 0, 1_500)));
     this.#process.gate.kill();
     this.counts.crashes++;
     this.#process = this.#startProcess();
@@ -162,8 +161,8 @@ class OffsiteRun {
   }
 
   async #changeReplicatedKey(text: string): Promise<void> {
-    const key = pick(this.#random, KEYS);
-    if (chance(this.#random, 0.3)) {
+    const key = this.#sim.choose('replicated key', pick(this.#random, KEYS));
+    if (this.#sim.choose('delete', chance(this.#random, 0.3))) {
       await this.#process.model.objects.delete(await this.#authorize('data', key), {});
       this.#objects.delete(key);
     } else {
@@ -184,8 +183,9 @@ class OffsiteRun {
   async #useQuota(key: string): Promise<void> {
     await this.#crashSometimes();
     const used = this.#sizes.values().reduce((sum, size) => sum + size, 0);
-    if (used < QUOTA_BYTES && chance(this.#random, 0.3)) await this.#abortUpload(QUOTA_BYTES - used);
-    const size = Math.ceil(between(this.#random, 1, 60));
+    if (used < QUOTA_BYTES && this.#sim.choose('abort', chance(this.#random, 0.3)))
+      await this.#abortUpload(QUOTA_BYTES - used);
+    const size = this.#sim.choose('size', Math.ceil(between(this.#random, 1, 60)));
     const growth = size - (this.#sizes.get(key) ?? 0);
     const isStored = await this.#put('limited', key, 'x'.repeat(size)).then(() => true, ignoreCode('QuotaExceeded'));
     if (isStored) this.#sizes.set(key, size);

@@ -17,7 +17,6 @@ import { findGarbage } from '../checkers/orphaned-files.ts';
 import { findMissingShards } from '../checkers/shards.ts';
 import { createRestorePlan, type FaultPlan } from '../fault-plan.ts';
 import { FaultRunner } from '../fault-runner.ts';
-import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessClock, type WallSkew } from '../process-clock.ts';
 import { ProcessGate } from '../process-gate.ts';
 import type { SimCluster } from '../sim-cluster.ts';
@@ -25,7 +24,7 @@ import { SimLog } from '../sim-log.ts';
 import { SIM_METER } from '../sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import { FAST_SWEEPERS } from '../sim-tuning.ts';
-import { Simulation } from '../simulation.ts';
+import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
 import { DAY_MS } from './history.ts';
 import { Violation } from './key-checker.ts';
 import { RestoreWorkload, type ModelProcess } from './restore-workload.ts';
@@ -39,10 +38,11 @@ const INDEX_SCALE = 10;
 /** A part in another partition than its upload stays if no snapshot has that upload. */
 const SPREAD_PART = /#[0-9a-f]\0/;
 
-export async function runRestoreSimulation(seed: number, code: ErasureCode | null = null): Promise<SeedReport> {
-  const sim = new Simulation({
-    seed,
-    linesMax: 0,
+export async function runRestoreSimulation(
+  source: SeedOrCase,
+  code: ErasureCode | null = null,
+): Promise<ComponentReport> {
+  const sim = new ComponentSimulation(source, {
     durationMsMax: 900_000,
     eventsMax: code === null ? 5_000_000 : 15_000_000,
   });
@@ -54,9 +54,9 @@ export async function runRestoreSimulation(seed: number, code: ErasureCode | nul
     }),
   );
   return {
-    seed,
     violation: violations[0] ?? null,
     counts: { ...run.counts, ...Object.fromEntries(run.faults.counts) },
+    runCase: sim.toCase(),
   };
 }
 
@@ -69,7 +69,7 @@ function getRetentionMs({ faults, initialNodes }: FaultPlan): number {
 class RestoreRun {
   readonly counts = { versions: 0, droppedVersions: 0, missingSnapshots: 0, rollbacks: 0, checkedVersions: 0 };
   readonly faults: FaultRunner;
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #plan: FaultPlan;
   readonly #cluster: SimCluster;
   readonly #workload: RestoreWorkload;
@@ -78,10 +78,10 @@ class RestoreRun {
   readonly #models = new Map<DhtNode, ModelProcess | null>();
   #nextPort = 1;
 
-  constructor(sim: Simulation, code: ErasureCode | null) {
+  constructor(sim: ComponentSimulation, code: ErasureCode | null) {
     this.#sim = sim;
-    this.#plan = createRestorePlan(sim.random.fork('faults'), code && getCodeWidth(code));
-    const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
+    this.#plan = sim.choose('plan', createRestorePlan(sim.random.fork('faults'), code && getCodeWidth(code)));
+    const network = new SimNetwork({ clock: sim.clock, random: sim.forkTiming('network') }, HEALTHY_NETWORK);
     const shardSweeper = { ...FAST_SWEEPERS.shardSweeper, retentionMs: getRetentionMs(this.#plan) };
     this.#cluster = createCluster(sim, network, code, shardSweeper, INDEX_SCALE);
     this.#workload = new RestoreWorkload(sim, () => this.#listModels(), code !== null);

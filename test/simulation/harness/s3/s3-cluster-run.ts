@@ -9,7 +9,6 @@ import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { findGarbage } from '../checkers/orphaned-files.ts';
 import { findMissingShards } from '../checkers/shards.ts';
 import { createDhtInstance } from '../dht-program.ts';
-import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessGate } from '../process-gate.ts';
 import { SimCluster } from '../sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
@@ -23,7 +22,7 @@ import {
   SMALL_CACHES,
   toRingOptions,
 } from '../sim-tuning.ts';
-import { Simulation } from '../simulation.ts';
+import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
 import { countEvents, runFinalChecks } from './final-checks.ts';
 import type { Endpoint } from './s3-client.ts';
 import { CLOCK_ROUND_MS, S3Workload, type Profile } from './s3-workload.ts';
@@ -44,21 +43,23 @@ const GARBAGE_TIMEOUT_MS = 120_000;
 
 /** @param converts - Whether the code changes during the workload. */
 export async function runS3Cluster(
-  seed: number,
+  source: SeedOrCase,
   profile: Partial<Profile> = {},
   code: ErasureCode | null = null,
   converts = false,
-): Promise<SeedReport> {
-  const sim = new Simulation({
-    seed,
-    linesMax: 0,
+): Promise<ComponentReport> {
+  const sim = new ComponentSimulation(source, {
     durationMsMax: 900_000,
     eventsMax: code === null ? 5_000_000 : 15_000_000,
   });
   const run = new S3ClusterRun(sim, code === null ? profile : { ...CODED_PROFILE, ...profile }, code);
   const { violations } = await sim.run(() => run.main(converts));
   run.workload.history.context.disable();
-  return { seed, violation: violations[0] ?? null, counts: { ...run.counts, ...countEvents(run.workload) } };
+  return {
+    violation: violations[0] ?? null,
+    counts: { ...run.counts, ...countEvents(run.workload) },
+    runCase: sim.toCase(),
+  };
 }
 
 class S3ClusterRun {
@@ -73,7 +74,7 @@ class S3ClusterRun {
     conversions: 0,
     wipes: 0,
   };
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   /** One more than the replicas, so that a node can leave. */
   readonly #seeds: readonly string[];
   readonly #random: SimRandom;
@@ -84,12 +85,12 @@ class S3ClusterRun {
   readonly #isCoded: boolean;
   #isWorkloadDone = false;
 
-  constructor(sim: Simulation, profile: Partial<Profile>, code: ErasureCode | null) {
+  constructor(sim: ComponentSimulation, profile: Partial<Profile>, code: ErasureCode | null) {
     this.#seeds = Array.from({ length: toRingOptions(code).replicas + 1 }, (_, i) => `node:${i + 1}`);
     this.#sim = sim;
     this.#isCoded = code !== null;
     this.#random = sim.random.fork('faults');
-    this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
+    this.#network = new SimNetwork({ clock: sim.clock, random: sim.forkTiming('network') }, HEALTHY_NETWORK);
     this.#cluster = createCluster(sim, this.#network, code);
     this.workload = new S3Workload(sim, () => this.#listEndpoints(), profile);
   }
@@ -147,12 +148,13 @@ class S3ClusterRun {
   /** Crashes and partitions occur one at a time, but can overlap with a rebalance. */
   async #injectFaults(): Promise<void> {
     const counts = this.faultCounts;
-    const pause = (maxMs = 1_500): Promise<void> => this.#sim.clock.sleep(between(this.#random, 100, maxMs));
+    const pause = (maxMs = 1_500): Promise<void> =>
+      this.#sim.clock.sleep(this.#sim.choose('pause ms', between(this.#random, 100, maxMs)));
     const outageMs = this.#isCoded ? CODED_OUTAGE_MS : undefined;
     for (await pause(); !this.#isWorkloadDone; await pause()) {
       const nodes = this.#cluster.nodes();
-      const node = pick(this.#random, nodes);
-      const fault = pick(this.#random, this.#isCoded ? CODED_FAULTS : FAULTS);
+      const node = this.#sim.chooseItem('faulty node', this.#random, nodes);
+      const fault = this.#sim.choose('fault', pick(this.#random, this.#isCoded ? CODED_FAULTS : FAULTS));
       if (fault === 'crash') {
         counts.crashes++;
         node.crash();
@@ -161,7 +163,7 @@ class S3ClusterRun {
       } else if (fault === 'partition') {
         counts.partitions++;
         const others = nodes.filter((other) => other !== node).map(({ name }) => name);
-        const unreachable = others.slice(this.#random.intBelow(others.length));
+        const unreachable = others.slice(this.#sim.choose('reachable nodes', this.#random.intBelow(others.length)));
         this.#network.partition([node.name], unreachable);
         await pause(outageMs);
         for (const other of unreachable) {
@@ -170,13 +172,17 @@ class S3ClusterRun {
         }
       } else if (fault === 'full-disk') {
         counts['full disks']++;
-        const victims = nodes.slice(this.#random.intBelow(nodes.length));
-        const usedFraction = pick(this.#random, [0.93, 0.98, 1]);
+        const victims = nodes.slice(this.#sim.choose('nodes with space', this.#random.intBelow(nodes.length)));
+        const usedFraction = this.#sim.choose('usage', pick(this.#random, [0.93, 0.98, 1]));
         for (const victim of victims) victim.fillVolume(usedFraction);
         await pause();
         for (const victim of victims) victim.fillVolume(null);
       } else if (fault === 'wipe') this.#replaceDisk(node);
-      else if (counts.leaves === 0 && this.#cluster.isQuiescent() && this.#random.intBelow(2) === 0) {
+      else if (
+        counts.leaves === 0 &&
+        this.#cluster.isQuiescent() &&
+        this.#sim.choose('leave', this.#random.intBelow(2) === 0)
+      ) {
         counts.leaves++;
         void node.instance()?.service.leave();
       } else if (counts.joins < MAX_JOINS) this.#addNode(this.#seeds.length + ++counts.joins);
@@ -213,10 +219,10 @@ class S3ClusterRun {
   async #injectClockJumps(): Promise<void> {
     const random = this.#sim.random.fork('clock jumps');
     while (!this.#isWorkloadDone) {
-      const { skew } = pick(random, this.#cluster.nodes());
+      const { skew } = this.#sim.chooseItem('skewed node', random, this.#cluster.nodes());
       this.faultCounts['clock jumps']++;
-      skew.skewMs = pick(random, CLOCK_JUMPS_MS) * pick(random, [1, -1]);
-      await this.#sim.clock.sleep(between(random, 1_000, 8_000));
+      skew.skewMs = this.#sim.choose('clock skew ms', pick(random, CLOCK_JUMPS_MS) * pick(random, [1, -1]));
+      await this.#sim.clock.sleep(this.#sim.choose('skew duration ms', between(random, 1_000, 8_000)));
       skew.skewMs = 0;
       await this.#sim.clock.sleep(CLOCK_ROUND_MS);
     }
@@ -231,7 +237,7 @@ class S3ClusterRun {
 }
 
 export function createCluster(
-  sim: Simulation,
+  sim: ComponentSimulation,
   network: SimNetwork,
   code: ErasureCode | null = null,
   shardSweeper = FAST_SWEEPERS.shardSweeper,

@@ -3,10 +3,9 @@
  * operation, which can stall, fail, lose its reply or take effect late, and processes crash at any step.
  */
 import { MemoryReplica } from '../../../support/memory-replica.ts';
-import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessGate } from '../process-gate.ts';
 import { between, pick } from '../sim-random.ts';
-import { Simulation } from '../simulation.ts';
+import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
 import { FaultyRegisters, MAX_CLOCK_LAG_MS, NO_FAULTS } from './faulty-registers.ts';
 import { countEvents, runFinalChecks } from './final-checks.ts';
 import type { Endpoint } from './s3-client.ts';
@@ -21,9 +20,9 @@ interface Process extends Endpoint {
   readonly kill: () => void;
 }
 
-export async function runS3Simulation(seed: number): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 3_600_000, eventsMax: 500_000 });
-  const random = sim.random.fork('faults');
+export async function runS3Simulation(source: SeedOrCase): Promise<ComponentReport> {
+  const sim = new ComponentSimulation(source, { durationMsMax: 3_600_000, eventsMax: 500_000 });
+  const random = sim.forkTiming('faults');
   let processes: Process[] = [];
   let crashes = 0;
   let isWorkloadDone = false;
@@ -35,7 +34,7 @@ export async function runS3Simulation(seed: number): Promise<SeedReport> {
     const gate = new ProcessGate(sim.clock);
     const { promise: exited, resolve } = Promise.withResolvers<void>();
     const localReplica = new MemoryReplica(registers.memory);
-    const connection = registers.connect(gate, pick(random, [0, 0, 50, MAX_CLOCK_LAG_MS]));
+    const connection = registers.connect(gate, sim.choose('clock lag ms', pick(random, [0, 0, 50, MAX_CLOCK_LAG_MS])));
     const kill = (): void => {
       gate.kill();
       resolve();
@@ -44,8 +43,8 @@ export async function runS3Simulation(seed: number): Promise<SeedReport> {
   };
   const crashPeriodically = async (maxPauseMs: number | null): Promise<void> => {
     while (maxPauseMs !== null && !isWorkloadDone && crashes < MAX_CRASHES) {
-      await sim.clock.sleep(between(random, 0, maxPauseMs));
-      const victim = pick(random, processes);
+      await sim.clock.sleep(sim.choose('crash gap ms', between(random, 0, maxPauseMs)));
+      const victim = sim.chooseItem('crashed process', random, processes);
       processes = processes.map((process) => (process === victim ? startProcess() : process));
       victim.kill();
       crashes++;
@@ -54,19 +53,20 @@ export async function runS3Simulation(seed: number): Promise<SeedReport> {
   const { violations } = await sim.run(async () => {
     processes = Array.from({ length: NODES }, startProcess);
     await workload.createBucket();
-    registers.rates = {
+    registers.rates = sim.choose('register faults', {
       rejection: pick(random, [0, 0.01, 0.04]),
       unknownOutcome: pick(random, [0, 0.03, 0.15]),
       pause: pick(random, [0.005, 0.03, 0.06]),
       tombstonePurge: pick(random, [0, 0.01, 0.1]),
-    };
+    });
     const workloadDone = workload.run().then(() => (isWorkloadDone = true));
-    await Promise.all([workloadDone, crashPeriodically(pick(random, [null, null, 4_000, 1_000]))]);
+    const maxPauseMs = sim.choose('max crash gap ms', pick(random, [null, null, 4_000, 1_000]));
+    await Promise.all([workloadDone, crashPeriodically(maxPauseMs)]);
     registers.rates = NO_FAULTS;
     await sim.clock.sleep(SETTLE_MS);
     await runFinalChecks(sim, workload, processes.slice(0, 1));
     if (registers.countLeakedBodies() > 0) sim.fail('I30: a staged body was neither committed nor discarded');
   });
   workload.history.context.disable();
-  return { seed, violation: violations[0] ?? null, counts: { crashes, ...countEvents(workload) } };
+  return { violation: violations[0] ?? null, counts: { crashes, ...countEvents(workload) }, runCase: sim.toCase() };
 }

@@ -2,6 +2,7 @@
  * Concurrent clients, an administrator, background jobs and two outbox consumers on one bucket. Each seed enables a
  * random subset of the actions, because a few actions on one key race far more often than all of them together.
  */
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import type { Registers } from '../../../../src/common/domain/registers/register-update.ts';
 import type { LocalReplica } from '../../../../src/common/ports/local-replica.ts';
@@ -19,7 +20,7 @@ import { SimLog } from '../sim-log.ts';
 import { SIM_METER } from '../sim-meter.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
 import { getCodedBodyBytes } from '../sim-tuning.ts';
-import type { Simulation } from '../simulation.ts';
+import type { ComponentSimulation } from '../component-simulation.ts';
 import { BUCKET, DAY_MS, History, type Operation } from './history.ts';
 import { NO_ATTRIBUTES, type Attributes, type KeyRequest, type NewObject, type VersionSummary } from './reference.ts';
 import { createBody, describeError, S3Client, toNewObject, type Endpoint } from './s3-client.ts';
@@ -79,7 +80,7 @@ export class S3Workload {
   /** The error of every wall clock that is not a full node's. */
   readonly #skew: WallSkew = { skewMs: 0 };
   readonly #skews = new Set([this.#skew]);
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #random: SimRandom;
   readonly #listEndpoints: () => readonly Endpoint[];
   readonly #profile: Profile;
@@ -89,13 +90,13 @@ export class S3Workload {
   #nodeCount = 0;
   #isRunning = false;
 
-  constructor(sim: Simulation, listEndpoints: () => readonly Endpoint[], profile: Partial<Profile> = {}) {
+  constructor(sim: ComponentSimulation, listEndpoints: () => readonly Endpoint[], profile: Partial<Profile> = {}) {
     this.#sim = sim;
     this.#random = sim.random.fork('workload');
     this.#listEndpoints = listEndpoints;
-    this.#profile = { ...chooseProfile(this.#random), ...profile };
+    this.#profile = sim.choose('profile', { ...chooseProfile(this.#random), ...profile });
     this.history = new History(sim.clock);
-    this.keys = chance(this.#random, 0.7) ? ['a'] : ['a', 'b'];
+    this.keys = sim.choose('keys', chance(this.#random, 0.7) ? ['a'] : ['a', 'b']);
   }
 
   /** Builds the object model of one process. */
@@ -187,17 +188,18 @@ export class S3Workload {
       client.deleteVersion(this.#pickVersion(client)?.id ?? 'null', chance(random, 0.3));
     if (this.#profile.retentionMs > 0) return [put, deleteVersion, deleteVersion];
     const multipart: Action = (client) => this.#advanceUpload(client);
-    const groups: readonly (readonly Action[])[] = [
-      [put],
-      [(client) => this.#write(client, 'delete')],
-      [deleteVersion, deleteVersion],
-      [(client) => client.get(this.#pickVersionId(client))],
-      [(client) => client.list()],
-      [(client) => this.#copy(client)],
-      [(client) => client.protect(this.#pickVersionId(client), this.#chooseChange())],
-      [multipart, multipart, multipart],
-    ];
-    return [put, ...groups.filter(() => chance(random, 0.6)).flat()];
+    const groups: Readonly<Record<string, readonly Action[]>> = {
+      put: [put],
+      delete: [(client) => this.#write(client, 'delete')],
+      'delete-version': [deleteVersion, deleteVersion],
+      get: [(client) => client.get(this.#pickVersionId(client))],
+      list: [(client) => client.list()],
+      copy: [(client) => this.#copy(client)],
+      protect: [(client) => client.protect(this.#pickVersionId(client), this.#chooseChange())],
+      multipart: [multipart, multipart, multipart],
+    };
+    const drawn = Object.keys(groups).filter(() => chance(random, 0.6));
+    return [put, ...this.#sim.choose('actions', drawn).flatMap((name) => assertDefined(groups[name], name))];
   }
 
   async #write(first: S3Client, kind: 'put' | 'delete'): Promise<void> {

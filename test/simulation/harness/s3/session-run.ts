@@ -15,7 +15,6 @@ import { createEncryptionServices } from '../../../../src/model/encryption/encry
 import { Identities, type ResolvedAccessKey } from '../../../../src/iam/identity/identities.ts';
 import { MIN_DURATION_SECONDS, SessionError, Sessions, toKeyParent } from '../../../../src/iam/sts/sessions.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
-import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessClock } from '../process-clock.ts';
 import { ProcessGate } from '../process-gate.ts';
 import type { SimCluster } from '../sim-cluster.ts';
@@ -25,7 +24,7 @@ import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
 import { toRingOptions } from '../sim-tuning.ts';
-import { Simulation } from '../simulation.ts';
+import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
 import {
   createFederatedServices,
   FEDERATED_GROUPS,
@@ -94,19 +93,19 @@ const SESSION_BUCKETS = ['policy-arn', 'outside'];
 const BUCKETS = [...Object.keys(SWITCHES), 'outside'];
 
 export async function runSessionSimulation(
-  seed: number,
+  source: SeedOrCase,
   bug?: SessionBug,
   code: ErasureCode | null = null,
-): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 5_000_000 });
+): Promise<ComponentReport> {
+  const sim = new ComponentSimulation(source, { durationMsMax: 900_000, eventsMax: 5_000_000 });
   const run = new SessionRun(sim, bug, code);
   const { violations } = await sim.run(() => run.main());
-  return { seed, violation: violations[0] ?? null, counts: run.counts };
+  return { violation: violations[0] ?? null, counts: run.counts, runCase: sim.toCase() };
 }
 
 class SessionRun {
   readonly counts: Record<string, number> = {};
-  readonly #sim: Simulation;
+  readonly #sim: ComponentSimulation;
   readonly #seeds: readonly string[];
   readonly #bug: SessionBug | undefined;
   readonly #random: SimRandom;
@@ -118,12 +117,12 @@ class SessionRun {
   readonly #offSinceMs = new Map<string, number>();
   readonly #sessions: Session[] = [];
 
-  constructor(sim: Simulation, bug: SessionBug | undefined, code: ErasureCode | null) {
+  constructor(sim: ComponentSimulation, bug: SessionBug | undefined, code: ErasureCode | null) {
     this.#seeds = Array.from({ length: toRingOptions(code).replicas + 1 }, (_, i) => `node:${i + 1}`);
     this.#sim = sim;
     this.#bug = bug;
     this.#random = sim.random.fork('sessions');
-    this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
+    this.#network = new SimNetwork({ clock: sim.clock, random: sim.forkTiming('network') }, HEALTHY_NETWORK);
     this.#cluster = createCluster(sim, this.#network, code);
   }
 
@@ -187,7 +186,7 @@ class SessionRun {
     await this.#sim.clock.sleep(PROPAGATION_MS);
     await this.#issueSession();
     for (const node of this.#cluster.nodes()) await this.#send(node, this.#sessions.at(-1) ?? null);
-    const deletesUser = chance(this.#random, 0.5);
+    const deletesUser = this.#sim.choose('user is deleted', chance(this.#random, 0.5));
     await this.#retry(({ identities }) => (deletesUser ? identities.deleteUser(USER) : identities.deleteKey(KEY.id)));
     for (const session of this.#sessions) session.revokedMs = this.#sim.clock.nowMs();
     await this.#retry(({ identities }) => createUser(identities));
@@ -233,8 +232,8 @@ class SessionRun {
 
   /** Faults last long enough for caches to expire. */
   async #injectFault(): Promise<void> {
-    const node = pick(this.#random, this.#cluster.nodes());
-    const fault = pick(this.#random, ['crash', 'pause', 'partition', 'delay']);
+    const node = this.#sim.chooseItem('faulty node', this.#random, this.#cluster.nodes());
+    const fault = this.#sim.choose('fault', pick(this.#random, ['crash', 'pause', 'partition', 'delay']));
     this.#count(fault);
     const others = this.#seeds.filter((name) => name !== node.name);
     if (fault === 'crash') node.crash();
@@ -247,7 +246,7 @@ class SessionRun {
       await this.#sim.clock.sleep(between(this.#random, 0, 1));
       node.pause();
     }
-    await this.#sim.clock.sleep(between(this.#random, 1_000, 2 * PROPAGATION_MS));
+    await this.#sim.clock.sleep(this.#sim.choose('fault ms', between(this.#random, 1_000, 2 * PROPAGATION_MS)));
     this.#network.healAll();
     this.#network.setFaults(HEALTHY_NETWORK);
     node.resume();
