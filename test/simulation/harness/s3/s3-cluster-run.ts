@@ -23,6 +23,7 @@ import {
   toRingOptions,
 } from '../sim-tuning.ts';
 import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
+import type { Simulation } from '../simulation.ts';
 import { countEvents, runFinalChecks } from './final-checks.ts';
 import type { Endpoint } from './s3-client.ts';
 import { CLOCK_ROUND_MS, S3Workload, type Profile } from './s3-workload.ts';
@@ -237,7 +238,7 @@ class S3ClusterRun {
 }
 
 export function createCluster(
-  sim: ComponentSimulation,
+  sim: Simulation,
   network: SimNetwork,
   code: ErasureCode | null = null,
   shardSweeper = FAST_SWEEPERS.shardSweeper,
