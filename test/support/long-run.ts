@@ -5,6 +5,3 @@ export const IS_LONG_RUN = process.env['LONG_RUN'] === '1';
 export function scaled<T>(short: T, long: T): T {
   return IS_LONG_RUN ? long : short;
 }
-
-/** Set while scripts/mutation runs a file. A test that CI omits must run then, if a mutant relies on it. */
-export const IS_MUTATION_RUN = process.env['DHT_MUTANT'] !== undefined;
