@@ -14,7 +14,7 @@ import { FaultyRegisters, MAX_CLOCK_LAG_MS, NO_FAULTS } from '../../harness/s3/f
 import { describeError } from '../../harness/s3/s3-client.ts';
 import { S3Workload } from '../../harness/s3/s3-workload.ts';
 import { between, chance, pick, type SimRandom } from '../../harness/sim-random.ts';
-import { Simulation } from '../../harness/simulation.ts';
+import { ComponentSimulation } from '../../harness/component-simulation.ts';
 
 const SEEDS = scaled(16, 100);
 const IMPORTERS = 3;
@@ -75,7 +75,7 @@ async function readHistory(model: ObjectModel): Promise<string[]> {
 }
 
 class ImportRun {
-  readonly sim: Simulation;
+  readonly sim: ComponentSimulation;
   readonly random: SimRandom;
   readonly registers: FaultyRegisters;
   /** The number of versions of HISTORY that an importer knows to be stored. */
@@ -83,7 +83,7 @@ class ImportRun {
   readonly #workload: S3Workload;
 
   constructor(seed: number) {
-    this.sim = new Simulation({ seed, linesMax: 0, durationMsMax: 3_600_000, eventsMax: 500_000 });
+    this.sim = new ComponentSimulation(seed, { durationMsMax: 3_600_000, eventsMax: 500_000 });
     this.random = this.sim.random.fork('faults');
     this.registers = new FaultyRegisters(this.sim.clock, this.random, () => undefined);
     this.#workload = new S3Workload(this.sim, () => []);
