@@ -4,11 +4,13 @@ import { hash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
-import { directory, Program } from '../../support/program.ts';
+import { directory, Program, useTestDirectory } from '../../support/program.ts';
 
 const ARCHIVE = path.join(import.meta.dirname, 'release-0.5.0.tar.gz');
 const ROOT_KEY = { MINIO_ROOT_USER: 'fixture', MINIO_ROOT_PASSWORD: 'fixture-password' };
 const NODE = 'node --host localhost --port 10200';
+
+useTestDirectory();
 
 /** The modification time of a directory also reveals a file that was created and deleted again. */
 function describeFiles(): string[] {
