@@ -2,7 +2,6 @@
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { isSystemEntry } from '../../common/domain/drives/system-entries.ts';
-import { Sleeper } from '../../common/pacing/sleeper.ts';
 import { CONVERSION_FILE, rejectNestedVolume, rejectServerVolume } from '../../compat/minio/server/server-volume.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import {
@@ -16,7 +15,6 @@ import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
 import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
 import { hasIdentityFile } from '../../storage/volume/identity-file.ts';
-import { rejectOlderDirectory } from '../../storage/volume/older-directory.ts';
 import { listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { parseManifest } from '../../host/drives/drive-plan.ts';
@@ -26,7 +24,7 @@ import { rejectLoneDrive } from '../../host/drives/host-rename.ts';
 
 /**
  * @param isSupervisor - A supervisor finds the node of each drive itself.
- * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN, or DHT_ERR_DATA_DIR_OLDER.
+ * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN
  */
 export async function rejectForeignVolumes(settings: NodeSettings, isSupervisor: boolean): Promise<void> {
   const isDirectory = (path: string): Promise<boolean> =>
@@ -37,28 +35,8 @@ export async function rejectForeignVolumes(settings: NodeSettings, isSupervisor:
     if (names.every(isSystemEntry)) await rejectNestedVolume(isDirectory, directory);
     if (names.includes(CONVERSION_FILE)) await rejectPartialCopy(directory);
     if (!isSupervisor && names.includes(MANIFEST_FILE)) await rejectFormerDrive(settings, names);
-    if (isSupervisor) await rejectOlderNodes(directory, names);
-    else if (names.length > 0) await rejectOlderNode(getNodeDirectory(directory, settings));
   };
   await Promise.all(listDataDirectories(settings.dataDir).map(check));
-}
-
-/**
- * For volumes that no other node shares. Call it before anything is written to any of them.
- *
- * @throws DhtError DHT_ERR_DATA_DIR_OLDER
- */
-export async function rejectOlderVolumes({ dataDir }: NodeSettings): Promise<void> {
-  await Promise.all(listDataDirectories(dataDir).map(async (path) => rejectOlderNodes(path, await listVolume(path))));
-}
-
-async function rejectOlderNodes(directory: string, names: readonly string[]): Promise<void> {
-  for (const name of listNodeDirectories(names)) await rejectOlderNode(`${directory}/${name}`);
-}
-
-/** A hung drive must not keep the others from starting. */
-async function rejectOlderNode(directory: string): Promise<void> {
-  await new Sleeper(new NodeClock()).withTimeout(rejectOlderDirectory(new NodeDisk(), directory), DRIVE_TIMEOUT_MS);
 }
 
 /** Returns no names for an unusable directory, which the node itself reports. */
