@@ -52,4 +52,9 @@ export const MUTANTS: readonly Mutant[] = [
     [SCENARIOS],
     [['a copy shares a lost part', 'await this.#deps.uploadData.checkParts(authz.name, content.data);', 'void 0;']],
   ),
+  ...createMutants(
+    'src/node/lifecycle/node-assembly.ts',
+    [SEEDED_RUNS],
+    [['new damage to a restored body counts as a loss', 'late.core?.transfers.lostBodies.forget(bodyId)', 'undefined']],
+  ),
 ];

@@ -248,6 +248,7 @@ class DamageRun {
   #damageBodies(hasJoin: boolean): void {
     for (const object of this.#objects.slice(1)) {
       if (this.#sim.choose('recoverable damage', chance(this.#random, 0.7))) {
+        if (object.restoredNodes.size > 0) this.#count('damage after a restore');
         const replicas = this.#findReplicas(object.names[0]);
         // A node rebuilds a file without checksums only while it is a replica.
         const node = damageRecoverably(this.#random, replicas, object, !hasJoin, (kind) => this.#count(kind));

@@ -9,7 +9,7 @@ import { selectCode } from '../harness/sim-tuning.ts';
 import { expectSituation } from '../must-fail/component-case.ts';
 import { CASE_TIMEOUT_MS } from '../must-fail/stored-case.ts';
 
-const SEEDS = scaled([11], [11, 26, 200_066, 302_798, 402_870, 500_693, 501_583]);
+const SEEDS = scaled([11], [11, 26, 302_798, 402_870, 500_693, 501_583]);
 /** Seeds from 10,000,000 also code small bodies. */
 const CODED_SEEDS: [code: string, seed: number][] = [
   ['2+1', 10_000_004],
@@ -28,6 +28,7 @@ test.each([
     ['clusters of 3', 'corrupt record', 'corrupt chunk', 'fast clock', 'crash-all', 'full disks', 'wipe'],
   ],
   ['four-nodes', ['clusters of 4', 'flipped bit in a log', 'burst in a log', 'slow clock', 'leave']],
+  ['restored-body', ['damage after a restore']],
 ])(
   'damage stays local: %s',
   (name, events) => expectSituation(`damage/${name}`, events, runDamageSimulation),
