@@ -345,10 +345,6 @@ export default defineConfig(
     files: ['test/simulation/harness/swarm-main.ts'],
     rules: { '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['child_process'] }) },
   },
-  {
-    files: ['test/simulation/harness/main.ts'],
-    rules: { '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['fs'] }) },
-  },
 
   // It loads the native module on first use.
   {

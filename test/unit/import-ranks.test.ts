@@ -311,7 +311,7 @@ const SIMULATOR_EXCEPTIONS = [
   /\/host-plan\.ts .*\/minio\/server\/storage-class\.ts$/,
   /\/host-run\.ts .*\/support\/builders\.ts$/,
   /\/swarm-main\.ts node:child_process$/,
-  /\/main\.ts node:fs$/,
+  /\/main\.ts .*\/support\/case-file\.ts$/,
   /\/s3\/history\.ts node:async_hooks$/,
   /\/support\/(?:tool-arguments|memory-objects|memory-replica|register-replica|test-encryption)\.ts$/,
   /\/support\/(?:conditional-writes|test-scope|scenario|damage-scenario|silent-log)\.ts$/,

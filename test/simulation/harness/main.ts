@@ -5,10 +5,9 @@
  */
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { parseToolArguments } from '../../support/tool-arguments.ts';
-import { writeCase } from './case-file.ts';
+import { readRunCase, writeCase } from '../../support/case-file.ts';
 import { formatFault } from './fault.ts';
 import { MessageChart } from './message-chart.ts';
-import { readCase } from './run-case.ts';
 import { shrinkRun } from './shrink-run.ts';
 import { formatErrorStack } from './simulation.ts';
 import { seedToCase, createCaseRun } from './swarm-run.ts';
@@ -65,7 +64,7 @@ async function runAndPrint(run: FullNodeRun, chart: MessageChart | null): Promis
 }
 
 const initialCase =
-  values.case === undefined ? seedToCase(Number(values.seed), disabledRules, values.code) : readCase(values.case);
+  values.case === undefined ? seedToCase(Number(values.seed), disabledRules, values.code) : readRunCase(values.case);
 let hasPassed: boolean;
 if (values.shrink) {
   const minimalCase = await shrinkRun(

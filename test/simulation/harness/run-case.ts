@@ -5,7 +5,6 @@
  *
  * The seed determines only the choices that are made during the run, such as IDs, latencies and client retries.
  */
-import { readFileSync } from 'node:fs';
 import type { BodyLimits } from '../../../src/common/domain/bodies/body-limits.ts';
 import type { ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
@@ -35,13 +34,4 @@ export interface RunCase extends RunScript {
 
 export function getCaseRules({ dropped }: RunCase): Rules {
   return { ...ALL_RULES, ...Object.fromEntries(dropped.map((rule) => [rule, false])) };
-}
-
-/** @throws Error if a field is missing. */
-export function readCase(file: string): RunCase {
-  const value = JSON.parse(readFileSync(file, 'utf8')) as Partial<RunCase>;
-  for (const field of ['seed', 'salt', 'config', 'setup', 'plan', 'operations', 'dropped'] as const) {
-    if (value[field] === undefined) throw new Error(`${file} has no "${field}"`);
-  }
-  return value as RunCase;
 }

@@ -4,7 +4,8 @@ import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { IS_LONG_RUN, scaled } from '../../support/long-run.ts';
 import { MessageChart } from '../harness/message-chart.ts';
-import { readCase, type RunCase } from '../harness/run-case.ts';
+import { readRunCase } from '../../support/case-file.ts';
+import type { RunCase } from '../harness/run-case.ts';
 import { shrinkRun } from '../harness/shrink-run.ts';
 import { seedToCase, createCaseRun } from '../harness/swarm-run.ts';
 
@@ -17,7 +18,7 @@ const MAX_RUNS = scaled(15, 150);
 /** The long form starts from a complete run of the swarm. */
 async function findFailingCase(): Promise<RunCase> {
   for (let i = 0; i < MAX_CANDIDATES; i++) {
-    const runCase = IS_LONG_RUN ? seedToCase(i + 1, ['acceptNeedsBody']) : { ...readCase(STORED_CASE), salt: i };
+    const runCase = IS_LONG_RUN ? seedToCase(i + 1, ['acceptNeedsBody']) : { ...readRunCase(STORED_CASE), salt: i };
     const { violations } = await createCaseRun(runCase, 0).run();
     if (VIOLATION.test(violations[0] ?? '')) return runCase;
   }

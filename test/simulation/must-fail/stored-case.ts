@@ -5,7 +5,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect } from '@jest/globals';
-import { writeCase } from '../harness/case-file.ts';
+import { writeCase } from '../../support/case-file.ts';
 
 const IS_UPDATING = process.env['UPDATE_CASES'] === '1';
 const SALTS_MAX = 20;

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import type { PlannedFault } from '../harness/fault-plan.ts';
-import { writeCase } from '../harness/case-file.ts';
-import { readCase, type RunCase } from '../harness/run-case.ts';
+import { readRunCase, writeCase } from '../../support/case-file.ts';
+import type { RunCase } from '../harness/run-case.ts';
 import { seedToCase } from '../harness/swarm-run.ts';
 import { Shrinker, normalizeViolation } from '../harness/shrink.ts';
 import { HEALTHY_NETWORK } from '../harness/sim-network.ts';
@@ -91,9 +91,9 @@ describe('shrinking', () => {
     const file = path.join(directory.path, 'case.json');
     try {
       await writeCase(file, ORIGINAL_CASE);
-      expect(readCase(file)).toEqual(ORIGINAL_CASE);
+      expect(readRunCase(file)).toEqual(ORIGINAL_CASE);
       await writeCase(file, { seed: 1 });
-      expect(() => readCase(file)).toThrow('no "salt"');
+      expect(() => readRunCase(file)).toThrow('no "salt"');
     } finally {
       directory.remove();
     }

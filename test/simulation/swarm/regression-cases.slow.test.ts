@@ -8,7 +8,7 @@ import { expect, test } from '@jest/globals';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { getNamePosition } from '../../../src/common/domain/cluster/hasher.ts';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
-import { readCase } from '../harness/run-case.ts';
+import { readRunCase } from '../../support/case-file.ts';
 import type { SimCluster } from '../harness/sim-cluster.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { SituationObserver, type Step } from '../harness/situation.ts';
@@ -154,7 +154,7 @@ test.each(Object.entries(SITUATIONS))(
   '%s',
   async (name, steps) => {
     const file = path.join(CASES_DIRECTORY, `${name}.json`);
-    const runCase = readCase(file);
+    const runCase = readRunCase(file);
     const missingSteps = new Set<Step>();
     for (let salt = runCase.salt; salt < runCase.salt + SALTS_MAX; salt++) {
       const run = createCaseRun({ ...runCase, salt }, 0);
