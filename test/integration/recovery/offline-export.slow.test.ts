@@ -489,5 +489,5 @@ test('rejects unsuitable directories and writes nothing', async () => {
   const identityFile = path.join(getDirectory(2), 'node.json');
   const [line = ''] = (await fs.readFile(identityFile, 'utf8')).replace(/"format":\d+/, '"format":2').split('\n');
   await fs.writeFile(identityFile, `${line}\ncrc32 ${crc32(line).toString(16).padStart(8, '0')}\n`);
-  await expectRejection(runExport([0, 2]), 2, 'Run release 0.3.0');
+  await expectRejection(runExport([0, 2]), 2, 'Start release 0.6.0');
 });
