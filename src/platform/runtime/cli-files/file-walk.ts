@@ -9,8 +9,8 @@ import type { FoundFile, SkippedFile } from '../../../common/ports/local-files.t
 import { isPartialDownloadName } from './part-file.ts';
 
 const NODE_DATA_REASON = "it belongs to a node's data directory";
-/** Matches the start of `node.json` (storage/volume/identity-file.ts). */
-const IDENTITY_PATTERN = /^\{"format":\d+,"name":.*"logSalt":"/;
+/** Matches two fields that `node.json` has in every format (storage/volume/identity-file.ts). */
+const IDENTITY_PATTERN = /^\{"format":\d+,.*"logSalt":"/;
 
 export async function* walkFiles(directory: string): AsyncGenerator<FoundFile | SkippedFile> {
   try {
