@@ -14,6 +14,8 @@ const kafka = new real.RealKafka(directory);
 const rabbitMq = new real.RealRabbitMq(directory);
 const nats = new real.RealNats(directory);
 
+afterAll(() => trustAuthorities([]));
+
 function open(broker: real.RealBroker, changes: object = {}): BrokerPublisher {
   const definition = brokerDefinitionSchema.parse({ name: 'test', ...broker.define(), ...changes });
   const publisher = createBrokerPublisher(definition);

@@ -25,6 +25,7 @@ import { createTestScope } from '../../support/test-scope.ts';
 
 const servers: HttpServer[] = [];
 afterEach(() => Promise.all(servers.splice(0).map((server) => server.close(0))));
+afterEach(() => trustAuthorities([]));
 
 /** @param chains - By file name, the default one first. A change is loaded by `reload`. */
 async function startServer(chains: Record<string, string>) {

@@ -2,10 +2,13 @@ import { randomFillSync } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import * as path from 'node:path';
-import { expect, test } from '@jest/globals';
+import { beforeAll, expect, test } from '@jest/globals';
 import { allocateChunk, freeBody } from '../../../src/common/domain/bodies/body-memory.ts';
 import { CHUNK_BYTES } from '../../../src/common/domain/limits.ts';
 import { NodeDisk } from '../../../src/platform/runtime/disk/node-disk.ts';
+import { reclaimLeakedChunks } from '../../support/chunk-pool.ts';
+
+beforeAll(reclaimLeakedChunks);
 
 /** Some kernels do not support O_DIRECT on /dev/shm, which exercises the fallback to buffered writes. */
 test.each([tmpdir(), '/dev/shm'])('aligned chunks and an unaligned tail read back intact in %s', async (parent) => {

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { afterEach, describe, expect, jest, test } from '@jest/globals';
+import { afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { KERNEL_MODULE_PATH, renderKernelModule } from '../../../../scripts/generate/reed-solomon-kernel.ts';
 import { allocateChunk, freeBody } from '../../../../src/common/domain/bodies/body-memory.ts';
 import {
@@ -12,6 +12,9 @@ import {
 import { CHUNK_BYTES } from '../../../../src/common/domain/limits.ts';
 import { checkCodec, computeCell, decodeStripe, type Cell } from '../../../../src/common/encoding/reed-solomon.ts';
 import { computeReferenceShard, listSubsets } from '../../../support/reference-shards.ts';
+import { reclaimLeakedChunks } from '../../../support/chunk-pool.ts';
+
+beforeAll(reclaimLeakedChunks);
 
 const DIGITS = [1, 2, 3, 4, 5, 6, 7, 8, 9];
 const NARROW_CODES = DIGITS.flatMap((k) => DIGITS.filter((m) => k + m <= 9).map((m) => `${k}+${m}`));

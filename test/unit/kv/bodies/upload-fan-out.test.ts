@@ -1,5 +1,5 @@
 import { hash, randomBytes } from 'node:crypto';
-import { describe, expect, test } from '@jest/globals';
+import { beforeAll, describe, expect, test } from '@jest/globals';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { countAllocatedChunks } from '../../../../src/common/domain/bodies/body-memory.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -15,6 +15,9 @@ import { TestSource } from '../../../support/large-bodies.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';
 import { nodeId } from '../../../support/register-replica.ts';
 import { createSingleRangeLayout, flushMicrotasks, ManualClock } from '../../../support/replica-cluster.ts';
+import { reclaimLeakedChunks } from '../../../support/chunk-pool.ts';
+
+beforeAll(reclaimLeakedChunks);
 
 const [A, B, C, D] = [nodeId('a'), nodeId('b'), nodeId('c'), nodeId('d')];
 /** D replaces B. */

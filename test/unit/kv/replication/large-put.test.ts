@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { beforeEach, describe, expect, test } from '@jest/globals';
+import { beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { countAllocatedChunks } from '../../../../src/common/domain/bodies/body-memory.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -26,6 +26,9 @@ import {
 } from '../../../support/large-bodies.ts';
 import { buildPut } from '../../../support/builders.ts';
 import { peek } from '../../../support/peek.ts';
+import { reclaimLeakedChunks } from '../../../support/chunk-pool.ts';
+
+beforeAll(reclaimLeakedChunks);
 
 const BYTES = generateBytes(330);
 const CHUNK_COUNT = Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes);

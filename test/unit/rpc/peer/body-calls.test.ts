@@ -2,7 +2,7 @@
  * Tests the peer connections that carry large object bodies: ordering, backpressure and isolation from small calls. A
  * `stage` request uploads one chunk.
  */
-import { describe, expect, test } from '@jest/globals';
+import { beforeAll, describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import { countAllocatedChunks, freeBody, isPageAligned } from '../../../../src/common/domain/bodies/body-memory.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
@@ -14,6 +14,9 @@ import { encodeMessage } from '../../../../src/rpc/protocol/codec.ts';
 import { buildFault, type PeerReply, type StageRequest } from '../../../../src/rpc/protocol/message.ts';
 import { encodeFakeHello } from './hello-bytes.ts';
 import { CLUSTER_ID, runPeerSimulation } from './peer-simulation.ts';
+import { reclaimLeakedChunks } from '../../../support/chunk-pool.ts';
+
+beforeAll(reclaimLeakedChunks);
 
 const A = 'a:1';
 const B = { advertise: 'b:1', nodeId: null };

@@ -1,6 +1,6 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { expect, test } from '@jest/globals';
+import { beforeAll, expect, test } from '@jest/globals';
 import {
   allocateBuffer,
   allocateChunk,
@@ -9,6 +9,9 @@ import {
   freeBody,
 } from '../../../../../src/common/domain/bodies/body-memory.ts';
 import { CHUNK_BYTES } from '../../../../../src/common/domain/limits.ts';
+import { reclaimLeakedChunks } from '../../../../support/chunk-pool.ts';
+
+beforeAll(reclaimLeakedChunks);
 
 test('chunks are page-aligned and reused after being freed, and a double free is harmless', () => {
   const before = countAllocatedChunks();
