@@ -24,7 +24,7 @@ const SUITES = {
   browser: { files: ['test/**/*.browser.ts'], isSerial: true, testTimeout: 120_000 },
   install: { files: ['test/**/*.install.ts'], isSerial: true, testTimeout: 300_000 },
   k6: { files: ['test/**/*.k6.ts'], testTimeout: 180_000 },
-  kube: { files: ['test/**/*.kube.ts'], isSerial: true, testTimeout: 600_000 },
+  kube: { files: ['test/**/*.kube.ts'], testTimeout: 600_000 },
   release: { files: ['test/**/*.release.ts'], isSerial: true, testTimeout: 600_000 },
 };
 

@@ -55,6 +55,8 @@ export class ClusterMonitor {
   readonly #client: KubeClient;
   readonly #release: string;
   #isRunning = true;
+  /** The first ready pod of the last scrape. Listing the pods for every layout poll would load the API server. */
+  #readyPodIp: string | null = null;
   readonly #unavailableRangeCounts: number[] = [];
   readonly #stableLayouts: RingView[] = [];
   readonly #initialStreamedBytesByPod = new Map<string, number>();
@@ -99,6 +101,7 @@ export class ClusterMonitor {
 
   async #scrape(): Promise<void> {
     const pods = (await this.#client.listPods(this.#release)).filter(({ ip, isReady }) => ip !== '' && isReady);
+    this.#readyPodIp = pods[0]?.ip ?? null;
     let unavailable = 0;
     for (const { ip, uid } of pods) {
       unavailable += await countUnavailableRanges(ip);
@@ -109,9 +112,8 @@ export class ClusterMonitor {
   }
 
   async #pollLayout(): Promise<void> {
-    const readyPod = (await this.#client.listPods(this.#release)).find(({ ip, isReady }) => ip !== '' && isReady);
-    if (readyPod === undefined) return;
-    const ring = await fetchAdminJson<RingView>(readyPod.ip, '/v1/ring');
+    if (this.#readyPodIp === null) return;
+    const ring = await fetchAdminJson<RingView>(this.#readyPodIp, '/v1/ring');
     if (ring.phase === 'stable' && ring.epoch > (this.#stableLayouts.at(-1)?.epoch ?? 0))
       this.#stableLayouts.push(ring);
   }

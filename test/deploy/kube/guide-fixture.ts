@@ -5,13 +5,11 @@ import type { RingView } from '../../../src/node/status/node-service.ts';
 import { BackgroundLoad, requestWithRetry, setBearerToken, sha256Hex } from '../../support/retrying-load.ts';
 import { fetchAdminJson } from './cluster-monitor.ts';
 import { Guide } from './guide.ts';
-import { buildImageArguments, KubeClient, type PodState, pollUntil, runCommand } from './kube-client.ts';
+import { buildImageArguments, KubeClient, type PodState, pollUntil, runCommand, SHORT_DELAYS } from './kube-client.ts';
 
 export const RELEASE = 'dht';
 export const TIMEOUT_MS = 180_000;
 const OBJECT_COUNT = 100;
-const SHORT_DELAYS =
-  'minReadySeconds=1,shutdown.drainDelaySeconds=2,probes.readiness.periodSeconds=1,probes.startup.periodSeconds=1';
 
 export const client = new KubeClient(`dht-guide-${randomBytes(3).toString('hex')}`);
 export const { namespace } = client;

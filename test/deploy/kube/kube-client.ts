@@ -14,6 +14,9 @@ import { requireKubeContext, runInKubeContext } from './kube-context.ts';
 export const IMAGE = process.env['DHT_TEST_IMAGE'] ?? '';
 const IMAGE_NAME = /^(.+):([^:/]+)$/;
 const CONNECT_TIMEOUT_MS = 10_000;
+/** Helm values that shorten the waits for a pod to turn ready and to stop. */
+export const SHORT_DELAYS =
+  'minReadySeconds=1,shutdown.drainDelaySeconds=2,probes.readiness.periodSeconds=1,probes.startup.periodSeconds=1';
 
 /** Returns why the chart cannot be installed from this machine, or null if it can. */
 export function findMissingPrerequisite(): string | null {

@@ -7,12 +7,13 @@ import { CreateBucketCommand, GetObjectCommand, PutObjectCommand, S3Client } fro
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodeView, RingView } from '../../../src/node/status/node-service.ts';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { IS_LONG_RUN, scaled } from '../../support/long-run.ts';
 import { computeWorstCaseMovedBytes, type SizedObject } from '../../support/rebalance-bytes.ts';
 import {
   KubeClient,
   runCommand,
   runHelm,
+  SHORT_DELAYS,
   buildImageArguments,
   install,
   toNodeArgument,
@@ -43,15 +44,9 @@ const REAP_TIMEOUT_MS = 300_000;
  */
 const MAX_STREAMED_RATIO = 1.5;
 const OBJECT_COUNT = 120;
-const SCALE_STEPS = IS_LONG_RUN ? [5, 3, 1, 3] : [5, 3];
-/**
- * Set by every Helm command after the first install, so that only the first upgrade replaces the pods. The short form
- * lowers the ten-second waits before a pod stops and between the pods of a rollout.
- */
-const COMMON_VALUES = [
-  'podAnnotations.upgraded=once',
-  ...(IS_LONG_RUN ? [] : ['shutdown.drainDelaySeconds=3', 'minReadySeconds=3']),
-];
+const SCALE_STEPS = scaled([5, 3], [5, 3, 1, 3]);
+/** Set by every Helm command after the first install, so that only the first upgrade replaces the pods. */
+const COMMON_VALUES = ['podAnnotations.upgraded=once', ...scaled([SHORT_DELAYS], [])];
 
 const missingPrerequisite = findMissingPrerequisite();
 if (missingPrerequisite !== null) throw new Error(missingPrerequisite);
