@@ -164,12 +164,14 @@ test('one restart rotates the root key on all members, and no record ever yields
     expect(recover('admin', 'early')).toEqual(['early-secret']);
   }));
 
-test('a root key that an earlier release has stored is deleted', () =>
-  run(async ({ scenario, servers: [a] }) => {
+test('a root key that an earlier release has stored is deleted, but not by a node with an outdated one', () =>
+  run(async ({ scenario, servers: [a, b] }) => {
     const readStored = async () => (await a.services.identities.readKey('admin'))?.secret;
+    await a.restart({ password: 'second-password' });
     await scenario.sleep(SETTLE_MS);
     await a.services.identities.shareRootKey(null);
-    expect(await readStored()).toBe('first-password');
+    await b.services.identities.deleteSharedRootKeys();
+    expect(await readStored()).toBe('second-password');
     await a.restart();
     await scenario.sleep(SETTLE_MS);
     expect(await readStored()).toBeUndefined();
