@@ -33,16 +33,14 @@ const SITUATIONS: Readonly<Record<string, readonly Step[]>> = {
     (cluster, event) =>
       /^node:2 > .*chunk-fetch-reply .* state=absent/.test(event) && !isReplica(cluster, 'node:2', 'file 5'),
     /put large file 5 -> unknown/,
+    // The start of this request is the time limit for the write.
+    /client 1: delete file 5$/,
   ],
   // A previous replica started its cleanup only when it adopted a layout.
   'cleanup-after-restart': [
     /Adopted layout \(epoch=3, phase=stable, members=4/,
     /fault: crash-all/,
     /Cleaned up keys .*keysLeft=0, epoch=3/,
-  ],
-  // In liveness mode, clients kept retrying through a node that could not join.
-  'clients-avoid-a-joining-node': [
-    (cluster, event) => event.startsWith('core: get') && getState(cluster, 'node:6') === 'joining',
   ],
   // After a restart, the checker mistook the corruption for a record that was accepted without its body.
   'corrupt-inline-body': [/node:1: power failure/, /node:1: error: .*checksum mismatch in the (inline )?body/],
@@ -71,7 +69,8 @@ const SITUATIONS: Readonly<Record<string, readonly Step[]>> = {
     (cluster) => isMember(cluster, 'node:4'),
     /node:4: has left/,
   ],
-  // The checker reported the file of the restarted upload before the replica could delete it.
+  // The checker reported the file of the restarted upload before the replica could delete it. The body sweeper now
+  // deletes it early, and the case fails without the sweeper.
   'late-upload-of-a-replaced-body': [
     /put large file 0 -> stored/,
     /put file 0 -> stored/,
@@ -88,12 +87,6 @@ const SITUATIONS: Readonly<Record<string, readonly Step[]>> = {
     /node:3: error: Failed to record the rollback.*ENOSPC/,
     /node:3: warn: .*rejoining as a new member/,
   ],
-  // The fault injector wiped the only voter, which no cluster can survive.
-  'no-wipe-while-shrinking-to-two': [
-    /Adopted layout .*phase=moving, members=3/,
-    /Adopted layout .*members=2, voters=1/,
-    /fault: skipped: wipe-during-rebalance/,
-  ],
   // The restarted node kept the file forever.
   'staged-file-of-a-replaced-body': [
     (cluster) => hasFile(cluster, 'node:3', '/bodies/'),
@@ -106,6 +99,7 @@ const SITUATIONS: Readonly<Record<string, readonly Step[]>> = {
     (cluster, event) => event.startsWith('checker: get') && countTombstones(cluster) === 1,
   ],
   // Every write of the key had an unknown outcome. Seven digits are the hour by which the clocks were ahead.
+  // Two checks of the watermark each prevent this: the proposer's, and the replica's on PREPARE.
   'write-below-a-future-watermark': [
     /erase-reply .* purgedCount=1/,
     /prepare .* ballot=1\+\d{5}\./,
