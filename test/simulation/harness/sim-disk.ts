@@ -517,7 +517,7 @@ class DiskHandle implements Disk {
     return this.#disk.peek(path, position, length);
   }
   makeDirectory(path: string): Promise<void> {
-    // Drawing a latency would shift the pinned seeds.
+    // Drawing a latency would shift the timing of the stored cases.
     if (!this.#process.isDead && path.endsWith('/bodies')) return Promise.resolve(this.#disk.makeDirectory(path));
     return this.#disk.run(this.#process, 'make-directory', path, () => {
       this.#disk.makeDirectory(path);
@@ -560,7 +560,8 @@ class DiskHandle implements Disk {
     return this.#disk.run(this.#process, 'remove-directory', path, () => this.#disk.removeDirectory(path));
   }
   syncDirectory(path: string): Promise<void> {
-    // These hold only directories, which this disk creates durably. Drawing a latency would shift the pinned seeds.
+    // These hold only directories, which this disk creates durably.
+    // Drawing a latency would shift the timing of the stored cases.
     if (!this.#process.isDead && /\/bodies(\/[0-9a-f]{2})?$/.test(path)) return Promise.resolve();
     return this.#disk.run(this.#process, 'sync-directory', path, () => {
       this.#disk.syncDirectory(path);

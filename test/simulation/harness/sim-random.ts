@@ -1,7 +1,7 @@
 /**
  * Seeded PRNG (sfc32) behind every random choice in a run. A fork depends only on the seed and its labels, not on
  * earlier draws, so adding a draw in one component does not affect the others. Changing a label changes the runs of
- * pinned seeds. Source: [PractRand] "sfc32".
+ * stored cases. Source: [PractRand] "sfc32".
  */
 import type { Random } from '../../../src/common/ports/random.ts';
 

@@ -17,6 +17,11 @@ import { pick, SimRandom } from './sim-random.ts';
 /** Small codes are drawn more often, because they run faster and have the least to spare. */
 const RANDOM_CODES = ['2+1', '2+1', '2+1', '2+2', '2+2', '3+2', '3+2', '4+2', '4+2', '6+2', '6+3'];
 const TARGET_CODES = ['2+1', '2+2', '3+1', '3+2', '4+2', '6+2', '6+3'];
+/**
+ * Seeds from here on also vary the smallest coded size and the limit on damage marks. The cases of the component
+ * simulations do not store these settings, so a change to this number can change their runs.
+ */
+const EXTENDED_SEED_MIN = 10_000_000;
 
 /** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
 export const SIM_BODIES: BodyLimits = {
@@ -82,14 +87,14 @@ export function changesCode(option: string | undefined, seed: number): boolean {
   return option === 'random' && seed % 3 === 0;
 }
 
-/** Whether the run of a seed also codes bodies that could be inline. Pinned seeds are lower, and keep their runs. */
+/** Whether the run of a seed also codes bodies that could be inline. */
 export function codesSmallBodies(seed: number): boolean {
-  return seed >= 10_000_000 && seed % 5 !== 0;
+  return seed >= EXTENDED_SEED_MIN && seed % 5 !== 0;
 }
 
 /**
  * In most runs, a restarted node serves for a while before its inventory of body files is complete (R17). Half of the
- * runs above the pinned seeds move damage marks to the index.
+ * runs from `EXTENDED_SEED_MIN` move damage marks to the index.
  */
 export function drawBodyLimits(
   seed: number,
@@ -97,7 +102,7 @@ export function drawBodyLimits(
   const random = new SimRandom(`seed ${seed}`).fork('inventory');
   const inventoryPauseMs = pick(random, [0, 20, 100, 300]);
   const { inventoryFilesMax, damageMarksMax } = SIM_BODIES;
-  const marksMax = seed < 10_000_000 ? damageMarksMax : pick(random, [0, 1, damageMarksMax, damageMarksMax]);
+  const marksMax = seed < EXTENDED_SEED_MIN ? damageMarksMax : pick(random, [0, 1, damageMarksMax, damageMarksMax]);
   return { inventoryFilesMax, inventoryPauseMs, damageMarksMax: marksMax };
 }
 
