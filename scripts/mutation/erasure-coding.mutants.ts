@@ -15,6 +15,7 @@ const CATCH_UP = ['test/unit/kv/repair/shard-catch-up.test.ts'];
 const REBALANCES = ['test/simulation/must-fail/shard-catch-up-rules.slow.test.ts'];
 const RECODING = ['test/simulation/must-fail/recoding-rules.slow.test.ts'];
 const BODY_SWEEPER = ['test/unit/kv/bodies/body-sweeper.test.ts'];
+const SIMULATION = ['test/simulation/swarm/coded.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/register/write-operation.ts', ROUNDS, [
@@ -96,6 +97,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['C6 a silent source has no pins', 'if (replies.length < sources.length) return null;', ''],
     ['C6 a set shrinks to k replicas', 'summary.dataShards > 1 && this.#isTooWide(sets, summary.dataShards)', 'false'],
     ['C6 a write-back lets a set shrink to k replicas', 'this.#isTooWide(sets, body.dataShards ?? 1)', 'false'],
+    [
+      'C6 write-backs preempt the recode of a shrinking set',
+      "return 'too-wide';",
+      "return this.#mayBeOutvoted(sets, entry, sources) ? 'unsettled' : 'too-wide';",
+    ],
+  ]),
+  ...createMutants('src/kv/replication/quorum-write.ts', SIMULATION, [
+    ['C6 colliding write-backs do not back off longer', 'isCrowded ?', 'false ?'],
   ]),
   ...createMutants('src/kv/repair/shard-catch-up.ts', REBALANCES, [
     ['C6 a member that a body needs is removed', ' || this.#needsRemovedMember(sets, dataShards)', ''],

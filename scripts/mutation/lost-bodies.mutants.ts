@@ -57,4 +57,9 @@ export const MUTANTS: readonly Mutant[] = [
     [SEEDED_RUNS],
     [['new damage to a restored body counts as a loss', 'late.core?.transfers.lostBodies.forget(bodyId)', 'undefined']],
   ),
+  ...createMutants(
+    'src/cluster/membership/layout-leader.ts',
+    ['test/simulation/cluster/membership/interrupted-rebalance.slow.test.ts'],
+    [['two replacements abort each other forever', 'return isMissing &&', 'return false &&']],
+  ),
 ];

@@ -27,6 +27,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a full disk removes the files of a rebuilt log', 'files.keepUnderPressure(bodyId);', 'void 0;'],
   ]),
   ...createMutants('src/storage/bodies/body-links.ts', STORE, [
+    ['an intact file with a stale mark is replaced', 'if (isOwnFileIntact &&', 'if (false &&'],
     [
       'a corrupt file is linked',
       "isVerified || (await new BodyVerifier(file, { bodyId, chunkBytes }, source).check()) === 'intact'",

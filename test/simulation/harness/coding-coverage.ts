@@ -1,7 +1,7 @@
 /** Counts the events of erasure coding that a run reaches, so that a vacuous run can be detected. */
 import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
 import type { Labels } from '../../../src/common/ports/meter.ts';
-import { SIM_METER, watchCounter } from './sim-meter.ts';
+import { watchCounter } from './sim-meter.ts';
 
 /** Events that must each occur in a large set of coded runs. */
 export const CODING_EVENTS = [
@@ -32,7 +32,9 @@ export class CodingCoverage {
   /** For all nodes. */
   readonly meter = Object.entries(WATCHED_METRICS).reduce(
     (meter, [name, toEvent]) => watchCounter(name, (_, labels) => this.count(toEvent(labels)), meter),
-    SIM_METER,
+    watchCounter('dht_gateway_replica_retries_total', (_, labels) => {
+      if (labels?.['op'] === 'identity' && 'coded bodies' in this.counts) this.count('write-back retries');
+    }),
   );
   #rebalanceCount = 0;
 

@@ -1,10 +1,14 @@
 /** A few erasure-coded seeds of the simulations. `npm run test:release -- swarm` runs thousands. */
 import { expect, test } from '@jest/globals';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { scaled } from '../../support/long-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 import { CODING_EVENTS } from '../harness/coding-coverage.ts';
 import { runComponent } from '../harness/component-swarm.ts';
+import { runRegisters } from '../harness/memory/register-run.ts';
 import { createCaseRun, seedToCase } from '../harness/swarm-run.ts';
+import { expectSituation } from '../must-fail/component-case.ts';
+import { CASE_TIMEOUT_MS } from '../must-fail/stored-case.ts';
 
 const REGISTER_SEEDS = scaled(5, 15);
 const REQUIRED_EVENTS = scaled<readonly string[]>(['coded bodies', 'shards swept', 'code changes'], CODING_EVENTS);
@@ -20,25 +24,21 @@ test('coded registers are linearizable and keep their shards through rebalances 
   expect(REQUIRED_EVENTS.filter((event) => !totals.has(event))).toEqual([]);
 }, 300_000);
 
+// Each comment describes the original failure.
 test.each([
-  [1300476, 'a write that was still in flight replaced the body during the final read'],
-  [1300785, 'writes whose copies had expired preempted catch-up until their deadline'],
-  [1300944, 'a recode whose copies had expired blocked the next one until its deadline'],
-  [1300311, 'the shards of every recode expired before its PREPARE'],
-  [4100228, 'the shards of every recode expired after 100 ms, although the faults had stopped'],
-  [1300689, 'every failed recode left a new pin'],
-  [1301034, 'the write-backs of five replicas preempted each other forever'],
+  // The write-backs of five replicas preempted each other forever.
+  ['colliding-write-backs', ['sets widened', 'successive rebalances', 'write-back retries']],
+  // The simulation's staging TTL was shorter than an upload and outlasted the faults, so no recode committed.
+  ['expiring-recodes', ['code changes', 'bodies restaged', 'bodies recoded']],
 ])(
-  'coded register seed %i: %s',
-  async (seed) => {
-    expect((await runComponent('registers', seed, 'random')).violation).toBeNull();
+  'coded registers converge: %s',
+  async (name, events) => {
+    await expectSituation(`registers/${name}`, events, (source) =>
+      runRegisters(source, ALL_RULES, { dataShards: 2, parityShards: 1 }, true),
+    );
   },
-  300_000,
+  CASE_TIMEOUT_MS,
 );
-
-test('coded layout seed 1062: a shrinking range preempted the recode that it waited for', async () => {
-  expect((await runComponent('layouts', 1062, '3+2')).violation).toBeNull();
-}, 300_000);
 
 test.each(['notifications', 'offsite'] as const)(
   'the %s simulation passes on coded bodies',

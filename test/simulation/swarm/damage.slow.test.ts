@@ -9,16 +9,16 @@ import { selectCode } from '../harness/sim-tuning.ts';
 import { expectSituation } from '../must-fail/component-case.ts';
 import { CASE_TIMEOUT_MS } from '../must-fail/stored-case.ts';
 
-const SEEDS = scaled([11], [11, 26, 302_798, 402_870, 500_693, 501_583]);
+const SEEDS = scaled([11], [11, 12, 13, 14, 26]);
 /** Seeds from 10,000,000 also code small bodies. */
 const CODED_SEEDS: [code: string, seed: number][] = [
   ['2+1', 10_000_004],
-  ['2+1', 30],
-  ['2+1', 1_700_010],
+  ['2+1', 1],
+  ['2+1', 2],
   ['3+2', 1],
-  ['4+2', 1_700_015],
-  ['4+2', 1_700_021],
-  ['random', 10_001_027],
+  ['4+2', 1],
+  ['4+2', 2],
+  ['random', 10_000_001],
 ];
 
 test.each([
@@ -29,6 +29,7 @@ test.each([
   ],
   ['four-nodes', ['clusters of 4', 'flipped bit in a log', 'burst in a log', 'slow clock', 'leave']],
   ['restored-body', ['damage after a restore']],
+  ['restored-body-2', ['damage after a restore']],
 ])(
   'damage stays local: %s',
   (name, events) => expectSituation(`damage/${name}`, events, runDamageSimulation),

@@ -14,6 +14,8 @@ import { runOnNodes } from '../run-scenario.ts';
 const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 /** Exceeds the timeout after which a rebalance to an unreachable joining node is aborted. */
 const REBALANCE_ABORT_WAIT_MS = 12_000;
+/** Makes an aborted node repeat its join request only after the leader could have started the next rebalance. */
+const JOIN_DELAY_MS = 500;
 
 function getLayout(node: SimNode): Layout | null {
   return node.instance()?.layout() ?? null;
@@ -65,11 +67,14 @@ describe('an interrupted rebalance', () => {
     const steps = async (_: Scenario, nodes: readonly SimNode[]): Promise<void> => {
       const [first, second, other] = nodes as [SimNode, SimNode, SimNode];
       const startedAt = new Map<number, number>();
-      filter.hold((message) => {
-        if (message.kind !== 'page') return false;
+      const getEpochAgeMs = (epoch: number): number => {
         const nowMs = scenario.sim.clock.nowMs();
-        if (!startedAt.has(message.epoch)) startedAt.set(message.epoch, nowMs);
-        return nowMs - (startedAt.get(message.epoch) ?? 0) < REBALANCE_ABORT_WAIT_MS;
+        if (!startedAt.has(epoch)) startedAt.set(epoch, nowMs);
+        return nowMs - (startedAt.get(epoch) ?? 0);
+      };
+      filter.hold((message) => {
+        if (message.kind === 'join') return getEpochAgeMs(getLayout(other)?.epoch ?? 0) < JOIN_DELAY_MS;
+        return message.kind === 'page' && getEpochAgeMs(message.epoch) < REBALANCE_ABORT_WAIT_MS;
       });
       for (const node of [first, second]) node.wipe([other.name]);
       first.start();

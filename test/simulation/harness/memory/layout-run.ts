@@ -120,7 +120,7 @@ class LayoutRun {
       outAfterMs: 1_000,
       metricsPerPeer: false,
       tuning: {
-        ...(code === null ? drawTuning(sim, random) : drawCodedTuning(random, drawTuning(sim, random), code)),
+        ...(code === null ? drawTuning(sim, random) : drawCodedTuning(sim, random, drawTuning(sim, random), code)),
         tickMs: 20,
         // With a takeover delay of 0, all voters propose at once and conflict.
         membership: {

@@ -3,6 +3,7 @@ import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/bo
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { describeUnfinishedRecoding, findMissingShards, ShardChecker } from '../checkers/shards.ts';
+import type { ComponentSimulation } from '../component-simulation.ts';
 import { pick, type SimRandom } from '../sim-random.ts';
 import type { Simulation } from '../simulation.ts';
 import type { MemoryNode } from './memory-node.ts';
@@ -15,10 +16,15 @@ const REPAIR_MS_PER_REPLICA = 3_300;
 const MIN_STAGING_TTL_MS = 100;
 
 /** Makes bodies of a few bytes large, and lets sweeps and recodes race with writes. */
-export function drawCodedTuning(random: SimRandom, tuning: NodeTuning, code: ErasureCode): NodeTuning {
+export function drawCodedTuning(
+  sim: ComponentSimulation,
+  random: SimRandom,
+  tuning: NodeTuning,
+  code: ErasureCode,
+): NodeTuning {
   // Every replica may write a key back at once. A backoff that suits three would let nine preempt each other forever.
   const backOffMaxMs = tuning.operations.backOffMaxMs * (getCodeWidth(code) - 2);
-  const ageMinMs = pick(random, [1, 100, 500]);
+  const ageMinMs = sim.choose('min pin age ms', pick(random, [1, 100, 500]));
   const bodies = { ...tuning.bodies, stagingTtlMs: Math.max(tuning.bodies.stagingTtlMs, MIN_STAGING_TTL_MS) };
   return {
     ...tuning,

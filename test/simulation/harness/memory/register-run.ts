@@ -52,6 +52,7 @@ interface FaultRates {
 
 /** Draws node tuning with timeouts scaled down for short simulations. */
 export function drawTuning(sim: ComponentSimulation, random: SimRandom): NodeTuning {
+  // The low seeds that CI runs catch up one range at a time. Random seeds are higher, and cover batches.
   const isBatched = sim.choose('batched catch-up', sim.seed >= 10_000);
   return {
     ...NODE_TUNING,
@@ -137,7 +138,7 @@ class RegisterRun {
       ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 1, candidatesPerToken: 1 },
       outAfterMs: null,
       metricsPerPeer: false,
-      tuning: code === null ? drawTuning(sim, random) : drawCodedTuning(random, drawTuning(sim, random), code),
+      tuning: code === null ? drawTuning(sim, random) : drawCodedTuning(sim, random, drawTuning(sim, random), code),
       syncMsMax: sim.choose('max sync ms', 1 + random.intBelow(30)),
       loadMsMax: sim.choose('max load ms', pick(sim.random.fork('loads'), [0, 0, 5, 60])),
     };
@@ -165,7 +166,9 @@ class RegisterRun {
         if (this.#isFaultPhase) this.#injectFaults();
       });
       this.#runPeriodically(15, () => {
-        if (changesCode && this.#isFaultPhase && chance(this.#random, CODE_CHANGE_RATE)) this.#changeCode();
+        const mayChangeCode = changesCode && this.#isFaultPhase;
+        if (mayChangeCode && this.#sim.occurs('code change', chance(this.#random, CODE_CHANGE_RATE)))
+          this.#changeCode();
         const shouldRebalance =
           this.#isFaultPhase && this.#sim.occurs('rebalance', chance(this.#random, this.#rates.rebalance));
         if (this.#oracle.tick(this.#sim.clock.nowMs(), shouldRebalance)) this.#announceLayout();
@@ -203,7 +206,7 @@ class RegisterRun {
   }
 
   #changeCode(): void {
-    const code = parseCode(drawTargetCode(this.#random, this.#nodes.length - 1));
+    const code = parseCode(this.#sim.choose('target code', drawTargetCode(this.#random, this.#nodes.length - 1)));
     this.#oracle.changeCode(code ?? { dataShards: 1, parityShards: REPLICAS - 1 });
     this.#announceLayout();
   }

@@ -128,6 +128,15 @@ describe('a key', () => {
     expect(await catchUp.confirm([ENTRY], SOURCES)).toBe(false);
     expect(await catchUp.writeBack(NAME, ZERO_BALLOT)).toBe(false);
   });
+
+  test('that must be recoded gets no round, which would preempt the recode', async () => {
+    const { catchUp, store, settle } = await createCatchUp({ next: [1, 2] });
+    await store.accept(KEY, NAME, CHOSEN.ballot, RECORD);
+    // Both sources are outside the new set, which would otherwise call for a write-back.
+    const sources = [3, 4].map((n) => ({ nodeId: node(n), advertise: '' }));
+    const entry = { ...ENTRY, accepted: CHOSEN.ballot, promised: CHOSEN.ballot };
+    expect([await catchUp.confirm([entry], sources), settle.mock.calls]).toEqual([false, []]);
+  });
 });
 
 describe('a write-back', () => {

@@ -256,6 +256,20 @@ describe('linkIdenticalBody', () => {
     expect([await store.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, true]);
   });
 
+  test('keeps its own intact file if both files have stale marks', async () => {
+    const disk = createTestDisk('1');
+    let store = await createStore(disk);
+    await putFile(store, ROW, LINK);
+    const paths = [SOURCE, LINK].map((id) => getBodyPath(DIRECTORY, id));
+    for (const path of paths) disk.flipBit(path, 2000, 0);
+    expect([await canRead(store, HEAD, SOURCE), await canRead(store, ROW, LINK)]).toEqual([false, false]);
+    await store.close();
+    for (const path of paths) disk.flipBit(path, 2000, 0);
+    store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect([await store.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, false]);
+    expect(peek(store).hasBody(ROW, LINK)).toBe(true);
+  });
+
   test('reports a body that is being written, so that the caller does not download a second file', async () => {
     const store = await createStore(createTestDisk('1'));
     await store.openBody(ROW, LINK, 'partial');
