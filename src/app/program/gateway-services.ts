@@ -299,7 +299,7 @@ function createIdentityServices(
   { authRequirement, keyring, externalKey }: Pick<GatewayServices, 'authRequirement' | 'keyring' | 'externalKey'>,
   federatedOwners: () => FederatedKeys,
 ): Pick<GatewayServices, 'identities' | 'rootKeyExchange' | 'secretProtection' | 'findAccessKey'> {
-  const { settings, deps, clock, node, startedNode, rootKey, documents } = context;
+  const { settings, deps, clock, startedNode, rootKey, documents } = context;
   const { clusterSecret, random, log } = deps;
   const identities: Identities = new Identities({
     federatedOwners,

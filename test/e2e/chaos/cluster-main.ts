@@ -32,8 +32,8 @@ const USAGE = `Usage: npm run chaos:cluster -- --scenario NAME [OPTION...]
        npm run chaos:cluster -- --list
 
 Installs the chart in a new namespace of the context that TEST_KUBE_CONTEXT names, and runs scenarios against it. The
-namespace is deleted if all scenarios pass. Exits with code 1 if a check fails, and with code 2, before running anything,
-if a requested scenario cannot run.
+namespace is deleted if all scenarios pass. Exits with code 1 if a check fails, and with code 2, before running
+anything, if a requested scenario cannot run.
 
   --scenario NAME   may be repeated
   --release NAME --namespace NAME   use an existing release, and keep it
