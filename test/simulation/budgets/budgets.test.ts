@@ -1,5 +1,6 @@
 /** Holds the costs of S3 requests to budgets.txt and round-trips.txt, which docs/reference/performance.md explains. */
 import { expect, test } from '@jest/globals';
+import { reclaimLeakedChunks } from '../../support/chunk-pool.ts';
 import { checkTable, formatRoundTrips, formatTable, listChanges } from './budget-table.ts';
 import { CATEGORIES, measureCosts, type Costs } from './measure-costs.ts';
 import { measureRoundTrips } from './measure-round-trips.ts';
@@ -11,6 +12,8 @@ const CLUSTERS = [
 ];
 
 test('each request costs exactly its budget', async () => {
+  // The codec copies the chunks that do not come from the pool.
+  await reclaimLeakedChunks();
   const costs = new Map<string, Map<string, Costs>>();
   for (const { label, nodeCount, code } of CLUSTERS) costs.set(label, await measureCosts(nodeCount, code));
   checkTable('budgets.txt', formatTable(CATEGORIES, costs));
