@@ -12,7 +12,7 @@ process.env.NODE_COMPILE_CACHE ??= path.join(import.meta.dirname, 'node_modules/
 
 // The workers inherit these flags. Without them, the buffers of simulated nodes cause a full garbage collection several
 // times per second, which takes a third of a simulation's CPU time.
-process.execArgv.push('--external-memory-accounted-in-global-limit', '--initial-old-space-size=512');
+process.execArgv.push('--external-memory-accounted-in-global-limit', '--initial-old-space-size=256');
 
 const SLOW = '\\.slow\\.test\\.ts$';
 
@@ -46,7 +46,7 @@ const config = {
   // Half of the cores, because many tests start processes, but at least two.
   maxWorkers: isSerial ? 1 : Math.max(2, Math.floor(availableParallelism() / 2)),
   // Node.js never frees a module, so a worker accumulates the top-level fixtures of the files that it has run.
-  workerIdleMemoryLimit: '1GB',
+  workerIdleMemoryLimit: '512MB',
 };
 
 export default config;
