@@ -27,3 +27,15 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm run test:release -- swarm -- --seeds 200 --jobs "$(nproc)"
+  # The stored cases of these mutants still pass if a change of timing makes them miss their race.
+  mutant-cases:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version-file: .nvmrc
+          cache: npm
+      - run: npm ci
+      - run: npm run test:release -- mutation -- --only '^(object-model|time):'
