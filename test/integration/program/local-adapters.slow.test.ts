@@ -526,6 +526,18 @@ describe('NodeLocalFiles', () => {
     ]);
   });
 
+  test('skips a node data directory that was moved aside, and its cluster secret', async () => {
+    createNodeDirectory('moved/data/localhost_7400.old', IDENTITY);
+    fs.writeFileSync('moved/data/cluster-secret', 'x');
+    expect(await listEntries('moved')).toEqual(["skipped: moved/data: it belongs to a node's data directory"]);
+  });
+
+  test('skips the copy of the cluster secret that a crash has left in a data directory', async () => {
+    createNodeDirectory('crashed/data/localhost_7400', IDENTITY);
+    fs.writeFileSync('crashed/data/cluster-secret.123.part', 'x');
+    expect(await listEntries('crashed')).toEqual(["skipped: crashed/data: it belongs to a node's data directory"]);
+  });
+
   test('read enforces the size limit and rejects directories', async () => {
     fs.writeFileSync('f', '12345');
     expect((await files.read('f', 5)).toString()).toBe('12345');

@@ -11,6 +11,8 @@ import { isPartialDownloadName } from './part-file.ts';
 const NODE_DATA_REASON = "it belongs to a node's data directory";
 /** Matches two fields that `node.json` has in every format (storage/volume/identity-file.ts). */
 const IDENTITY_PATTERN = /^\{"format":\d+,.*"logSalt":"/;
+/** Includes the temporary copy that a crash can leave behind. */
+const SECRET_NAME_PATTERN = /^cluster-secret(\.\d+\.part)?$/;
 
 export async function* walkFiles(directory: string): AsyncGenerator<FoundFile | SkippedFile> {
   try {
@@ -79,13 +81,16 @@ async function findNodeEntries(directory: string, names: readonly string[]): Pro
   if (entries.size === 0) return entries;
   const logs = names.includes('logs') ? await fs.readdir(path.join(directory, 'logs')).catch(() => null) : null;
   if (logs?.every((log) => log.endsWith('.log') && entries.has(path.parse(log).name)) === true) entries.add('logs');
-  if (names.includes('cluster-secret')) entries.add('cluster-secret');
+  for (const name of names) if (SECRET_NAME_PATTERN.test(name)) entries.add(name);
   return entries;
 }
 
-/** Like `isNodeDirectory`, but also validates `node.json`, because other programs may use the same file names. */
+/**
+ * Validates `node.json`, because other programs may use the same file names. Ignores the directory's name, because an
+ * operator may have moved it aside.
+ */
 async function hasNodeIdentity(directory: string): Promise<boolean> {
-  if (!(await isNodeDirectory(directory))) return false;
+  if (!(await hasNodeFiles(directory))) return false;
   const file = path.join(directory, 'node.json');
   try {
     return (await fs.stat(file)).isFile() && IDENTITY_PATTERN.test(await fs.readFile(file, 'utf8'));
@@ -96,7 +101,10 @@ async function hasNodeIdentity(directory: string): Promise<boolean> {
 
 /** Checks only the file names (`node.json` and a log inside `HOST_PORT`), so a corrupt directory also matches. */
 export async function isNodeDirectory(directory: string): Promise<boolean> {
-  if (!/_\d+$/.test(directory)) return false;
+  return /_\d+$/.test(directory) && (await hasNodeFiles(directory));
+}
+
+async function hasNodeFiles(directory: string): Promise<boolean> {
   const names = await fs.readdir(directory).catch((): string[] => []);
   return names.includes('node.json') && names.some((name) => /^log(-[0-9a-f]{32})?$/.test(name));
 }
