@@ -11,11 +11,11 @@ import { findCoverageGaps, formatTotals } from '../harness/swarm-summary.ts';
 import { IS_LONG_RUN, scaled } from '../../support/long-run.ts';
 
 const HARNESS_DIRECTORY = path.resolve(import.meta.dirname, '../harness');
-/** The long form has enough to inject every kind of fault. `npm run test:release -- swarm` runs thousands. */
-const SEEDS = scaled(6, 150);
+/** About 45 seeds inject every kind of fault; only the long form has enough margin to assert that. */
+const SEEDS = scaled(45, 150);
 const JOBS = scaled(1, 2);
 /** To check determinism, every Nth seed runs twice and the digests of the two traces are compared. */
-const REPEAT_EVERY = scaled(SEEDS, 20);
+const REPEAT_EVERY = 20;
 const SWARM_TIMEOUT_MS = 900_000;
 
 /** Runs a simulator script and returns its exit code and stdout lines. */
