@@ -18,6 +18,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/kv/register/domain-wait.test.ts'],
     [['one stalled replica ends the wait', '!stalled.includes(id)', 'stalled.length === 0']],
   ),
+  ...createMutants('src/kv/replication/coordinator.ts', TESTS, [
+    ['a replica stays stalled after an outage', 'stalledReplicas.delete(id)', 'void id'],
+  ]),
   ...createMutants('src/kv/replication/quorum-write.ts', TESTS, [
     ['the status misses a write that one host could lose', 'this.#reportIfUnprotected(round)', 'void round'],
   ]),

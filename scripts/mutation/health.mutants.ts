@@ -12,6 +12,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/simulation/cluster/status/status-while-scaling.slow.test.ts'],
     [['departed members count as down', 'member.membership.isLayoutSuperseded', 'false']],
   ),
+  ...createMutants(
+    'src/node/lifecycle/monitoring/local-report.ts',
+    ['test/simulation/cluster/status/status-while-scaling.slow.test.ts'],
+    [
+      ['a pass counts during a rebalance', 'this.#isMoving || (syncedAt', '(syncedAt'],
+      ['a pass counts after the layout has changed', '(syncedAt ?? -Infinity) < this.#layoutAt', 'false'],
+    ],
+  ),
   ...createMutants('src/node/status/health/health-verdict.ts', TESTS, [
     ['a silent member is healthy', '  checkSilentMembers,\n', ''],
     ['a full member is healthy', '  checkFullMembers,\n', ''],

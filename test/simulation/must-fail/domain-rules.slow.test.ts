@@ -208,6 +208,22 @@ describe('with two copies on one host', () => {
       expect(scenario.sim.clock.nowMs() - startedMs).toBeLessThan(100);
     }));
 
+  test('a write waits again for a stalled third replica that returns from being suspected', () =>
+    run(COPIES, {}, async (cast) => {
+      const { scenario, last } = cast;
+      const stall = scenario.hold(({ kind }, _, to) => ['prepare', 'accept'].includes(kind) && to === last.name);
+      await put(cast, 'first');
+      last.crash();
+      stall.drop();
+      await scenario.sleep(FAILURE_DETECTION_MS);
+      last.start();
+      await scenario.waitUntilQuiescent();
+      // A prompt reply to the PREPARE would also end the stall.
+      delay(cast, ['prepare', 'accept'], 1_000);
+      await put(cast, 'second');
+      expect(isLastBehind(cast)).toBe(false);
+    }));
+
   test.each([
     [1, 400],
     [3, 1_200],

@@ -48,6 +48,23 @@ async function joinBoth(scenario: CodedScenario): Promise<readonly string[]> {
   return names;
 }
 
+/** Requests an uncached status, and returns the age of the last anti-entropy pass in the member's first report. */
+async function fetchSyncAgeMs(
+  scenario: CodedScenario,
+  entry: SimNode,
+  member: SimNode,
+): Promise<number | null | undefined> {
+  await scenario.sleep(1_000);
+  const ages: (number | null)[] = [];
+  const observer = scenario.hold((message, from) => {
+    if (message.kind === 'report-reply' && from === member.name) ages.push(message.report.syncAgeMs);
+    return false;
+  });
+  await scenario.getStatus(entry);
+  observer.drop();
+  return ages[0];
+}
+
 const COPIES = { isReplicated: true, tokensPerNode: 4 };
 
 test.each([true, false])('two nodes join at once and learn of it late (replicated: %s)', (isReplicated) =>
@@ -68,6 +85,25 @@ test('a rebalance ends during a poll that began before it', () =>
     await scenario.waitUntil(() => scenario.getInstance(first).layout()?.phase === 'stable', 'the rebalance ends');
     replies.drop();
     expect(await status).toMatchObject({ phase: 'stable', ranges: { unavailable: 0 } });
+  }));
+
+test('a member reports no anti-entropy pass from before the end of a rebalance', () =>
+  run('2+1', COPIES, async (scenario, [first, , third]) => {
+    await joinBoth(scenario);
+    const proposals = scenario.hold(({ kind }) => kind === 'layout-prepare' || kind === 'layout-accept');
+    // The restart begins a pass, which skips the moving ranges.
+    await scenario.sleep(500);
+    third.crash();
+    third.start();
+    await scenario.sleep(5_000);
+    expect(scenario.getInstance(third).layout()?.phase).toBe('moving');
+    expect(await fetchSyncAgeMs(scenario, first, third)).toBeNull();
+
+    proposals.drop();
+    await scenario.waitUntilQuiescent();
+    expect(await fetchSyncAgeMs(scenario, first, third)).toBeNull();
+    // That status request has started a new pass.
+    expect(await fetchSyncAgeMs(scenario, first, third)).toEqual(expect.any(Number));
   }));
 
 test.each(['leave', 'stop'] as const)('a node gives no verdict after a %s, even to a request in flight', (action) =>
