@@ -149,7 +149,10 @@ select_cluster() {
   export "${cluster_variables[@]}"
   if uses_cluster_tooling; then
     run_once start_cluster
-    export KUBECONFIG="$kube_state/kubeconfig" TEST_KUBE_CONTEXT=devkube DHT_TEST_IMAGE=docker.io/library/dht:ci
+    export KUBECONFIG="$kube_state/kubeconfig" DHT_TEST_IMAGE=docker.io/library/dht:ci
+    # The tooling's own kubeconfig has only one context.
+    TEST_KUBE_CONTEXT=$(kubectl config get-contexts --output name)
+    export TEST_KUBE_CONTEXT
     export DHT_TEST_NODE_CUT="$kube/node-cut" DHT_TEST_NODE_HEAL="$kube/node-heal"
     export DHT_TEST_CONTAINER_KILL="$kube/container-kill"
   elif [ -z "${DHT_TEST_IMAGE:-}" ]; then
