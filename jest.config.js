@@ -47,6 +47,8 @@ const config = {
   maxWorkers: isSerial ? 1 : Math.max(2, Math.floor(availableParallelism() / 2)),
   // Node.js never frees a module, so a worker accumulates the top-level fixtures of the files that it has run.
   workerIdleMemoryLimit: '512MB',
+  // A worker with a large heap can need more than the default of 500 ms to exit.
+  workerGracefulExitTimeout: 10_000,
 };
 
 export default config;
