@@ -2,7 +2,7 @@
  * The connections to one address for one channel (control, data or body traffic), with a FIFO queue of waiting calls. A
  * pool with a single connection preserves call order, which the chunks of a large body rely on.
  */
-import { crc32 } from 'node:zlib';
+import { crc32 } from '../../common/encoding/crc32.ts';
 import { getChannel, getOrderingKey, type Channel, type PeerRequest } from '../protocol/message.ts';
 import type { ClientConnection } from './client-connection.ts';
 import type { PendingCall } from './pending-call.ts';
@@ -80,7 +80,8 @@ export function selectPool(request: PeerRequest, pools: PoolsByChannel, canOpenC
   const channel = getChannel(request.kind);
   if (channel !== 'body') return pools[channel][0];
   const orderingKey = getOrderingKey(request);
-  if (orderingKey !== null) return pools.upload[crc32(orderingKey) % pools.upload.length] ?? pools.upload[0];
+  if (orderingKey !== null)
+    return pools.upload[crc32(Buffer.from(orderingKey)) % pools.upload.length] ?? pools.upload[0];
   let best: ConnectionPool | null = null;
   for (const pool of pools.body) {
     const hasConnection = pool.connections.size > 0;

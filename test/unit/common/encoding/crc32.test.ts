@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import { expect, test } from '@jest/globals';
@@ -16,4 +17,10 @@ test.each([ArrayBuffer, SharedArrayBuffer])('CRC32 matches zlib for any slice of
       expect(crc32(part, initialCrc)).toBe(zlibCrc32(part, initialCrc));
     }),
   );
+});
+
+test('a garbage collection during the checksum of a small buffer does not abort the process', () => {
+  const flags = ['--allow-natives-syntax', '--expose-gc', '--retain-maps-for-n-gc=0', '--no-incremental-marking'];
+  const { status, signal } = spawnSync(process.execPath, [...flags, `${import.meta.dirname}/crc32-deoptimization.js`]);
+  expect({ status, signal }).toEqual({ status: 0, signal: null });
 });
