@@ -172,6 +172,22 @@ function buildErrorRateTile(): PanelBuilder {
   });
 }
 
+export function buildRebalancingTile(): PanelBuilder {
+  return stat({
+    title: 'Rebalancing',
+    unit: 'short',
+    steps: [
+      [0, 'green'],
+      [1, 'blue'],
+    ],
+    valueLabels: { 0: 'no', 1: 'yes' },
+    description:
+      'Whether data is moving because a node joined, left or was removed. Wait for it to finish before the ' +
+      'next membership change. dht / Ring shows the progress.',
+    queries: [jobQuery(`max by (job) (${clusterValue('dht_rebalance_active')})`)],
+  });
+}
+
 export function buildRingHealthRow(): Row {
   const drainsBlocked = `max by (job) (${nodeValue('dht_kubernetes_drains_blocked')})`;
   return {
@@ -260,19 +276,7 @@ export function buildRingHealthRow(): Row {
           ),
         ],
       }),
-      stat({
-        title: 'Rebalancing',
-        unit: 'short',
-        steps: [
-          [0, 'green'],
-          [1, 'blue'],
-        ],
-        valueLabels: { 0: 'no', 1: 'yes' },
-        description:
-          'Whether data is moving because a node joined, left or was removed. Wait for it to finish before the ' +
-          'next membership change. Progress is in the Rebalancing row of dht / Ring.',
-        queries: [jobQuery(`max by (job) (${clusterValue('dht_rebalance_active')})`)],
-      }),
+      buildRebalancingTile(),
       stat({
         title: 'Drains blocked',
         unit: 'short',

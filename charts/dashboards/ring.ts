@@ -2,6 +2,7 @@
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { buildCodingRow } from './coding-row.ts';
 import { buildDashboard, type Row } from './dashboard.ts';
+import { buildRebalancingTile } from './health-rows.ts';
 import { barGauge, timeSeries, EXPECT_ONE, stat, stateTimeline, type PanelBuilder } from './panels.ts';
 import {
   clusterValue,
@@ -534,19 +535,7 @@ function buildRebalancingRow(): Row {
   return {
     title: 'Rebalancing',
     panels: [
-      stat({
-        title: 'Rebalance active',
-        unit: 'short',
-        steps: [
-          [0, 'green'],
-          [1, 'blue'],
-        ],
-        valueLabels: { 0: 'no', 1: 'yes' },
-        description:
-          'Whether data is moving because a node joined, left or was removed. Wait for it to finish before the ' +
-          'next membership change.',
-        queries: [jobQuery(`max by (job) (${clusterValue('dht_rebalance_active')})`)],
-      }),
+      buildRebalancingTile(),
       stat({
         title: 'Time remaining',
         unit: 's',
