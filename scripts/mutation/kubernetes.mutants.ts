@@ -8,6 +8,7 @@ const TESTS = ['test/unit/platform/kubernetes/kubernetes-cluster-info.test.ts'];
 const SOURCE_TESTS = ['test/unit/services/declaration/declaration-source.test.ts'];
 const GUARD_TESTS = ['test/simulation/cluster/membership/disruptions.slow.test.ts'];
 const UNDO_TESTS = ['test/simulation/cluster/membership/scaling.slow.test.ts'];
+const CANCEL_TESTS = ['test/unit/cluster/membership/canceled-rebalance.test.ts'];
 const RULE_TESTS = ['test/unit/platform/kubernetes/disruption-rules.test.ts'];
 const STARTUP_TESTS = ['test/unit/platform/kubernetes/startup-protection.test.ts'];
 const SECRET_TESTS = ['test/unit/platform/kubernetes/secrets.test.ts'];
@@ -109,6 +110,13 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/platform/kubernetes/disruption-guard.ts', UNDO_TESTS, [
     ['a pod that is wanted again keeps leaving', 'node.withdrawLeave()', '{}'],
     ['a rebalance that was reverted continues', 'isRebalanceReverted(state, statefulSet, state.statefulSet)', 'false'],
+  ]),
+  ...createMutants('src/cluster/membership/layout-leader.ts', CANCEL_TESTS, [
+    [
+      'a queued leave outlives the cancellation',
+      'repeats its request.\n    this.#leaves.clear();',
+      'repeats its request.',
+    ],
   ]),
   ...createMutants('src/platform/kubernetes/pod-mover.ts', GUARD_TESTS, [
     ['a pod evicts itself without a pause', 'nowMs < nextAttemptMs', 'false'],
