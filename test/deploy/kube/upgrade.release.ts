@@ -1,12 +1,13 @@
 /**
- * Upgrades from the chart and image of release 0.6.0. Needs kubectl on the PATH and the full git
- * history. The tests share one installation, in order.
+ * Upgrades from the chart and image of release 0.6.0. Needs kubectl on the PATH, the full git history, and hosts that
+ * it may cordon. The tests share one installation, in order.
  */
 import * as s3 from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import { KubernetesCluster } from '../../e2e/chaos/kubernetes-cluster.ts';
 import { OLD_COMMIT } from '../../e2e/upgrade/old-build.ts';
@@ -30,6 +31,9 @@ const OBJECT_COUNT = 1000;
 const RELEASE = 'dht';
 const REPLICAS = 3;
 const TIMEOUT_MS = 300_000;
+const SAMPLE_INTERVAL_MS = 100;
+/** Lets every node check the new budgets several times. */
+const HOST_DOWNTIME_MS = 15_000;
 const Bucket = 'photos';
 const OBJECT = { Bucket, Key: 'encrypted' };
 
@@ -90,6 +94,44 @@ async function runUnderLoad(action: () => Promise<void>): Promise<void> {
   await action().finally(() => load.stop());
   await load.audit();
   expect(load.failures).toEqual([]);
+}
+
+/** Returns the pods that could be evicted at some point during the action, although another pod was away. */
+async function findGuardGaps(action: () => Promise<void>): Promise<readonly string[]> {
+  const { core, namespace } = client;
+  const mayEvict = (name: string): Promise<boolean> =>
+    core
+      .createNamespacedPodEviction({ namespace, name, dryRun: 'All', body: { metadata: { name, namespace } } })
+      .then(Boolean, () => false);
+  const listServing = async (): Promise<readonly string[]> =>
+    (await client.listPods(RELEASE)).filter((pod) => pod.isReady && !pod.isTerminating).map(({ name }) => name);
+  const gaps: string[] = [];
+  let isRunning = true;
+  const sample = async (): Promise<void> => {
+    while (isRunning) {
+      const serving = await listServing();
+      // Kubernetes updates the budgets shortly after a pod has changed.
+      await sleep(SAMPLE_INTERVAL_MS);
+      if (serving.length === REPLICAS) continue;
+      for (const name of serving) {
+        if ((await mayEvict(name)) && (await listServing()).join() === serving.join())
+          gaps.push(`${new Date().toISOString()} ${name}, while only ${serving.join(' and ')} served`);
+      }
+    }
+  };
+  await Promise.all([sample(), action().finally(() => (isRunning = false))]);
+  return gaps;
+}
+
+/** Replaces the budgets while the old pods depend on them, because a host is away. */
+async function upgradeDuringDrain(): Promise<string> {
+  const { name, node } = (await client.listPods(RELEASE)).at(-1) ?? { name: '', node: '' };
+  try {
+    await kubectl('drain', node, `--pod-selector=statefulset.kubernetes.io/pod-name=${name}`, '--delete-emptydir-data');
+    return await sleep(HOST_DOWNTIME_MS, await upgrade());
+  } finally {
+    await kubectl('uncordon', node);
+  }
 }
 
 /** Returns digests, so that a failed assertion prints no secret. */
@@ -154,8 +196,8 @@ describe('from release 0.6.0', () => {
     expect(await helm('history', RELEASE, '--output', 'json')).not.toContain('"revision":2');
   });
 
-  test('helm upgrade keeps the data, the cluster secret and the root key', async () => {
-    await runUnderLoad(() => replacePods(upgrade));
+  test('helm upgrade keeps the data, the cluster secret and the root key, and never opens the guard', async () => {
+    expect(await findGuardGaps(() => runUnderLoad(() => replacePods(upgradeDuringDrain)))).toEqual([]);
     await expectDataAndKey();
     expect(await helm('test', RELEASE)).toContain('Succeeded');
   });
