@@ -451,6 +451,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            - name: HELM_RELEASE
+              value: "dht"
             - name: DHT_HOST
               value: "$(POD_NAME)"
             - name: DHT_PORT

@@ -9,6 +9,8 @@
   valueFrom:
     fieldRef:
       fieldPath: metadata.namespace
+- name: HELM_RELEASE
+  value: {{ .Release.Name | quote }}
 - name: DHT_HOST
   value: $(POD_NAME)
 - name: DHT_PORT

@@ -9,8 +9,9 @@ import { DEFAULT_SETTINGS, type NodeSettings } from '../../config/settings.ts';
 import { formatAddress, isLoopback, parseAddress } from '../../common/domain/cluster/node-address.ts';
 import type { DeploymentPlatform, NextNode, Removal } from '../../api/admin/membership-changes.ts';
 import { parseOrdinal } from '../../platform/kubernetes/ordinal.ts';
-import { formatConsentCommand, formatScaleCommand } from '../../platform/kubernetes/scaling-rules.ts';
+import { formatConsentCommand, formatScaleCommand, type Release } from '../../platform/kubernetes/scaling-rules.ts';
 import { SECRET_FILE } from '../../platform/runtime/disk/drive-files.ts';
+import { getHelmRelease } from '../../platform/runtime/process/process-manager.ts';
 
 const PLACEHOLDER_HOST = 'new-node';
 
@@ -32,9 +33,7 @@ export function createDeploymentPlatform(
   port: () => number,
   getKeyBits = (): number => settings.keyBits,
 ): DeploymentPlatform {
-  const { kubernetesStatefulSet, kubernetesNamespace } = settings;
-  if (kubernetesStatefulSet !== null)
-    return createKubernetesPlatform(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings);
+  if (settings.kubernetesStatefulSet !== null) return createKubernetesPlatform(settings);
   return {
     describeNextNode: (host, members) =>
       settings.isServer === true && !isLoopback(getAdvertisedAddress(settings).host) && settings.isDrive === true
@@ -105,14 +104,18 @@ function findSecretFile({ clusterSecret, clusterSecretFile, dataDir, isDrive }: 
   return isDrive === true && clusterSecret === null ? resolve(dataDir, SECRET_FILE) : null;
 }
 
-function createKubernetesPlatform(
-  statefulSet: string,
-  namespace: string,
-  { port, replicas, code }: NodeSettings,
-): DeploymentPlatform {
+/** The names are empty outside Kubernetes. */
+export function getRelease({ kubernetesStatefulSet, kubernetesNamespace }: NodeSettings): Release {
+  const statefulSet = kubernetesStatefulSet ?? '';
+  return { releaseName: getHelmRelease() ?? statefulSet, statefulSet, namespace: kubernetesNamespace ?? '' };
+}
+
+function createKubernetesPlatform(settings: NodeSettings): DeploymentPlatform {
+  const { port, replicas, code } = settings;
+  const release = getRelease(settings);
+  const { statefulSet } = release;
   const findHighestOrdinal = (members: readonly string[]): number =>
     Math.max(-1, ...members.map((name) => parseOrdinal(parseAddress(name)?.host ?? '', statefulSet) ?? -1));
-  const release = { statefulSet, namespace };
   const describeShrink = (count: number): Removal => {
     if (count === 0) return { refusal: 'The last node cannot be removed.' };
     if (code !== null || count >= replicas) return { command: formatScaleCommand(release, count) };

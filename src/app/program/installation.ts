@@ -29,6 +29,7 @@ import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
 import { isChartPod } from '../../platform/runtime/process/process-manager.ts';
 import type { SettingFiles } from '../../platform/runtime/settings/setting-files.ts';
 import { createSettingFiles, readIfPopulated, withRootKey } from './credentials.ts';
+import { getRelease } from './hosting.ts';
 import { createServerFiles } from './server-files.ts';
 
 /** Short enough for three API calls to finish during the shutdown delay (--drain-delay). */
@@ -175,8 +176,7 @@ export function startDisruptionGuard(
   const options = {
     podName: settings.host,
     machine: settings.machine,
-    statefulSet: settings.kubernetesStatefulSet ?? '',
-    namespace: settings.kubernetesNamespace ?? '',
+    ...getRelease(settings),
     leavesOnScaleDown: settings.leavePolicy === 'auto',
     drainDelayMs: settings.drainDelay * 1000,
   };

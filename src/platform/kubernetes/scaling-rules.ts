@@ -5,6 +5,7 @@ import { parseOrdinal } from './ordinal.ts';
 import type { Pod } from './pod-control.ts';
 
 export interface Release {
+  readonly releaseName: string;
   readonly statefulSet: string;
   readonly namespace: string;
 }
@@ -70,9 +71,9 @@ export function listBlockedPods(pods: readonly Pod[]) {
     .sort((a, b) => a.deadlineMs - b.deadlineMs);
 }
 
-export function formatScaleCommand({ statefulSet, namespace }: Release, count: number): string {
+export function formatScaleCommand({ releaseName, namespace }: Release, count: number): string {
   return (
-    `helm upgrade ${statefulSet} ./charts/dht --namespace ${namespace} --reset-then-reuse-values ` +
+    `helm upgrade ${releaseName} ./charts/dht --namespace ${namespace} --reset-then-reuse-values ` +
     `--set replicaCount=${count}`
   );
 }

@@ -42,6 +42,11 @@ export function isChartPod(hasProbePort: boolean, variables: ProcessEnvironment[
   return hasProbePort && Boolean(variables['KUBERNETES_SERVICE_HOST']);
 }
 
+/** Returns the name of the Helm release in a pod of the chart, and otherwise null. */
+export function getHelmRelease(): string | null {
+  return process.env['HELM_RELEASE'] ?? null;
+}
+
 function readOptional(path: string): string | null {
   try {
     return readFileSync(path, 'utf8');

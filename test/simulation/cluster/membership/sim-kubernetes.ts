@@ -187,6 +187,7 @@ export class SimKubernetes {
     const options = {
       podName: pod.state.name,
       machine: pod.host,
+      releaseName: 'dht',
       statefulSet: 'dht',
       namespace: 'default',
       leavesOnScaleDown: true,

@@ -1,5 +1,5 @@
 /** Tests the commands that the console displays for adding and removing nodes. */
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import { parseSettings } from '../../../../src/config/parse-settings.ts';
 import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import type { DeploymentPlatform } from '../../../../src/api/admin/membership-changes.ts';
@@ -73,4 +73,15 @@ test('pods are added and removed by scaling, highest ordinal first', () => {
   expect(describeRemoval('dht-0:7400', members)).toMatchObject({
     refusal: expect.stringContaining('highest ordinal, dht-2,'),
   });
+});
+
+test('a suggested Helm command names the release, not its StatefulSet', () => {
+  const variables = jest.replaceProperty(process, 'env', { HELM_RELEASE: 'store' });
+  const { describeNextNode } = createFromArgs(['--host', 'store-dht-0'], {
+    DHT_KUBERNETES_NAMESPACE: 'files',
+    DHT_KUBERNETES_STATEFUL_SET: 'store-dht',
+    DHT_KUBERNETES_SECRET: 'store-dht-cluster',
+  });
+  variables.restore();
+  expect(describeNextNode('', ['store-dht-0:7400']).command).toMatch(/^helm upgrade store \S+ --namespace files /);
 });
