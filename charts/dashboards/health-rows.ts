@@ -303,7 +303,11 @@ export function buildRingHealthRow(): Row {
       stat({
         title: 'Distinct epochs',
         unit: 'short',
-        steps: EXPECT_ONE,
+        // Not red, because the nodes are scraped at different moments of a layout change.
+        steps: [
+          [1, 'green'],
+          [2, 'yellow'],
+        ],
         description:
           'Number of distinct layout epochs (versions of the data placement) across nodes, normally 1. A higher ' +
           'value is expected for a few seconds during a layout change. If it persists, check connection ' +

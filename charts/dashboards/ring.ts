@@ -82,7 +82,7 @@ function buildMembershipRow(): Row {
         queries: [query(`max by (change) (${increase('dht_ring_changes_total')})`, '{{change}}')],
       }),
       stat({
-        title: 'Safe to remove',
+        title: 'Can hand off',
         unit: 'short',
         width: 8,
         height: 8,
@@ -92,8 +92,9 @@ function buildMembershipRow(): Row {
         ],
         valueLabels: { 0: 'no', 1: 'yes' },
         description:
-          'Whether each node can be decommissioned now with dht leave or a scale-down. Rebalancing, missing ' +
-          'replicas or another down node prevent it; GET /v1/ring on the node gives the reason.',
+          'Whether each node could hand off its data now. Rebalancing, missing replicas or another down node ' +
+          'prevent it. dht status on the node gives the reason or the procedure, which needs consent if fewer ' +
+          'copies would remain. On Kubernetes, only the last pod can be removed.',
         queries: [query(`min by (instance) (${clusterValue('dht_node_safe_to_remove')})`, '{{instance}}')],
       }),
       timeSeries({
