@@ -238,8 +238,13 @@ true
 {{- toYaml $context -}}
 {{- end -}}
 
+{{/* Non-empty unless a mode of topologySpread is off, which YAML reads as false if it is not quoted. */}}
+{{- define "dht.isSpread" -}}
+{{- if has . (list "soft" "hard") }}true{{ end -}}
+{{- end -}}
+
 {{- define "dht.spread" -}}
-{{- if ne .mode "off" }}
+{{- if include "dht.isSpread" .mode }}
 - maxSkew: 1
   topologyKey: {{ .key }}
   whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq .mode "hard") }}

@@ -103,7 +103,7 @@ and has no effect on hosts without a zone label. A required rule could keep a po
 */}}
 {{- define "dht.affinity" -}}
 {{- $affinity := deepCopy (default dict .Values.affinity) -}}
-{{- if ne .Values.topologySpread.hostname "off" -}}
+{{- if include "dht.isSpread" .Values.topologySpread.hostname -}}
 {{- $labels := set (include "dht.selectorLabels" . | fromYaml) "app.kubernetes.io/component" "node" -}}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $labels) -}}
 {{- $rules := default dict $affinity.podAntiAffinity -}}

@@ -73,7 +73,7 @@ spec:
       {{- if .Values.topologySpreadConstraints }}
       topologySpreadConstraints:
         {{- toYaml .Values.topologySpreadConstraints | nindent 8 }}
-      {{- else if not (and (eq .Values.topologySpread.hostname "off") (eq .Values.topologySpread.zone "off")) }}
+      {{- else if or (include "dht.isSpread" .Values.topologySpread.hostname) (include "dht.isSpread" .Values.topologySpread.zone) }}
       topologySpreadConstraints:
         {{- include "dht.spread" (dict "root" . "mode" .Values.topologySpread.hostname "key" "kubernetes.io/hostname") | trim | nindent 8 }}
         {{- include "dht.spread" (dict "root" . "mode" .Values.topologySpread.zone "key" "topology.kubernetes.io/zone") | trim | nindent 8 }}

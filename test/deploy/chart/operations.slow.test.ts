@@ -43,7 +43,9 @@ describeIfHelm('pods', () => {
       ...affinity,
       podAntiAffinity: { [PREFERRED]: [own, added] },
     });
-    expect(renderStatefulSet('topologySpread.hostname=off')).not.toHaveProperty('spec.template.spec.affinity');
+    // In a values file, an unquoted off is the boolean false.
+    for (const mode of ['off', 'false'])
+      expect(renderStatefulSet(`topologySpread.hostname=${mode}`)).not.toHaveProperty('spec.template.spec.affinity');
   });
 
   test('have no rule that could keep them from the host of their volume', () => {
