@@ -39,6 +39,8 @@ export interface RingReportInput extends HealthInput {
   readonly overload: Overload;
   /** Description of a problem with the local disk, or null. */
   readonly storageProblem: string | null;
+  /** Whether this node is leaving. It keeps data for a while after its removal from the layout. */
+  readonly isLeaving?: boolean;
   /** About this node's own configuration. */
   readonly localWarnings?: readonly string[];
   /** @see NodeOptions.plannedCode */
@@ -63,14 +65,10 @@ export function buildRingReport(input: RingReportInput): RingView {
   // Even a repair that is too recent to be reported delays a removal. So does any member that is down.
   const isAnyDown = layout.members.some(({ nodeId }) => !isRunning(nodeId));
   const incompleteObjects = affected > 0 || isAnyDown ? affected : localCount;
-  const { isRemovable, removal } = assessRemoval(
-    layout,
-    self,
-    isRunning,
-    incompleteObjects,
-    figures.isAvailable,
-    deployment,
-  );
+  const { isRemovable, removal } =
+    input.isLeaving === true
+      ? { isRemovable: false, removal: 'No: this node is still handing off its data.' }
+      : assessRemoval(layout, self, isRunning, incompleteObjects, figures.isAvailable, deployment);
   return {
     clusterId: layout.clusterId,
     epoch: layout.epoch,

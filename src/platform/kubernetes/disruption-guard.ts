@@ -225,8 +225,9 @@ export class DisruptionGuard {
     const { action, obstacle = null } = decision;
     const self = reads.pods?.find(({ name }) => name === this.#options.podName);
     if (self !== undefined && action === 'wait') await this.#markOwnPod(self, { eviction: 'blocked', obstacle });
-    else if (self?.deletion && self.eviction === 'blocked') {
-      const isMarked = await this.#markOwnPod(self, { eviction: 'allowed' });
+    else if (self?.deletion) {
+      const eviction = self.eviction === 'blocked' ? 'allowed' : self.eviction;
+      const isMarked = await this.#markOwnPod(self, { eviction, obstacle });
       if (isMarked && action === 'announce') this.#wake.resolve(true);
     }
     shutdown.execute(decision);

@@ -50,7 +50,9 @@ export function describeBlockedScaleDown(
   const [first] = blocked;
   if (first === undefined) return null;
   const names = blocked.map(({ name }) => name).sort();
-  const ordinals = cluster.members.map(({ podName }) => parseOrdinal(podName, release.statefulSet) ?? -1);
+  // A pod that is handing off its data may have left the layout already.
+  const previousPods = [...cluster.members.map(({ podName }) => podName), ...names];
+  const ordinals = previousPods.map((name) => parseOrdinal(name, release.statefulSet) ?? -1);
   const count = Math.max(...ordinals) + 1;
   const consent =
     first.kind === 'consent'

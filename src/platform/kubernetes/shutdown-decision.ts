@@ -73,7 +73,7 @@ export interface ShutdownDecision {
   readonly reason: string;
   /** `maintenance` is a rolling update or an eviction. `scale-up` has made a surplus pod wanted again. */
   readonly cause?: 'scale-down' | 'scale-up' | 'maintenance' | undefined;
-  /** Set if the wait lasts until the operator acts. */
+  /** Set if the wait or the handoff lasts until the operator acts. */
   readonly obstacle?: ScaleDownObstacle;
 }
 
@@ -168,7 +168,7 @@ function describeRestart({ desired, leavesOnScaleDown }: ShutdownState): string 
 
 function decideScaleDown(state: ShutdownState, desired: StatefulSetState): ShutdownDecision {
   const { podName, statefulSet, cluster, nodeState, pods } = state;
-  if (nodeState === 'leaving') return leave(desired);
+  if (nodeState === 'leaving') return continueHandoff(state, desired);
   if (cluster === null || nodeState === 'joining') return { action: 'stop', reason: 'the node is not a member' };
   if (cluster.members.length === 1) return { action: 'stop', reason: 'this is the last member; the data is kept' };
   if (cluster.members.some((member) => member.podName === podName && member.change === 'joining'))
@@ -193,6 +193,14 @@ function decideScaleDown(state: ShutdownState, desired: StatefulSetState): Shutd
     return block({ kind: 'space', detail: `${formatList(overfilled)} would run out of space` });
   const silent = unknown.filter((name) => getCondition(cluster, name) !== 'down');
   return silent.length > 0 ? wait(`the free space of ${formatList(silent)} is unknown`) : leave(desired);
+}
+
+/** A volume can fill after the handoff has started, which then continues as soon as there is room. */
+function continueHandoff({ cluster, statefulSet }: ShutdownState, desired: StatefulSetState): ShutdownDecision {
+  const full = (cluster?.members ?? [])
+    .filter(({ podName, condition }) => condition === 'full' && !isSurplus(podName, statefulSet, desired))
+    .map(({ podName }) => `${podName} is full`);
+  return { ...leave(desired), ...(full.length > 0 && { obstacle: { kind: 'space', detail: formatList(full) } }) };
 }
 
 function checkMemberCount(

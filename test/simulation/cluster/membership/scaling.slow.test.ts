@@ -95,6 +95,29 @@ test('a volume that Kubernetes will delete is handed off even if its data may no
     TOKENS,
   ));
 
+test('a handoff that stalls on a full volume says so, and can be reverted', () =>
+  run(
+    [...COPIES, 'h3'],
+    async (maintenance, kube, scenario) => {
+      const stall = scenario.hold(({ kind }) => kind === 'chunk-fetch');
+      kube.scale(3);
+      await scenario.waitUntil(() => isRebalancing(maintenance), 'the handoff starts');
+      const volumes = kube.pods.slice(0, 3).map(({ node }) => limitVolume(node, 1));
+      await scenario.sleep(15_000);
+      stall.release();
+      await scenario.sleep(15_000);
+      for (const text of [await maintenance.getWarnings(0), kube.events.join('\n')])
+        expect(text).toMatch(/dht-\d is full.* kills dht-3 .* --replicas=4"/);
+      expect(kube.getPod(0).process?.meter.value(DEADLINE_METRIC, { reason: 'space' })).toBeGreaterThan(0);
+      expect((await scenario.getStatus(kube.getPod(3).node)).isRemovable).toBe(false);
+      kube.scale(4);
+      for (const volume of volumes) volume.mockRestore();
+      await maintenance.waitUntilRolledOut();
+      await expectReadable(maintenance);
+    },
+    TOKENS,
+  ));
+
 test('a scale-down that is reverted during the handoff keeps its members', () =>
   run(
     FIVE_HOSTS,
