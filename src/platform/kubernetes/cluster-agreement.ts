@@ -42,7 +42,7 @@ export interface ClusterAgreementDeps {
   /** Whether a node has ever started on this pod's volume. */
   readonly hasOwnData: () => Promise<boolean>;
   readonly info: ClusterInfo;
-  readonly pods: Pick<PodControl, 'listPods'>;
+  readonly pods: Pick<PodControl, 'listPods' | 'createEvent'>;
   readonly scope: TaskScope;
   readonly random: Random;
   readonly log: Log;
@@ -61,6 +61,8 @@ const RESTORE_POLL_MS = 1_000;
 const MAX_ROOT_KEY_POLLS = 30;
 /** On a first installation the pods briefly wait for each other, which needs no warning. */
 const POLLS_PER_WARNING = 10;
+/** Kubernetes deletes an event after an hour. */
+const POLLS_PER_EVENT = 600;
 const MISSING_SECRET_ADVICE =
   'A first installation continues once all pods have started. Otherwise restore the Secret from a backup, or accept ' +
   'the loss of encrypted objects and access keys by writing a new "secret" entry. ' +
@@ -92,6 +94,7 @@ export class ClusterAgreement {
       if (secret !== null) return secret;
       const detail = `the Kubernetes Secret has no cluster secret, and ${String(obstacle)}. ${MISSING_SECRET_ADVICE}`;
       if (poll % POLLS_PER_WARNING === 0) this.#deps.log.warn('Waiting for the cluster secret', { detail });
+      if (poll % POLLS_PER_EVENT === POLLS_PER_WARNING) await this.#createWaitEvent(detail);
       await onWait?.(detail);
       await this.#sleep(RESTORE_POLL_MS);
     }
@@ -217,6 +220,13 @@ export class ClusterAgreement {
       obstacle: names.length === 0 ? null : `these may belong to an existing cluster: ${names.join(', ')}`,
       ...(self && { emptyUid: self.uid }),
     };
+  }
+
+  async #createWaitEvent(detail: string): Promise<void> {
+    const { pods } = this.#deps;
+    const listing = await pods.listPods();
+    const self = listing.kind === 'ok' ? listing.value.find(({ name }) => name === this.#podName) : undefined;
+    if (self !== undefined) await pods.createEvent(self, 'SecretMissing', `The pod waits, because ${detail}`);
   }
 
   /** Whether the Secret is empty although a member runs. Only a node with a supplied cluster secret gets this far. */

@@ -20,13 +20,18 @@ import {
   hasMajorityElsewhere,
   type DisruptionState,
 } from './disruption-rules.ts';
+import type { KeptSecrets } from './kept-secrets.ts';
 import { PodShutdown, type PodShutdownOptions, type ShutdownNode, type ShutdownSteps } from './pod-shutdown.ts';
 import { describeBlockedScaleDown, isRebalanceReverted, listBlockedPods, type Release } from './scaling-rules.ts';
 import { SHUTDOWN_MS, type ShutdownDecision, type ShutdownObservation } from './shutdown-decision.ts';
 
 export interface DisruptionGuardDeps {
   /** Null if the Kubernetes integration is disabled. */
-  readonly api: { readonly info: Pick<ClusterInfo, 'getDesiredNodes'>; readonly pods: PodControl } | null;
+  readonly api: {
+    readonly info: Pick<ClusterInfo, 'getDesiredNodes'>;
+    readonly pods: PodControl;
+    readonly secrets: Pick<KeptSecrets, 'deletionWarning'>;
+  } | null;
   readonly node: ShutdownNode & {
     /** Returns null until the node has joined a cluster. */
     fetchStopSafety(): Promise<StopSafety | null>;
@@ -309,11 +314,13 @@ export class DisruptionGuard {
     const message = warning && `${warning}. See ${GUIDE}#if-the-drain-waits.`;
     const scaleDown = state && (describeBlockedScaleDown(state, this.#options) ?? describeStoppedSurplus(state));
     const advice = scaleDown && `${scaleDown} See ${GUIDE}#scale.`;
-    node.setPlatformWarnings([advice, message].filter((text) => text !== null));
+    const secretWarning = this.#deps.api?.secrets.deletionWarning ?? null;
+    node.setPlatformWarnings([secretWarning, advice, message].filter((text) => text !== null));
     this.#drainsBlocked.set(Number(message !== null && problem === null));
     if (state === null) return;
     this.#updateDeadlines(state.pods);
-    if (decision?.obstacle !== undefined) {
+    if (secretWarning !== null) await this.#createEvent(state, 'SecretMissing', secretWarning);
+    else if (decision?.obstacle !== undefined) {
       if (advice !== null && state.self.obstacle !== null) await this.#createEvent(state, 'ScaleDownBlocked', advice);
     } else if (decision?.action === 'wait')
       await this.#createEvent(state, 'ShutdownDelayed', `The pod keeps serving because ${decision.reason}.`);

@@ -20,7 +20,7 @@ import { isSurplus } from './scaling-rules.ts';
 import { protectStartup } from './startup-protection.ts';
 
 export interface InstallationDeps extends Pick<ClusterAgreementDeps, 'readSupplied' | 'hasOwnData'> {
-  readonly secrets: Pick<KeptSecrets, 'restoreAll'>;
+  readonly secrets: Pick<KeptSecrets, 'restoreAll' | 'deletionWarning'>;
   readonly declarationSource?: DeclarationSource | null;
   readonly info: ClusterInfo;
   readonly pods: PodControl;
@@ -62,8 +62,9 @@ export class Installation {
     this.#agreement = new ClusterAgreement(deps, options.podName);
   }
 
-  get api(): Pick<InstallationDeps, 'info' | 'pods'> {
-    return { info: this.#deps.info, pods: this.#deps.pods };
+  get api(): Pick<InstallationDeps, 'info' | 'pods' | 'secrets'> {
+    const { info, pods, secrets } = this.#deps;
+    return { info, pods, secrets };
   }
 
   /** Null unless the declaration file is the chart's. */

@@ -42,6 +42,7 @@ export class KeptSecrets {
   readonly #log: Log;
   readonly #options: KeptSecretsOptions;
   readonly #copies = new Map<string, { readonly secret: V1Secret; readonly readAt: MonotonicMs }>();
+  #isClusterSecretDeleted = false;
 
   constructor(api: KubernetesApi, { scope, log }: { scope: TaskScope; log: Log }, options: KeptSecretsOptions) {
     this.#api = api;
@@ -49,6 +50,15 @@ export class KeptSecrets {
     this.#log = log;
     this.#options = options;
     this.whenSettled = scope.wait(SETTLE_POLLS * options.pollMs);
+  }
+
+  /** Null unless the cluster's Secret has been deleted. The nodes may not create one, so they cannot restore it. */
+  get deletionWarning(): string | null {
+    if (!this.#isClusterSecretDeleted) return null;
+    return (
+      `The Secret ${this.#options.secret} has been deleted, and only the running pods have its keys. Keep them ` +
+      'running, and recreate it with "helm upgrade". See docs/reference/kubernetes.md#lost-secret.'
+    );
   }
 
   /** Keeps restoring the cluster's Secret, and every other one that has been read, until the scope stops. */
@@ -76,6 +86,8 @@ export class KeptSecrets {
       const result = await this.#api.call('secrets', 'get', () =>
         this.#api.core.readNamespacedSecret({ namespace, name }),
       );
+      if (name === clusterSecret && result.kind !== 'no-response')
+        this.#isClusterSecretDeleted = result.kind === 'http-error' && result.code === NOT_FOUND;
       const copy = this.#copies.get(name);
       const isStale =
         copy === undefined || elapsedMs(copy.readAt, this.#scope.clock.monotonicNow()) > STALE_AFTER_POLLS * pollMs;

@@ -3,7 +3,7 @@ import { type CodeBlock, listCodeBlocks } from './guide.ts';
 
 /** How many blocks of each section guide.release.ts runs. It checks these counts, and follows this order. */
 export const TESTED_SECTIONS = {
-  Install: 1,
+  Install: 2,
   'Put and get': 3,
   'Watch it in Grafana': 1,
   'Load it with k6': 1,

@@ -5,7 +5,7 @@
 import { afterAll, afterEach, beforeAll, expect } from '@jest/globals';
 import type { V1Container } from '@kubernetes/client-node';
 import { build } from 'esbuild-wasm';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { parse } from 'yaml';
 import { PrometheusServer } from '../observability/prometheus-server.ts';
@@ -132,6 +132,10 @@ async function startApplicationPod(fields: Partial<V1Container>): Promise<void> 
 const TESTS: Record<Section, (next: NextBlock) => Promise<void>> = {
   async Install(next) {
     expect(await run(next())).toMatch(/Phase: +Succeeded/);
+    const BACKUP = `${directory}/cluster-secret`;
+    await run(next(), { BACKUP });
+    // Compared here, so that a failed assertion prints no secret.
+    expect((await readFile(BACKUP, 'utf8')) === (await client.readSecretEntry('dht-cluster', 'secret'))).toBe(true);
     expect(await countHosts()).toBe(3);
     await writeObjects();
   },

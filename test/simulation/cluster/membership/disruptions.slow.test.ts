@@ -304,3 +304,11 @@ test('a pod whose volume has never moved is not evicted', () =>
     expect(kube.getPod(0).process?.service.listCrowdedMembers()).toHaveLength(2);
     expect(kube.selfEvictions).toEqual([]);
   }));
+
+test('the status and an event report a deleted Secret', () =>
+  run(COPIES, async (maintenance, kube, scenario) => {
+    kube.secrets.deletionWarning = 'The Secret has been deleted.';
+    await scenario.sleep(12_000);
+    expect(await maintenance.getWarnings(0)).toContain('The Secret has been deleted.');
+    expect(kube.events).toContain('SecretMissing: The Secret has been deleted.');
+  }));

@@ -57,6 +57,7 @@ export class SimKubernetes {
   readonly events: string[] = [];
   /** The pods that have evicted themselves, in order. */
   readonly selfEvictions: string[] = [];
+  readonly secrets: { deletionWarning: string | null } = { deletionWarning: null };
   revision = 'r1';
   /** The lowest ordinal that an update replaces. Null stands for the strategy `OnDelete`. */
   partition: number | null = 0;
@@ -182,7 +183,7 @@ export class SimKubernetes {
     const scope = this.#scope.createChild();
     const random = this.#scenario.sim.random.fork(`guard ${this.#version++}`);
     const meter = new RecordingMeter();
-    const api = { info: this.#createInfo(), pods: this.#createPodControl(pod) };
+    const api = { info: this.#createInfo(), pods: this.#createPodControl(pod), secrets: this.secrets };
     const deps = { node: service, scope, log: silentLog };
     const options = {
       podName: pod.state.name,

@@ -35,7 +35,7 @@ class Fixture {
   readonly installation = new Installation(
     {
       ...{ info: this.info, pods: this.pods, scope: this.scope, random: this.sim.random, log: silentLog },
-      secrets: { restoreAll: () => Promise.resolve() },
+      secrets: { restoreAll: () => Promise.resolve(), deletionWarning: null },
       hasOwnData: () => Promise.resolve(true),
     },
     { podName: 'dht-4', statefulSet: 'dht', orphanRemovalDelayMs: 600_000 },

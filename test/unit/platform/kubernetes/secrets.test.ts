@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import type { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import { ClusterAgreement, type SuppliedEntries } from '../../../../src/platform/kubernetes/cluster-agreement.ts';
 import { KeptSecrets, type KeptSecretsOptions } from '../../../../src/platform/kubernetes/kept-secrets.ts';
@@ -241,6 +241,17 @@ describe('a replaced Secret', () => {
     expect(readEntries()).toEqual(expected);
   });
 
+  test('causes a warning from its deletion until it has been recreated', async () => {
+    const node = await startNode();
+    api.fault = 404;
+    await node.restoreAll();
+    expect(node.deletionWarning).toContain('dht-cluster has been deleted');
+    api.fault = null;
+    api.replaceSecret();
+    await node.restoreAll();
+    expect([node.deletionWarning, readEntries()]).toEqual([null, ENTRIES]);
+  });
+
   test('does not hold up a shutdown if the API hangs', async () => {
     const node = await startNode({ pollMs: 10 });
     api.fault = 'hang';
@@ -283,6 +294,17 @@ describe('an empty Secret', () => {
     expect(await tryToStart('dht-0')).toContain('data-dht-1');
     api.updateSecret({ secret: 'written' });
     expect(await createAgreement().ensureSecret()).toBe('written');
+  });
+
+  test('is reported by an event of the pod that waits for it', async () => {
+    jest.spyOn(scope, 'wait').mockResolvedValue();
+    const hasEvent = (): boolean => api.requests.includes('POST /api/v1/namespaces/store/events');
+    let polls = 0;
+    await createAgreement({}, { hasData: true }).ensureSecret(() => {
+      if (hasEvent() || ++polls > 20) api.updateSecret({ secret: 'written' });
+      return Promise.resolve();
+    });
+    expect(hasEvent()).toBe(true);
   });
 
   test.each<[string, string, Partial<MockApi>]>([
