@@ -8,7 +8,6 @@ import { alignDelay, type Timer } from '../../../common/ports/clock.ts';
 import { NO_CONFIRMED_TIME } from '../../../common/ports/cluster-time.ts';
 import type { DiskHealth } from '../../../rpc/protocol/message.ts';
 import { EMPTY_CLUSTER_SNAPSHOT, diffSnapshots, type ClusterSnapshot } from '../../status/events/ring-events.ts';
-import { isLive } from '../../status/ring-report.ts';
 import { narrowIfRecoded } from '../administration/narrowing.ts';
 import type { NodeComponents } from '../node-assembly.ts';
 import type { NodeContext } from '../node-context.ts';
@@ -84,7 +83,7 @@ export class NodeMonitor {
       liveness: new Map(layout?.members.map(({ nodeId }) => [nodeId, this.#status.liveness(nodeId)])),
       unrepaired: underReplicatedObjects + comparisonsLeft,
     };
-    const isUp = (nodeId: NodeId): boolean => isLive(snapshot.liveness.get(nodeId) ?? 'unknown');
+    const isUp = (nodeId: NodeId): boolean => snapshot.liveness.get(nodeId) === 'alive';
     this.#counters.underReplicationTimer.sample(
       { self: this.#components.store.nodeId, layout, isUp, underReplicatedObjects },
       this.#lastTickAt,

@@ -5,7 +5,7 @@ import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { Scenario } from '../../../support/scenario.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';
 
-test('under-replicated time grows while a replica is down and stops once it has caught up', async () => {
+test.each(['crash', 'stop'] as const)('under-replicated time grows from a %s until the catch-up', async (event) => {
   const scenario = new Scenario(ALL_RULES);
   const meter = new RecordingMeter();
   scenario.createMeter = (name) => (name === 'a:1' ? meter : new RecordingMeter());
@@ -16,7 +16,7 @@ test('under-replicated time grows while a replica is down and stops once it has 
     const before = underReplicatedSeconds();
     await scenario.sleep(10_000);
     expect(underReplicatedSeconds()).toBe(before);
-    assertDefined(c, 'c').crash();
+    await assertDefined(c, 'c')[event]();
     await scenario.sleep(10_000);
     // Failure detection takes up to two seconds.
     expect(underReplicatedSeconds() - before).toBeGreaterThan(7);
