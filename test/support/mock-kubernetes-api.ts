@@ -22,6 +22,7 @@ export class MockApi {
   /** Runs once, just before the next update of the Secret is validated. */
   beforeUpdate: (() => void) | null = null;
   readonly requests: string[] = [];
+  connectionCount = 0;
 
   private constructor() {
     this.#server = createServer((req, res) => {
@@ -35,6 +36,7 @@ export class MockApi {
         res.end(JSON.stringify(body));
       });
     });
+    this.#server.on('connection', () => this.connectionCount++);
   }
 
   static async start(): Promise<MockApi> {

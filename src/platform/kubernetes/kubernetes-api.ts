@@ -2,7 +2,14 @@
  * The connection to the Kubernetes API. It adds a timeout and metrics to the client library, which is large (60 MB on
  * disk) and therefore imported lazily.
  */
-import type { ApiException, AppsV1Api, CoreV1Api, KubeConfig, PolicyV1Api } from '@kubernetes/client-node';
+import type {
+  ApiException,
+  AppsV1Api,
+  CoreV1Api,
+  KubeConfig,
+  PolicyV1Api,
+  RequestContext,
+} from '@kubernetes/client-node';
 import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Counter, type Gauge, type Meter } from '../../common/ports/meter.ts';
@@ -47,16 +54,18 @@ export class KubernetesApi {
   readonly core: CoreV1Api;
   readonly policy: PolicyV1Api;
   readonly #clock: Clock;
+  readonly #resetConnections: () => void;
   readonly #callTimeoutMs: number;
   readonly #requests: Counter;
   readonly #lastSync: Gauge;
 
   private constructor(
-    deps: KubernetesApiDeps,
+    deps: KubernetesApiDeps & { readonly resetConnections: () => void },
     callTimeoutMs: number,
     clients: Pick<KubernetesApi, 'apps' | 'core' | 'policy'>,
   ) {
     this.#clock = deps.clock;
+    this.#resetConnections = deps.resetConnections;
     this.#callTimeoutMs = callTimeoutMs;
     this.apps = clients.apps;
     this.core = clients.core;
@@ -86,14 +95,8 @@ export class KubernetesApi {
     const config = new library.KubeConfig();
     if (configure === undefined) config.loadFromCluster();
     else configure(config);
-    const createOptions = config.createDispatcherOptions.bind(config);
-    config.createDispatcherOptions = (...args) => {
-      const created = createOptions(...args);
-      return created.type === 'agent'
-        ? { ...created, connect: { ...created.connect, ...deps.socketOptions } }
-        : created;
-    };
-    return new KubernetesApi(deps, callTimeoutMs, {
+    const resetConnections = shareConnections(config, deps.socketOptions);
+    return new KubernetesApi({ ...deps, resetConnections }, callTimeoutMs, {
       apps: config.makeApiClient(library.AppsV1Api),
       core: config.makeApiClient(library.CoreV1Api),
       policy: config.makeApiClient(library.PolicyV1Api),
@@ -118,6 +121,8 @@ export class KubernetesApi {
       ),
     ]);
     timer.cancel();
+    // The server may have moved, or its certificate authority may have changed.
+    if (result.kind === 'no-response') this.#resetConnections();
     const code =
       result.kind === 'ok'
         ? '200'
@@ -132,6 +137,27 @@ export class KubernetesApi {
       this.#lastSync.set(this.#clock.wallNow() / 1000, { resource });
     return result;
   }
+}
+
+/**
+ * The library creates a connection pool, and so a TLS handshake, for every request. This keeps the first pool instead.
+ *
+ * @returns A function that makes the next request start a new pool. The connections of the old one time out.
+ */
+function shareConnections(config: KubeConfig, socketOptions: object = {}): () => void {
+  const createOptions = config.createDispatcherOptions.bind(config);
+  config.createDispatcherOptions = (...args) => {
+    const created = createOptions(...args);
+    return created.type === 'agent' ? { ...created, connect: { ...created.connect, ...socketOptions } } : created;
+  };
+  let pool: ReturnType<RequestContext['getDispatcher']>;
+  const authenticate = config.applySecurityAuthentication.bind(config);
+  config.applySecurityAuthentication = async (request) => {
+    await authenticate(request);
+    pool ??= request.getDispatcher();
+    if (pool !== undefined) request.setDispatcher(pool);
+  };
+  return () => (pool = undefined);
 }
 
 /** Only the client library's ApiException carries an HTTP status. Any other error is a network failure. */

@@ -29,7 +29,10 @@ const load = (callTimeoutMs: number): Promise<KubernetesClusterInfo> =>
 
 function createAgreement(): ClusterAgreement {
   const deps = { info, scope: createTestScope(new NodeClock()), random: new NodeRandom(), log: silentLog };
-  const pods = { listPods: () => Promise.resolve({ kind: 'ok', value: [] } as const) };
+  const pods = {
+    listPods: () => Promise.resolve({ kind: 'ok', value: [] } as const),
+    createEvent: () => Promise.resolve({ kind: 'ok', value: null } as const),
+  };
   return new ClusterAgreement({ ...deps, pods, hasOwnData: () => Promise.resolve(false) }, 'dht-0');
 }
 
@@ -122,6 +125,24 @@ describe('desired replica count', () => {
     expect(await meter.text()).toContain(
       'dht_kubernetes_requests_total{resource="statefulsets",verb="get",code="timeout"} 1',
     );
+  });
+
+  test('is read repeatedly over the same connections', async () => {
+    for (let i = 0; i < 10; i++) await info.getDesiredNodes();
+    // A request can start just before the previous one has released its connection.
+    expect(api.connectionCount).toBeLessThanOrEqual(2);
+  });
+
+  test('is read over a new connection after a timeout', async () => {
+    meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
+    const impatient = await load(500);
+    await Promise.all([impatient.getDesiredNodes(), impatient.getDesiredNodes()]);
+    api.fault = 'hang';
+    await impatient.getDesiredNodes();
+    api.fault = null;
+    const before = api.connectionCount;
+    await impatient.getDesiredNodes();
+    expect(api.connectionCount).toBeGreaterThan(before);
   });
 
   test('is unknown if the response is incomplete or the API is unreachable', async () => {
