@@ -9,7 +9,7 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo, DesiredNodes, StatefulSetState } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { declareLabels, type Gauge, type Meter } from '../../common/ports/meter.ts';
-import { SCALE_DOWN_OBSTACLES, type Pod, type PodControl, type PodMarks } from './pod-control.ts';
+import { SCALE_DOWN_OBSTACLES, type EventReason, type Pod, type PodControl, type PodMarks } from './pod-control.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { StopSafety } from '../../node/status/health/stop-safety.ts';
 import {
@@ -313,7 +313,7 @@ export class DisruptionGuard {
     else if (!isApiReachable) warning = `Drains may wait: ${this.#options.podName} cannot read the Kubernetes API`;
     const message = warning && `${warning}. See ${GUIDE}#if-the-drain-waits.`;
     const scaleDown = state && (describeBlockedScaleDown(state, this.#options) ?? describeStoppedSurplus(state));
-    const advice = scaleDown && `${scaleDown} See ${GUIDE}#scale.`;
+    const advice = scaleDown && `${scaleDown} See ${GUIDE}#undo-a-scale-down.`;
     const secretWarning = this.#deps.api?.secrets.deletionWarning ?? null;
     node.setPlatformWarnings([secretWarning, advice, message].filter((text) => text !== null));
     this.#drainsBlocked.set(Number(message !== null && problem === null));
@@ -342,7 +342,7 @@ export class DisruptionGuard {
     return this.#budget.isMissing ? 'the disruption budget does not exist' : null;
   }
 
-  async #createEvent({ control, self }: Observation, reason: string, message: string): Promise<void> {
+  async #createEvent({ control, self }: Observation, reason: EventReason, message: string): Promise<void> {
     const last = this.#lastEvent;
     if (
       last !== null &&

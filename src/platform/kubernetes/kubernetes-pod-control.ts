@@ -1,7 +1,15 @@
 /** Implements the PodControl port with the Kubernetes API. The chart's disruption budgets select on the same label. */
 import type { V1Pod } from '@kubernetes/client-node';
 import type { Clock } from '../../common/ports/clock.ts';
-import { SCALE_DOWN_OBSTACLES, type Pod, type PodControl, type PodMarks, type PodResult } from './pod-control.ts';
+import {
+  EVENT_TYPES,
+  SCALE_DOWN_OBSTACLES,
+  type EventReason,
+  type Pod,
+  type PodControl,
+  type PodMarks,
+  type PodResult,
+} from './pod-control.ts';
 import { isDenied, NOT_FOUND, type ApiResult, type KubernetesApi } from './kubernetes-api.ts';
 import { parseOrdinal } from './ordinal.ts';
 
@@ -89,13 +97,13 @@ export class KubernetesPodControl implements PodControl {
     return toResult(await this.#api.call('pods', 'delete', () => this.#api.core.deleteNamespacedPod(request)));
   }
 
-  async createEvent({ name, uid }: Pod, reason: string, message: string): Promise<PodResult> {
+  async createEvent({ name, uid }: Pod, reason: EventReason, message: string): Promise<PodResult> {
     const namespace = this.#namespace;
     const now = new Date(this.#clock.wallNow());
     const body = {
       metadata: { generateName: `${name}.` },
       involvedObject: { apiVersion: 'v1', kind: 'Pod', namespace, name, uid },
-      type: 'Normal',
+      type: EVENT_TYPES[reason],
       reason,
       message,
       source: { component: 'dht' },

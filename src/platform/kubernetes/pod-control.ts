@@ -40,6 +40,16 @@ export interface Pod extends PodMarks {
   readonly deletion: { readonly graceMs: number; readonly deadlineMs: number; readonly isEviction: boolean } | null;
 }
 
+/** The type of each event. `Warning` is for those that last until the operator acts. */
+export const EVENT_TYPES = {
+  DrainBlocked: 'Normal',
+  ShutdownDelayed: 'Normal',
+  ScaleDownBlocked: 'Warning',
+  SecretMissing: 'Warning',
+} as const;
+
+export type EventReason = keyof typeof EVENT_TYPES;
+
 export type PodResult<T = unknown> =
   | { readonly kind: 'ok'; readonly value: T }
   /** The node lacks the permission. */
@@ -60,5 +70,5 @@ export interface PodControl {
   evictPod(name: string, options: { readonly isDryRun: boolean }): Promise<PodResult>;
   /** Fails if the pod has changed since it was read. */
   deletePod(pod: Pod, graceMs: number): Promise<PodResult>;
-  createEvent(pod: Pod, reason: string, message: string): Promise<PodResult>;
+  createEvent(pod: Pod, reason: EventReason, message: string): Promise<PodResult>;
 }
