@@ -11,6 +11,7 @@ import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { ConnectionVerifier } from '../../platform/runtime/http/node-http-client.ts';
 import { ServerRegistry, type ServerEndpoints } from '../../platform/runtime/network/server-registry.ts';
+import { isChartPod } from '../../platform/runtime/process/process-manager.ts';
 import { getBindInterfaces, type Environment } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 
@@ -139,6 +140,8 @@ function createMissingServerError({ gatewayUrl, adminUrl }: Partial<ServerUrls>,
   if (gatewayUrl !== undefined)
     return create(`at ${gatewayUrl}; start it, or set --admin-url or DHT_ADMIN_URL to its admin port (usually 9464)`);
   if (adminUrl !== undefined) return create(`at ${adminUrl}; start it, or set --url or DHT_URL to its S3 port`);
+  if (isChartPod(Boolean(variables['DHT_PROBE_PORT']), variables))
+    return create('in this pod. Its node has not started yet; "kubectl logs" and the events of the pod say why');
   const selector = findPortVariable(variables);
   if (selector !== undefined) return create(`with the port in ${selector.variable}. ${URL_ADVICE}`);
   return new NoServerFailure(EXIT.UNAVAILABLE, `found no local server. ${URL_ADVICE}`);

@@ -335,3 +335,9 @@ test.each<[Record<string, string>, Record<string, string>, object | null]>([
 ])('with %j and %j, the process manager is %j', (variables, files, manager) => {
   expect(detectProcessManager({ variables, pids: [2, 3], read: (path) => files[path] ?? null })).toEqual(manager);
 });
+
+test('in a pod whose node has not started, the error points to the log of the pod', () => {
+  const variables = { DHT_ADMIN_PORT: '9464', DHT_PROBE_PORT: '9465', KUBERNETES_SERVICE_HOST: '10.0.0.1' };
+  const { find } = describeLocalServer(variables, FILES, new ServerRegistry({ directory }));
+  expect(() => find({})).toThrow('"kubectl logs"');
+});
