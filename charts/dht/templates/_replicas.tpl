@@ -83,7 +83,7 @@ dht/accept-fewer-replicas: {{ include "dht.replicas" . | quote }}
 {{- $errors = append $errors (printf "replicaCount=%d omits nodes that hold data, because the cluster was stopped with %s: resume with the previous count, and then scale down" $wanted (include "dht.lastReplicas" .)) -}}
 {{- else if and (lt $wanted $factor) (not .Values.cluster.code) (not .Values.cluster.acceptFewerReplicas) -}}
 {{- if lt $wanted $current -}}
-{{- $errors = append $errors (printf "replicaCount=%d shrinks the cluster from %d nodes to below its replication factor of %d: set cluster.acceptFewerReplicas=true to keep fewer copies of every object" $wanted $current $factor) -}}
+{{- $errors = append $errors (printf "replicaCount=%d shrinks the cluster from %d nodes to below its replication factor of %d: set replicaCount=%d, or set cluster.acceptFewerReplicas=true to keep fewer copies of every object" $wanted $current $factor $current) -}}
 {{- else if and $live (eq $current 0) -}}
 {{- if lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-%d" $name $wanted) -}}
 {{- $errors = append $errors (printf "replicaCount=%d is below the replication factor of %d, and the stopped cluster has more volumes: resume with the previous count, or set cluster.acceptFewerReplicas=true if this is it" $wanted $factor) -}}

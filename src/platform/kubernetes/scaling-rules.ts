@@ -61,7 +61,7 @@ export function describeBlockedScaleDown(
   return (
     `The scale-down is blocked: ${first.detail}. ` +
     `Kubernetes kills ${names.join(', ')} at ${new Date(first.deadlineMs).toISOString()}. ` +
-    `To undo the scale-down, restore replicaCount=${count} in the values, or run ` +
+    `To undo the scale-down, run "${formatScaleCommand(release, count)}", or, if kubectl lowered the count, ` +
     `"kubectl --namespace ${release.namespace} scale statefulset/${release.statefulSet} --replicas=${count}".${consent}`
   );
 }

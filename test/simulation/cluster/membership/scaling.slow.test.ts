@@ -72,7 +72,7 @@ test('a scale-down that does not fit moves nothing, says so, and can be reverted
       for (const text of [await maintenance.getWarnings(0), kube.events.join('\n')]) {
         expect(text).toContain('would run out of space');
         expect(text).toContain(`at ${new Date(deadlineMs).toISOString()}`);
-        expect(text).toContain('scale statefulset/dht --replicas=5"');
+        expect(text).toMatch(/"helm upgrade dht .* replicaCount=5".* scale statefulset\/dht --replicas=5"/);
       }
       expect(kube.getPod(0).process?.meter.value(DEADLINE_METRIC, { reason: 'space' })).toBe(deadlineMs / 1000);
       kube.scale(5);
