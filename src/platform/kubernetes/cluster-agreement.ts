@@ -31,7 +31,7 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { BootstrapAuthorization, ClusterInfo, ClusterRecord } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { Pod, PodControl } from './pod-control.ts';
+import { createPodEvent, type Pod, type PodControl } from './pod-control.ts';
 
 export const SUPPLIED_ENTRIES = ['clusterId', 'statefulSetUid', 'rootKey', 'tokens', 'tokensMigrated'] as const;
 export type SuppliedEntries = Partial<Record<(typeof SUPPLIED_ENTRIES)[number], string>>;
@@ -94,7 +94,8 @@ export class ClusterAgreement {
       if (secret !== null) return secret;
       const detail = `the Kubernetes Secret has no cluster secret, and ${String(obstacle)}. ${MISSING_SECRET_ADVICE}`;
       if (poll % POLLS_PER_WARNING === 0) this.#deps.log.warn('Waiting for the cluster secret', { detail });
-      if (poll % POLLS_PER_EVENT === POLLS_PER_WARNING) await this.#createWaitEvent(detail);
+      if (poll % POLLS_PER_EVENT === POLLS_PER_WARNING)
+        await createPodEvent(this.#deps.pods, this.#podName, 'SecretMissing', `The pod waits, because ${detail}`);
       await onWait?.(detail);
       await this.#sleep(RESTORE_POLL_MS);
     }
@@ -220,13 +221,6 @@ export class ClusterAgreement {
       obstacle: names.length === 0 ? null : `these may belong to an existing cluster: ${names.join(', ')}`,
       ...(self && { emptyUid: self.uid }),
     };
-  }
-
-  async #createWaitEvent(detail: string): Promise<void> {
-    const { pods } = this.#deps;
-    const listing = await pods.listPods();
-    const self = listing.kind === 'ok' ? listing.value.find(({ name }) => name === this.#podName) : undefined;
-    if (self !== undefined) await pods.createEvent(self, 'SecretMissing', `The pod waits, because ${detail}`);
   }
 
   /** Whether the Secret is empty although a member runs. Only a node with a supplied cluster secret gets this far. */

@@ -44,6 +44,7 @@ export interface Pod extends PodMarks {
 export const EVENT_TYPES = {
   DrainBlocked: 'Normal',
   ShutdownDelayed: 'Normal',
+  MovingPod: 'Normal',
   ScaleDownBlocked: 'Warning',
   SecretMissing: 'Warning',
 } as const;
@@ -71,4 +72,16 @@ export interface PodControl {
   /** Fails if the pod has changed since it was read. */
   deletePod(pod: Pod, graceMs: number): Promise<PodResult>;
   createEvent(pod: Pod, reason: EventReason, message: string): Promise<PodResult>;
+}
+
+/** Creates an event for the named pod, unless the pod cannot be read. */
+export async function createPodEvent(
+  pods: Pick<PodControl, 'listPods' | 'createEvent'>,
+  podName: string,
+  reason: EventReason,
+  message: string,
+): Promise<void> {
+  const listing = await pods.listPods();
+  const pod = listing.kind === 'ok' ? listing.value.find(({ name }) => name === podName) : undefined;
+  if (pod !== undefined) await pods.createEvent(pod, reason, message);
 }

@@ -10,11 +10,11 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { getHostName } from '../../node/status/drive-names.ts';
-import type { PodControl } from './pod-control.ts';
+import { createPodEvent, type PodControl } from './pod-control.ts';
 
 export interface PodMoverDeps {
   readonly info: Pick<ClusterInfo, 'readRecord' | 'updateRecord'>;
-  readonly pods: Pick<PodControl, 'evictPod'>;
+  readonly pods: Pick<PodControl, 'evictPod' | 'listPods' | 'createEvent'>;
   readonly node: {
     readonly clusterId: string | null;
     /** Whether this node has started on another host than before, with its volume. */
@@ -89,6 +89,7 @@ async function evictIfDue(deps: PodMoverDeps, podName: string, crowded: readonly
   // The attempt is recorded first, because this process may not outlive the eviction.
   if (!(await stored.write(next))) return;
   log.info('Evicting this pod to restore the host tolerance', { attempt: next.attempts, backoffMs });
+  await createPodEvent(pods, podName, 'MovingPod', 'The pod evicts itself, because its host holds too many replicas.');
   await pods.evictPod(podName, { isDryRun: false });
 }
 

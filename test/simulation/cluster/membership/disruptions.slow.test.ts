@@ -284,6 +284,7 @@ describe('with network volumes', () => {
       expect(await scenario.sim.waitUntil(() => countHosts(kube) === 3, 60_000, 100)).toBe(true);
       await scenario.waitUntilHealthy(kube.getPod(0).node);
       expect(kube.selfEvictions).toHaveLength(1);
+      expect(kube.events.join()).toContain('MovingPod');
     }));
 
   test('the attempts to move a pod back off while its host is away', () =>
