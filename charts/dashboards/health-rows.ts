@@ -190,6 +190,8 @@ export function buildRebalancingTile(): PanelBuilder {
 
 export function buildRingHealthRow(): Row {
   const drainsBlocked = `max by (job) (${nodeValue('dht_kubernetes_drains_blocked')})`;
+  const deadline = nodeValue('dht_kubernetes_scale_down_deadline_timestamp_seconds');
+  const scaleDownBlocked = `group by (job) (${deadline} > 0) * 2`;
   return {
     title: 'Ring health',
     panels: [
@@ -284,12 +286,14 @@ export function buildRingHealthRow(): Row {
           [-1, 'blue'],
           [0, 'green'],
           [1, 'orange'],
+          [2, 'red'],
         ],
-        valueLabels: { '-1': 'not reported', 0: 'no', 1: 'yes' },
+        valueLabels: { '-1': 'not reported', 0: 'no', 1: 'yes', 2: 'scale-down blocked' },
         description:
           'Whether the drain of some Kubernetes host would wait. This is normal while a pod restarts. If it ' +
-          'persists, check dht status and kubectl get events. Only nodes on Kubernetes report it.',
-        queries: [jobQuery(`${drainsBlocked} or ${forRunningJobs(-1)}`)],
+          'persists, check dht status and kubectl get events. A blocked scale-down must be resolved before ' +
+          'Kubernetes kills its pods. Only nodes on Kubernetes report this.',
+        queries: [jobQuery(`${scaleDownBlocked} or ${drainsBlocked} or ${forRunningJobs(-1)}`)],
       }),
       stat({
         title: 'Cluster IDs',
