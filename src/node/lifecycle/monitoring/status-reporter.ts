@@ -156,7 +156,7 @@ export class StatusReporter {
       drives: this.#components.drives?.list() ?? new Map(),
       fork: this.#components.member.membership.fork,
       overload: this.#components.member.driver.current()?.overload ?? NO_OVERLOAD,
-      isLeaving: this.#isLeaving(),
+      isLeaving: this.state().state === 'leaving',
       localWarnings: [...configuration.listWarnings(), ...this.platformWarnings],
       plannedCode: this.#node.options.plannedCode,
       storageProblem: detail === 'ok' ? null : detail,
