@@ -94,7 +94,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a pod whose volume will be deleted keeps its data', '|| !desired.retainsVolumes', ''],
   ]),
   ...createMutants('src/platform/kubernetes/shutdown-decision.ts', SCALING_TESTS, [
-    ['a scale-down fills the remaining volumes', 'overfilled.length > 0', 'false'],
+    ['a scale-down fills the remaining volumes', 'space.overfilled.length > 0', 'false'],
     ['a member that does not report is assumed to have space', 'silent.length > 0', 'false'],
     ['scaling is taken for a restart of all pods', '|| isScaling', ''],
     ['a pod that the rest need stops', 'cluster.canSpare(surplus)', 'true'],
@@ -110,6 +110,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/platform/kubernetes/disruption-guard.ts', UNDO_TESTS, [
     ['a pod that is wanted again keeps leaving', 'node.withdrawLeave()', '{}'],
     ['a rebalance that was reverted continues', 'isRebalanceReverted(state, statefulSet, state.statefulSet)', 'false'],
+  ]),
+  ...createMutants('src/platform/kubernetes/shutdown-decision.ts', UNDO_TESTS, [
+    ['a handoff onto a full volume continues', 'isMember && desired.retainsVolumes', 'false'],
+    ['a canceled handoff is repeated at once', 'sinceCanceledHandoffMs >= HANDOFF_RETRY_MS', 'true'],
   ]),
   ...createMutants('src/cluster/membership/layout-leader.ts', CANCEL_TESTS, [
     [

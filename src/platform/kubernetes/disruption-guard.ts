@@ -36,7 +36,6 @@ export interface DisruptionGuardDeps {
     /** Returns null until the node has joined a cluster. */
     fetchStopSafety(): Promise<StopSafety | null>;
     setPlatformWarnings(warnings: readonly string[]): void;
-    withdrawLeave(): void;
     cancelRebalance(epoch: Epoch): void;
   };
   /** Called when the pod becomes cut off from a serving majority, and when that ends. */

@@ -25,6 +25,7 @@ export interface ShutdownNode {
   hasLiveReplicas(): boolean;
   checkRemovalSpace(isLeaving: (name: string) => boolean): Promise<SpaceCheck>;
   withdrawJoin(): void;
+  withdrawLeave(): void;
 }
 
 export interface PodShutdownDeps {
@@ -55,6 +56,7 @@ export class PodShutdown {
   /** When each condition was last seen not to hold. */
   #releaseRunningAt: MonotonicMs;
   #handoffProgressingAt: MonotonicMs;
+  #handoffCanceledAt: MonotonicMs | null = null;
   /** The pod as it was last seen terminating. */
   #pod: { readonly uid: string; readonly graceMs: number } | null = null;
   #stage: 'serving' | 'draining' | 'drained' | 'stopping' = 'serving';
@@ -95,11 +97,17 @@ export class PodShutdown {
       graceMs: this.#pod?.graceMs ?? null,
       releaseStoppedMs: elapsedMs(this.#releaseRunningAt, now),
       awaitsOwnHostMs: elapsedMs(this.#handoffProgressingAt, now),
+      sinceCanceledHandoffMs: this.#handoffCanceledAt === null ? Infinity : elapsedMs(this.#handoffCanceledAt, now),
       previous,
     });
     const { action, reason } = decision;
     // A stop cannot be reverted, so the pod must not claim to be waiting.
     if (this.#stage === 'stopping' && previous !== null && action !== 'exit') return previous;
+    // Before the guard records the obstacle on the pod, which makes the members cancel the rebalance.
+    if (nodeState === 'leaving' && action === 'wait' && decision.obstacle !== undefined) {
+      node.withdrawLeave();
+      this.#handoffCanceledAt = now;
+    }
     if (action !== previous?.action || reason !== previous.reason)
       log.info('Shutdown action chosen', { action, reason });
     return (this.#decision = decision);

@@ -27,7 +27,7 @@ export function mayShrink(desired: StatefulSetState, replicationFactor: number):
   return desired.replicas >= replicationFactor || desired.acceptsFewerReplicas || !desired.retainsVolumes;
 }
 
-/** Whether the rebalance removes a pod that is wanted again, or adds one that is no longer wanted. */
+/** Whether the rebalance removes a pod that is wanted again or whose data does not fit, or adds a surplus pod. */
 export function isRebalanceReverted(
   { cluster, pods, desiredPods }: DisruptionState,
   statefulSet: string,
@@ -35,9 +35,12 @@ export function isRebalanceReverted(
 ): boolean {
   return cluster.members.some(({ podName, change, condition }) => {
     if (change === 'joining') return isSurplus(podName, statefulSet, desired);
+    if (change !== 'leaving') return false;
     // A pod labels itself after it has withdrawn its leave. One that has not would only start the rebalance again.
-    const hasWithdrawn = pods.some(({ name, eviction }) => name === podName && eviction === 'blocked');
-    return change === 'leaving' && desiredPods.includes(podName) && (hasWithdrawn || condition === 'down');
+    const waiting = pods.find(({ name, eviction }) => name === podName && eviction === 'blocked');
+    return desiredPods.includes(podName)
+      ? waiting !== undefined || condition === 'down'
+      : waiting?.obstacle?.kind === 'space';
   });
 }
 

@@ -59,12 +59,14 @@ export interface ShutdownState extends ShutdownObservation {
   readonly releaseStoppedMs: number;
   /** How long the handoff has awaited only the members on this host; see `awaitsOwnHost`. */
   readonly awaitsOwnHostMs: number;
+  /** Infinity if no handoff has been canceled for lack of space. */
+  readonly sinceCanceledHandoffMs: number;
   readonly previous: ShutdownDecision | null;
 }
 
 export interface ShutdownDecision {
   /**
-   * - `wait`: keep serving.
+   * - `wait`: keep serving. With an obstacle, also withdraw a leave.
    * - `announce`: change the label so that the other pods see this one as stopping, and decide again.
    * - `leave` and `stop`: drain the clients, and then hand off the data or stop as a member.
    * - `exit`: stop at once.
@@ -87,6 +89,8 @@ const UNKNOWN_GRACE_MS = 600_000;
 const MAX_EXPANSION_MS = 30_000;
 /** Outlasts the restart of a pod, and lets the latest layout reach its voters. */
 const MAX_OWN_HOST_WAIT_MS = 20_000;
+/** Canceling a handoff frees the space that it took, so the estimate that allowed it may allow it again at once. */
+const HANDOFF_RETRY_MS = 300_000;
 
 export function decideShutdown(state: ShutdownState): ShutdownDecision {
   const { podName, statefulSet, desired, previous } = state;
@@ -188,19 +192,40 @@ function decideScaleDown(state: ShutdownState, desired: StatefulSetState): Shutd
   if (cluster.isRebalancing) return wait(REBALANCING);
   // If Kubernetes will delete the volume, a partial handoff is better than none.
   if (!desired.retainsVolumes) return leave(desired);
-  const { overfilled, unknown } = state.space;
-  if (overfilled.length > 0)
-    return block({ kind: 'space', detail: `${formatList(overfilled)} would run out of space` });
-  const silent = unknown.filter((name) => getCondition(cluster, name) !== 'down');
+  const shortage = checkSpace(state, desired);
+  if (shortage !== null) return block(shortage);
+  const silent = state.space.unknown.filter((name) => getCondition(cluster, name) !== 'down');
   return silent.length > 0 ? wait(`the free space of ${formatList(silent)} is unknown`) : leave(desired);
 }
 
-/** A volume can fill after the handoff has started, which then continues as soon as there is room. */
-function continueHandoff({ cluster, statefulSet }: ShutdownState, desired: StatefulSetState): ShutdownDecision {
+/**
+ * A volume can fill up after the handoff has started. A stalled rebalance also fails requests, which need a quorum of
+ * the new replicas, so it is canceled unless this pod's volume will be deleted.
+ */
+function continueHandoff(state: ShutdownState, desired: StatefulSetState): ShutdownDecision {
+  const obstacle = checkFullMembers(state, desired);
+  if (obstacle === null) return leave(desired);
+  const isMember = state.cluster?.members.some(({ podName }) => podName === state.podName) === true;
+  return isMember && desired.retainsVolumes ? block(obstacle) : { ...leave(desired), obstacle };
+}
+
+function checkFullMembers(
+  { cluster, statefulSet }: ShutdownState,
+  desired: StatefulSetState,
+): ScaleDownObstacle | null {
   const full = (cluster?.members ?? [])
     .filter(({ podName, condition }) => condition === 'full' && !isSurplus(podName, statefulSet, desired))
     .map(({ podName }) => `${podName} is full`);
-  return { ...leave(desired), ...(full.length > 0 && { obstacle: { kind: 'space', detail: formatList(full) } }) };
+  return full.length === 0 ? null : { kind: 'space', detail: formatList(full) };
+}
+
+function checkSpace(state: ShutdownState, desired: StatefulSetState): ScaleDownObstacle | null {
+  const { space, sinceCanceledHandoffMs } = state;
+  if (space.overfilled.length > 0)
+    return { kind: 'space', detail: `${formatList(space.overfilled)} would run out of space` };
+  const full = checkFullMembers(state, desired);
+  if (full !== null || sinceCanceledHandoffMs >= HANDOFF_RETRY_MS) return full;
+  return { kind: 'space', detail: 'a volume filled up during the handoff, which will be repeated within five minutes' };
 }
 
 function checkMemberCount(

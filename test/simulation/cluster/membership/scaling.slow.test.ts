@@ -95,12 +95,32 @@ test('a volume that Kubernetes will delete is handed off even if its data may no
     TOKENS,
   ));
 
-test('a handoff that stalls on a full volume says so, and can be reverted', () =>
+test('a handoff during which the volumes fill up is canceled, and not repeated at once', () =>
+  run(
+    FIVE_HOSTS,
+    async (maintenance, kube, scenario) => {
+      const members = listMemberIds(maintenance);
+      const stall = stallRebalances(maintenance);
+      kube.scale(3);
+      await scenario.waitUntil(() => isRebalancing(maintenance), 'the handoff starts');
+      const volumes = kube.pods.slice(0, 3).map(({ node }) => limitVolume(node, 1));
+      await scenario.waitUntil(() => !isRebalancing(maintenance), 'the handoff is canceled');
+      stall.release();
+      await expectReadable(maintenance);
+      for (const volume of volumes) volume.mockRestore();
+      expect(await scenario.sim.waitUntil(() => isRebalancing(maintenance), 25_000, 50)).toBe(false);
+      expect(listMemberIds(maintenance)).toEqual(members);
+      expect(await maintenance.getWarnings(0)).toContain('The scale-down is blocked');
+    },
+    TOKENS,
+  ));
+
+test('the stalled handoff of a volume that Kubernetes will delete is reported, and can be reverted', () =>
   run(
     [...COPIES, 'h3'],
     async (maintenance, kube, scenario) => {
       const stall = scenario.hold(({ kind }) => kind === 'chunk-fetch');
-      kube.scale(3);
+      kube.scale(3, { retainsVolumes: false });
       await scenario.waitUntil(() => isRebalancing(maintenance), 'the handoff starts');
       const volumes = kube.pods.slice(0, 3).map(({ node }) => limitVolume(node, 1));
       await scenario.sleep(15_000);

@@ -51,6 +51,7 @@ const decide = (overrides: Overrides = {}) =>
     graceMs: DELETION.graceMs,
     releaseStoppedMs: 0,
     awaitsOwnHostMs: 0,
+    sinceCanceledHandoffMs: Infinity,
     previous: null,
     ...overrides,
   });
@@ -66,6 +67,7 @@ describe('a surplus pod', () => {
     ['a member is down, but its volume will be deleted', { ...withMembers({ 0: DOWN }), ...deletesVolumes }],
     ['the data does not fit, but its volume will be deleted', { ...NO_SPACE, ...deletesVolumes }],
     ['its handoff has started, despite an outage', { nodeState: 'leaving', hasLiveReplicas: false }],
+    ['five minutes have passed since a handoff was canceled', { sinceCanceledHandoffMs: 300_000 }],
     ['it had decided to restart', { previous: { action: 'stop', reason: '' } }],
   ])('leaves if %s', (_, overrides) => {
     expect(decide(overrides).action).toBe('leave');
@@ -73,6 +75,7 @@ describe('a surplus pod', () => {
 
   test.each<[string, Overrides, string | undefined]>([
     ['the data does not fit', NO_SPACE, 'space'],
+    ['a remaining member is full and behind', withMembers({ 0: { condition: 'full' } }), 'space'],
     ['a remaining member is down', withMembers({ 0: DOWN }), 'members'],
     ['a remaining pod has not joined', withMembers({}, [0, 1, 3, 4]), 'members'],
     ['a token range has no quorum', { hasLiveReplicas: false, ...deletesVolumes }, 'members'],
