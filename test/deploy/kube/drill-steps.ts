@@ -1,7 +1,10 @@
-/** The maintenance procedures of the drill. Like an operator's automation, they consult only Kubernetes, never dht. */
+/** The maintenance procedures of the drill. Like an operator's automation, they wait only for Kubernetes. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import type { RingView } from '../../../src/node/status/node-service.ts';
 import type { KubernetesCluster } from '../../e2e/chaos/kubernetes-cluster.ts';
 import { pick, shuffled, type SimRandom } from '../../simulation/harness/sim-random.ts';
+import { adminUrl, fetchAdminJson, scrapeMetric } from './cluster-monitor.ts';
 import { readCommands, type Guide } from './guide.ts';
 import { pollUntil, runCommand, runHelm, type PodState } from './kube-client.ts';
 import type { VerifiedLoad } from './verified-load.ts';
@@ -11,8 +14,9 @@ const EVICTION_INTERVAL_MS = 250;
 const HOST_DOWNTIME_MS = 3_000;
 /** The latest moment at which a change is undone. By then, a handoff or join has usually started or even finished. */
 const MAX_UNDO_DELAY_MS = 12_000;
-/** Above the reserve, but less than what a pod receives when five pods with three copies shrink to three. */
-const NEARLY_FULL_FREE_MIB = 100;
+/** What a nearly full volume leaves for the writes of the load. */
+const MIN_ROOM_BYTES = 16 * 2 ** 20;
+const FILLER = '/var/lib/dht/filler';
 export const MAX_ADDED_PODS = 2;
 
 export interface DrillContext {
@@ -145,25 +149,41 @@ async function undoScaleDown(context: DrillContext, random: SimRandom): Promise<
 async function scaleDownNearlyFull(context: DrillContext): Promise<void> {
   const { cluster, timeoutMs } = context;
   const { namespace, core } = cluster.client;
-  const runInPods = async (script: string): Promise<void> => {
-    for (const pod of cluster.ordinals.map((ordinal) => cluster.podName(ordinal)))
-      await runCommand('kubectl', ['-n', namespace, 'exec', pod, '--', 'bash', '-c', `cd /var/lib/dht && ${script}`]);
-  };
+  const listRemainingPods = async (): Promise<readonly PodState[]> =>
+    (await listPods(context)).slice(0, cluster.replicas);
+  const runInPod = ({ name }: PodState, ...command: readonly string[]): Promise<string> =>
+    runCommand('kubectl', ['-n', namespace, 'exec', name, '--', ...command]);
   const fillVolumes = async (): Promise<void> => {
     // Lets the cleanup after the scale-up finish, which would otherwise make room again.
     await cluster.client.waitUntilReady(cluster.release, cluster.replicas + MAX_ADDED_PODS, timeoutMs);
+    await pollUntil(() => isStable(context), timeoutMs, 'the pods have joined');
     await sleep(MAX_UNDO_DELAY_MS);
-    await runInPods(`fallocate -l $(($(df -m --output=avail . | tail -1) - ${NEARLY_FULL_FREE_MIB}))M filler`);
+    for (const pod of await listRemainingPods())
+      await runInPod(pod, 'fallocate', '--length', String(await computeFillerBytes(pod)), FILLER);
   };
   const hasEnded = async (): Promise<boolean> => {
     const { items } = await core.listNamespacedEvent({ namespace, fieldSelector: 'reason=ScaleDownBlocked' });
-    const isBlocked = items.some(({ message = '' }) => message.includes('out of space'));
+    const isBlocked = items.some(({ message = '' }) => /out of space|is full/.test(message));
     if (isBlocked) context.log('  the scale-down does not fit');
     return isBlocked || (await listPods(context)).length === cluster.replicas;
   };
   const initial = await revertScaleDown(context, fillVolumes, () => pollUntil(hasEnded, timeoutMs, 'it has ended'));
-  await runInPods('rm filler');
+  for (const pod of await listRemainingPods()) await runInPod(pod, 'rm', FILLER);
   await scaleTo(context, initial);
+}
+
+async function isStable(context: DrillContext): Promise<boolean> {
+  const pods = await listPods(context);
+  const { phase, members } = await fetchAdminJson<RingView>(pods[0]?.ip ?? '', '/v1/ring');
+  return phase === 'stable' && members.length === pods.length;
+}
+
+/** When five pods with three copies shrink to three, each grows by two thirds. This leaves room for half of that. */
+async function computeFillerBytes({ ip }: PodState): Promise<number> {
+  const read = async (name: string): Promise<number> =>
+    assertDefined(await scrapeMetric(adminUrl(ip), `dht_storage_${name}_bytes`), name);
+  const room = Math.max(MIN_ROOM_BYTES, Math.round((await read('objects')) / 3));
+  return (await read('disk_available')) - (await read('disk_reserve')) - room;
 }
 
 /** Replaces every rendered object, which empties the Secret, and restarts the pods. */
