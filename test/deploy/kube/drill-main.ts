@@ -21,6 +21,7 @@ may cordon, expandable local volumes, and routable pod and Service addresses. TE
   --checkout DIR     install the chart of another checkout
   --image NAME:TAG   the image to install (default: DHT_TEST_IMAGE, or the chart's)
   --objects 1000     initial objects; their rebuild must take longer than a pod takes to turn ready and stop
+  --retry 10         seconds for which a request is retried; raise it if the pods are short of CPU time
   --timeout 300      seconds allowed for each procedure`;
 
 const { values } = parseToolArguments(USAGE, {
@@ -31,6 +32,7 @@ const { values } = parseToolArguments(USAGE, {
     checkout: { type: 'string', default: ROOT },
     image: { type: 'string', default: IMAGE },
     objects: { type: 'string', default: '1000' },
+    retry: { type: 'string', default: '10' },
     timeout: { type: 'string', default: '300' },
   },
 });
@@ -62,6 +64,7 @@ for (const seed of seeds) {
     objectCount: Number(values.objects),
     usesLoopVolumes: values['loop-volumes'] && Math.ceil(seed / 2) % 2 === 0,
     timeoutMs: Number(values.timeout) * 1000,
+    retryMs: Number(values.retry) * 1000,
     directory,
   });
   const seconds = Math.round((performance.now() - startedAt) / 1000);

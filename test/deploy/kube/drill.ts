@@ -45,6 +45,8 @@ export interface DrillOptions {
   readonly usesLoopVolumes: boolean;
   /** Limit on each procedure and each wait. */
   readonly timeoutMs: number;
+  /** How long a request is retried before it counts as failed. */
+  readonly retryMs: number;
   /** Receives the pod logs and, after a failure, the state of the cluster. */
   readonly directory: string;
 }
@@ -78,7 +80,8 @@ export async function runDrill(seed: number, options: DrillOptions): Promise<rea
     setBearerToken(await client.readRootKey(RELEASE));
     await cluster.waitUntilHealthy(timeoutMs);
     log(`store ${options.objectCount} objects`);
-    const load = new VerifiedLoad(await client.getServiceUrl(RELEASE), `${BUCKET}/`, random.fork('load'));
+    const url = await client.getServiceUrl(RELEASE);
+    const load = new VerifiedLoad(url, `${BUCKET}/`, random.fork('load'), options.retryMs);
     await load.preload(options.objectCount);
     load.start();
     await runSteps({ cluster, guide, load, hosts, timeoutMs, log, usesLoopVolumes }, steps, random).catch(

@@ -23,6 +23,7 @@ export class VerifiedLoad {
   readonly failures: string[] = [];
   readonly #baseUrl: string;
   readonly #random: SimRandom;
+  readonly #retryMs: number;
   /** The digests that a read may return, or ABSENT. There are two only after a write with an unknown outcome. */
   readonly #states = new Map<string, readonly string[]>();
   /** Keys that are not written again, because an attempt without a response could still be applied. */
@@ -35,8 +36,12 @@ export class VerifiedLoad {
   /** Requests that started before this time may fail. */
   #outageEndsAt = 0;
 
-  /** @param prefix - Starts with the bucket. */
-  constructor(serviceUrl: string, prefix: string, random: SimRandom) {
+  /**
+   * @param prefix - Starts with the bucket.
+   * @param retryMs - How long a request is retried before it counts as failed.
+   */
+  constructor(serviceUrl: string, prefix: string, random: SimRandom, retryMs = RETRY_TIMEOUT_MS) {
+    this.#retryMs = retryMs;
     this.#baseUrl = `${serviceUrl}/v1/objects/${prefix}`;
     this.#random = random;
   }
@@ -133,7 +138,7 @@ export class VerifiedLoad {
       if (mustSucceed()) this.#counts.retries += 1;
     };
     try {
-      const response = await requestWithRetry(method, this.#baseUrl + key, body, RETRY_TIMEOUT_MS, onFailedAttempt);
+      const response = await requestWithRetry(method, this.#baseUrl + key, body, this.#retryMs, onFailedAttempt);
       this.#counts[method] += 1;
       if (mustSucceed()) this.#longestMs = Math.max(this.#longestMs, performance.now() - startedAt);
       return response;
