@@ -1,4 +1,4 @@
-/** Canceling a rebalance, which takes back a scale-down on Kubernetes. */
+/** Canceling a rebalance, which reverts a scale-down on Kubernetes. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
