@@ -1,5 +1,6 @@
 /** The maintenance procedures of the drill. Like an operator's automation, they wait only for Kubernetes. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { MIN_RESERVE_BYTES } from '../../../src/common/domain/drives/space-level.ts';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import type { KubernetesCluster } from '../../e2e/chaos/kubernetes-cluster.ts';
@@ -183,7 +184,7 @@ async function computeFillerBytes({ ip }: PodState): Promise<number> {
   const read = async (name: string): Promise<number> =>
     assertDefined(await scrapeMetric(adminUrl(ip), `dht_storage_${name}_bytes`), name);
   const room = Math.max(MIN_ROOM_BYTES, Math.round((await read('objects')) / 3));
-  return (await read('disk_available')) - (await read('disk_reserve')) - room;
+  return (await read('disk_available')) - Math.max(await read('disk_reserve'), MIN_RESERVE_BYTES) - room;
 }
 
 /** Replaces every rendered object, which empties the Secret, and restarts the pods. */
