@@ -183,7 +183,7 @@ export class LeaveProcedure {
     this.#stage = 'none';
     if (layout.code !== undefined) this.#isForced = false;
     const message = this.#isWithdrawn
-      ? 'Leave canceled: the node is wanted again'
+      ? 'Leave canceled: the request was withdrawn'
       : 'Leave canceled: fewer members than the replication factor would remain';
     effectTracker.emit({ kind: 'log', level: 'warn', message, fields: { epoch: layout.epoch } });
   }
