@@ -83,6 +83,19 @@ test('a scale-down that does not fit moves nothing, says so, and can be reverted
     TOKENS,
   ));
 
+test('a scale-down does not count on the last 64 MiB of a small volume, which no body file may use', () =>
+  run(
+    [...COPIES, 'h3'],
+    async (maintenance, kube, scenario) => {
+      for (const { node } of kube.pods) limitVolume(node, 60 * 2 ** 20, 1);
+      await scenario.sleep(6_000);
+      kube.scale(3);
+      await scenario.sleep(10_000);
+      expect(await maintenance.getWarnings(0)).toContain('would run out of space');
+    },
+    TOKENS,
+  ));
+
 test('a volume that Kubernetes will delete is handed off even if its data may not fit', () =>
   run(
     FIVE_HOSTS,
