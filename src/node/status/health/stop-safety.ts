@@ -1,5 +1,6 @@
 /** Describes which members can stop now, for an orchestrator's maintenance. Source: protocol#disruptions. */
 import { listNewcomers } from '../../../cluster/layout/next-layout.ts';
+import { MIN_RESERVE_BYTES } from '../../../common/domain/drives/space-level.ts';
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../common/domain/cluster/layout.ts';
 import type { MemberReport } from '../../../rpc/protocol/message.ts';
@@ -31,8 +32,19 @@ export interface StopSafety {
   readonly canSpare: (podNames: readonly string[]) => boolean;
 }
 
-/** @param reports - Omits the members that did not report. */
-export function assessStopSafety(layout: Layout, self: NodeId, reports: ReadonlyMap<NodeId, MemberReport>): StopSafety {
+/** A small volume rejects body files before it reaches the level `full`. */
+function adjustSpaceLevel(report: MemberReport): MemberReport {
+  const rejectsBodies = report.totalBytes > 0 && report.freeBytes < MIN_RESERVE_BYTES;
+  return rejectsBodies && !isFull(report) ? { ...report, space: 'full' } : report;
+}
+
+/** @param received - Omits the members that did not report. */
+export function assessStopSafety(
+  layout: Layout,
+  self: NodeId,
+  received: ReadonlyMap<NodeId, MemberReport>,
+): StopSafety {
+  const reports = new Map([...received].map(([nodeId, report]) => [nodeId, adjustSpaceLevel(report)]));
   // With copies, a rebalance can end before a new replica has its data, and the tolerance does not show that.
   const rebuilding = layout.members.filter(
     ({ nodeId, state }) => state === 'joining' || reports.get(nodeId)?.details?.rebuild,

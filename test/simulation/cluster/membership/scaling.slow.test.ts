@@ -8,6 +8,8 @@ import { CODED, COPIES, NAMES, run, type Maintenance } from './maintenance.ts';
 const FIVE_HOSTS = [...COPIES, 'h3', 'h4'];
 /** With one token per node, some handoffs would move no object. */
 const TOKENS = 4;
+/** Rejects body files, although its free space is far above its reserve. */
+const SMALL_VOLUME_BYTES = 60 * 2 ** 20;
 const DEADLINE_METRIC = 'dht_kubernetes_scale_down_deadline_timestamp_seconds';
 
 async function expectReadable({ scenario, kube }: Maintenance): Promise<void> {
@@ -87,7 +89,7 @@ test('a scale-down does not count on the last 64 MiB of a small volume, which no
   run(
     [...COPIES, 'h3'],
     async (maintenance, kube, scenario) => {
-      for (const { node } of kube.pods) limitVolume(node, 60 * 2 ** 20, 1);
+      for (const { node } of kube.pods) limitVolume(node, SMALL_VOLUME_BYTES, 1);
       await scenario.sleep(6_000);
       kube.scale(3);
       await scenario.sleep(10_000);
@@ -116,7 +118,7 @@ test('a handoff during which the volumes fill up is canceled, and not repeated a
       const stall = stallRebalances(maintenance);
       kube.scale(3);
       await scenario.waitUntil(() => isRebalancing(maintenance), 'the handoff starts');
-      const volumes = kube.pods.slice(0, 3).map(({ node }) => limitVolume(node, 1));
+      const volumes = kube.pods.slice(0, 3).map(({ node }) => limitVolume(node, SMALL_VOLUME_BYTES, 1));
       await scenario.waitUntil(() => !isRebalancing(maintenance), 'the handoff is canceled');
       stall.release();
       await expectReadable(maintenance);
