@@ -45,6 +45,7 @@ import {
   isShardRecipient,
   type ReplicaSets,
 } from '../ring/placement.ts';
+import { sumShares } from '../ring/shares.ts';
 import { allocateTokensInSteps } from '../ring/token-allocation.ts';
 import { balanceTokens, hasUnequalWeights, needsBalancing } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
@@ -272,6 +273,8 @@ interface Changes {
   readonly removals: readonly NodeId[];
 }
 
+const NO_CHANGES: Changes = { joins: [], leaves: [], removals: [] };
+
 function* planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rules): Steps<Layout | null> {
   const { live } = input;
   const isMember = (nodeId: NodeId): boolean => layout.members.some((member) => member.nodeId === nodeId);
@@ -294,10 +297,10 @@ function* planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rule
   }
   for (const nodeId of input.checkedLeaves ?? [])
     if (isMember(nodeId)) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
-  if (!isPlacedAsWanted(layout)) candidates.push({ joins: [], leaves: [], removals: [] });
+  if (!isPlacedAsWanted(layout)) candidates.push(NO_CHANGES);
   for (const changes of candidates) {
     const moving = yield* buildTransitionalLayout(layout, changes, input, rules);
-    if (moving === null) continue;
+    if (moving === null || (changes === NO_CHANGES && movesMostlyToFullMembers(moving, input))) continue;
     // A coded cluster ignores forcing, because a smaller replica set cannot hold all shards.
     const isForced = [...changes.leaves, ...changes.removals].every(
       (nodeId) => input.leaves.has(nodeId) && layout.code === undefined,
@@ -306,6 +309,22 @@ function* planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rule
     if (canComplete(moving, live, rules) && input.fits?.(moving) !== false) return moving;
   }
   return null;
+}
+
+/**
+ * Whether the members that gain data are mostly full, as when a pod of a full cluster changes hosts. They would be
+ * behind until they have room, so the present replicas are the better ones (L13).
+ */
+function movesMostlyToFullMembers(moving: Layout, { full }: Pick<LayoutPlanInput, 'full'>): boolean {
+  if (full === undefined || full.size === 0) return false;
+  const before = sumShares(moving, 'old');
+  let [gainOfFull, gainOfOthers] = [0, 0];
+  for (const [nodeId, share] of sumShares(moving, 'new')) {
+    const gain = Math.max(0, share - (before.get(nodeId) ?? 0));
+    if (full.has(nodeId)) gainOfFull += gain;
+    else gainOfOthers += gain;
+  }
+  return gainOfFull > gainOfOthers;
 }
 
 /**

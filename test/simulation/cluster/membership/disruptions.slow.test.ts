@@ -287,6 +287,28 @@ describe('with network volumes', () => {
       expect(kube.events.join()).toContain('MovingPod');
     }));
 
+  test('a pod that changes hosts moves no data onto full volumes, until they have room', () =>
+    run(
+      [...COPIES, 'h1'],
+      async (maintenance, kube, scenario) => {
+        const getStatus = () => scenario.getStatus(kube.getPod(0).node);
+        for (const { node } of kube.pods) node.fillVolume(0.99);
+        await scenario.sleep(8_000);
+        kube.hasNetworkVolumes = true;
+        kube.cordonedHosts.add('h1').add('h0');
+        await kube.evict(kube.getPod(3));
+        await scenario.waitUntil(() => kube.getPod(3).host === 'h2' && kube.isRolledOut, 'the pod has moved');
+        await scenario.sleep(8_000);
+        const { phase, isSettled, causes } = await getStatus();
+        expect([phase, isSettled]).toEqual(['stable', false]);
+        expect(causes.map(({ summary }) => summary).join()).toContain('A rebalance waits for space');
+        expect(kube.pods.map((pod) => kube.mayEvict(pod))).toEqual([true, true, true, true]);
+        for (const { node } of kube.pods) node.fillVolume(null);
+        await scenario.waitUntil(() => maintenance.hasAllData(kube.getPod(1)), 'the only pod of h1 has all data');
+      },
+      4,
+    ));
+
   test('the attempts to move a pod back off while its host is away', () =>
     run(COPIES, async (maintenance, kube, scenario) => {
       kube.hasNetworkVolumes = true;
