@@ -8,6 +8,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import { KubernetesCluster } from '../../e2e/chaos/kubernetes-cluster.ts';
 import { OLD_COMMIT } from '../../e2e/upgrade/old-build.ts';
@@ -23,6 +24,7 @@ import {
   pollUntil,
   runCommand,
   runHelm,
+  type PodState,
 } from './kube-client.ts';
 import { VerifiedLoad } from './verified-load.ts';
 
@@ -96,15 +98,16 @@ async function runUnderLoad(action: () => Promise<void>): Promise<void> {
   expect(load.failures).toEqual([]);
 }
 
-/** Returns the pods that could be evicted at some point during the action, although another pod was away. */
+/** Returns the pods that could be evicted at some point during the action, although another pod was not ready. */
 async function findGuardGaps(action: () => Promise<void>): Promise<readonly string[]> {
   const { core, namespace } = client;
   const mayEvict = (name: string): Promise<boolean> =>
     core
       .createNamespacedPodEviction({ namespace, name, dryRun: 'All', body: { metadata: { name, namespace } } })
       .then(Boolean, () => false);
-  const listServing = async (): Promise<readonly string[]> =>
-    (await client.listPods(RELEASE)).filter((pod) => pod.isReady && !pod.isTerminating).map(({ name }) => name);
+  // A terminating pod stays ready while it waits for a pod that is catching up, and that pod may be evicted.
+  const listServing = async (): Promise<readonly PodState[]> =>
+    (await client.listPods(RELEASE)).filter(({ isReady }) => isReady);
   const gaps: string[] = [];
   let isRunning = true;
   const sample = async (): Promise<void> => {
@@ -113,9 +116,9 @@ async function findGuardGaps(action: () => Promise<void>): Promise<readonly stri
       // Kubernetes updates the budgets shortly after a pod has changed.
       await sleep(SAMPLE_INTERVAL_MS);
       if (serving.length === REPLICAS) continue;
-      for (const name of serving) {
-        if ((await mayEvict(name)) && (await listServing()).join() === serving.join())
-          gaps.push(`${new Date().toISOString()} ${name}, while only ${serving.join(' and ')} served`);
+      for (const { name } of serving.filter(({ isTerminating }) => !isTerminating)) {
+        if ((await mayEvict(name)) && isDeepStrictEqual(await listServing(), serving))
+          gaps.push(`${new Date().toISOString()} ${name}, while only ${serving.length} pods served`);
       }
     }
   };
