@@ -45,7 +45,7 @@ import {
   isShardRecipient,
   type ReplicaSets,
 } from '../ring/placement.ts';
-import { sumShares } from '../ring/shares.ts';
+import { computeShareGains } from '../ring/shares.ts';
 import { allocateTokensInSteps } from '../ring/token-allocation.ts';
 import { balanceTokens, hasUnequalWeights, needsBalancing } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
@@ -317,10 +317,8 @@ function* planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rule
  */
 function movesMostlyToFullMembers(moving: Layout, { full }: Pick<LayoutPlanInput, 'full'>): boolean {
   if (full === undefined || full.size === 0) return false;
-  const before = sumShares(moving, 'old');
   let [gainOfFull, gainOfOthers] = [0, 0];
-  for (const [nodeId, share] of sumShares(moving, 'new')) {
-    const gain = Math.max(0, share - (before.get(nodeId) ?? 0));
+  for (const [nodeId, gain] of computeShareGains(moving)) {
     if (full.has(nodeId)) gainOfFull += gain;
     else gainOfOthers += gain;
   }

@@ -2,7 +2,7 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { computeByteLevel, isAtLeast, type VolumeSpace } from '../../common/domain/drives/space-level.ts';
-import { sumShares } from '../ring/shares.ts';
+import { computeShareGains, sumShares } from '../ring/shares.ts';
 
 export interface MemberVolume extends VolumeSpace {
   /** Total size of the replicas and shards on the volume. */
@@ -37,9 +37,9 @@ export function findOverfilledMembers(layout: Layout, reported: ReadonlyMap<Node
     ? new Map([...reported].map(([nodeId, volume]) => [nodeId, estimateAfterCleanup(volume)]))
     : reported;
   const replicaBytes = estimateReplicaBytes(layout, volumes);
-  const [before, after] = [sumShares(layout, 'old'), sumShares(layout, 'new')];
+  const gains = computeShareGains(layout);
   return layout.members.flatMap(({ nodeId, name }) => {
-    const gainedBytes = Math.round(((after.get(nodeId) ?? 0) - (before.get(nodeId) ?? 0)) * replicaBytes);
+    const gainedBytes = Math.round((gains.get(nodeId) ?? 0) * replicaBytes);
     const volume = volumes.get(nodeId);
     return volume !== undefined && gainedBytes > 0 && isVolumeFull(volume, gainedBytes) ? [name] : [];
   });
