@@ -644,12 +644,21 @@ export class LocalBodies {
     // The file of another replica has valid checksums too. Its footer tells what it holds.
     if (result.kind === 'read' && result.isTrailerIntact && isSameShard(result.shard, location?.shard)) return result;
     // The body may have been replaced and unlinked during the read, which is not corruption.
-    if (this.locate(key, bodyId)?.at === BODY_IN_FILE) {
+    if (this.locate(key, bodyId)?.at === BODY_IN_FILE && !this.#isReplacingShard(key, bodyId, location)) {
       if (result.kind === 'missing') this.#markFileMissing(key, bodyId);
       else this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is corrupt');
     }
     if (result.kind !== 'read' || result.isTrailerIntact) return result;
     return { ...result, shard: result.shard ?? this.#findUnchangedShard(key, bodyId, location) };
+  }
+
+  /**
+   * Whether another shard may have taken the file's place since `before`. The file changes before the index does, so a
+   * read in between finds a difference that is not damage.
+   */
+  #isReplacingShard(key: ObjectKey, bodyId: BodyId, before: BodyLocation | null): boolean {
+    const shard = this.locate(key, bodyId)?.shard;
+    return shard !== undefined && (this.#files.isInUse(bodyId) || !isSameShard(shard, before?.shard));
   }
 
   /** Returns the shard that the index names for a file without a footer, unless that changed since `before`. */

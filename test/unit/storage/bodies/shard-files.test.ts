@@ -200,6 +200,31 @@ describe('a shard file', () => {
     expect([peek(store).hasBody(KEY, ID), (await read(store))?.bytes]).toEqual([true, getShard(0)]);
   });
 
+  test.each(['a write', 'a write without hard links', 'a link to identical data'])(
+    'is not reported as damaged by the reads that overlap its replacement through %s',
+    async (method) => {
+      const reports: string[] = [];
+      const reads: Promise<unknown>[] = [];
+      let isReplacing = false;
+      const disk = createTestDisk('shards', (operation) => {
+        if (isReplacing && ['rename', 'sync-directory'].includes(operation))
+          reads.push(Promise.resolve().then(() => read(store)));
+      });
+      const onCorruption = (detail: string): void => void reports.push(detail);
+      const store = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS, { onCorruption });
+      await assignSlot(store);
+      await putShard(store, KEY, ID, 1);
+      await assignSlot(store, 0);
+      await stageShard(store, OTHER_KEY, LINK, 0);
+      if (method === 'a write without hard links') disk.failNext('link', 'EMLINK');
+      isReplacing = true;
+      if (method.startsWith('a link')) await store.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
+      else await stageShard(store, KEY, ID, 0, 'shard');
+      await Promise.all(reads);
+      expect([reports, peek(store).hasBody(KEY, ID)]).toEqual([[], true]);
+    },
+  );
+
   test.each(['a hard link', 'a copy'])('is linked as %s', async (kind) => {
     const { disk, store } = await createStore();
     await putShard(store, KEY, ID, 1);
