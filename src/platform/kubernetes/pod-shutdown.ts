@@ -53,8 +53,9 @@ export class PodShutdown {
   readonly #deps: PodShutdownDeps;
   readonly #options: PodShutdownOptions;
   readonly #startedAt: MonotonicMs;
-  /** When each condition was last seen not to hold. */
-  #releaseRunningAt: MonotonicMs;
+  /** When the release was first seen stopped with a member down. */
+  #releaseStoppedAt: MonotonicMs | null = null;
+  /** When the handoff was last seen not to await this pod's own host. */
   #handoffProgressingAt: MonotonicMs;
   #handoffCanceledAt: MonotonicMs | null = null;
   /** The pod as it was last seen terminating. */
@@ -66,7 +67,7 @@ export class PodShutdown {
   constructor(deps: PodShutdownDeps, options: PodShutdownOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#startedAt = this.#releaseRunningAt = this.#handoffProgressingAt = deps.scope.clock.monotonicNow();
+    this.#startedAt = this.#handoffProgressingAt = deps.scope.clock.monotonicNow();
     deps.node.withdrawJoin();
   }
 
@@ -82,7 +83,9 @@ export class PodShutdown {
     const nodeState = node.summary().state;
     // A node that has left the layout no longer pings the members, but still gets their reports.
     const hasDownMember = cluster?.members.some(({ condition }) => condition === 'down') ?? true;
-    if (!isReleaseStopped(desired) || !hasDownMember) this.#releaseRunningAt = now;
+    // The member may return through a reinstall, which does not make this pod's token valid again.
+    if (!isReleaseStopped(desired)) this.#releaseStoppedAt = null;
+    else if (hasDownMember) this.#releaseStoppedAt ??= now;
     if (nodeState !== 'leaving' || cluster === null || !awaitsOwnHost(cluster, this.#options))
       this.#handoffProgressingAt = now;
     if (pods !== null) this.#trackGracePeriod(pods);
@@ -95,7 +98,7 @@ export class PodShutdown {
       space,
       elapsedMs: elapsedMs(this.#startedAt, now),
       graceMs: this.#pod?.graceMs ?? null,
-      releaseStoppedMs: elapsedMs(this.#releaseRunningAt, now),
+      releaseStoppedMs: elapsedMs(this.#releaseStoppedAt ?? now, now),
       awaitsOwnHostMs: elapsedMs(this.#handoffProgressingAt, now),
       sinceCanceledHandoffMs: this.#handoffCanceledAt === null ? Infinity : elapsedMs(this.#handoffCanceledAt, now),
       previous,

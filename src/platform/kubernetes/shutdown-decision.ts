@@ -55,7 +55,7 @@ export interface ShutdownState extends ShutdownObservation {
   readonly elapsedMs: number;
   /** The grace period, counted from the stop signal. Null until it has been read, and 0 once the pod is deleted. */
   readonly graceMs: number | null;
-  /** How long the release has been stopped with a member down. */
+  /** How long the release has been stopped, counted from when a member was down too. */
   readonly releaseStoppedMs: number;
   /** How long the handoff has awaited only the members on this host; see `awaitsOwnHost`. */
   readonly awaitsOwnHostMs: number;

@@ -262,6 +262,20 @@ test.each([
   }),
 );
 
+test('a reinstall ends a blocked scale-down, although it never restores the access of the old pods', () =>
+  run(COPIES, async (_, kube, scenario) => {
+    kube.scale(1);
+    await scenario.sleep(10_000);
+    const { uid } = kube.getPod(2).state;
+    kube.desiredOverride = { kind: 'unknown', detail: 'Unauthorized', isDenied: true };
+    kube.cordonedHosts.add('h0');
+    kube.delete(kube.getPod(0));
+    await scenario.sleep(12_000);
+    kube.cordonedHosts.clear();
+    kube.scale(3);
+    expect(await scenario.sim.waitUntil(() => kube.getPod(2).state.uid !== uid, 45_000, 100)).toBe(true);
+  }));
+
 test('a shorter grace period ends a blocked scale-down', () =>
   run(COPIES, async (_, kube, scenario) => {
     kube.scale(1);
