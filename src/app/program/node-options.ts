@@ -38,7 +38,7 @@ export function toNodeOptions(
     },
     join: settings.join.map(formatAddress),
     bootstrapExpect: settings.bootstrapExpect,
-    listedNodes: listPlannedNodes(settings),
+    listPlannedNodes: () => listPlannedNodes(settings),
     isAutoJoinDisabled: settings.noJoin,
     ...(settings.restore !== null && {
       restore: { id: settings.restore, without: settings.restoreWithout.map(formatAddress) },

@@ -528,7 +528,7 @@ async function startNode(
     // The chart lists the same seeds at any scale, but the bootstrap count follows the StatefulSet.
     ...(installation !== null && {
       hasPlannedPeers: settings.bootstrapExpect > 1,
-      listedNodes: installation.listNodeNames(settings.port),
+      listPlannedNodes: () => installation.listNodeNames(settings.port),
     }),
   };
   await rejectChangedHostName(deps.disk, nodeOptions, isLockedOnThisMachine);

@@ -262,7 +262,7 @@ function createCore(
           store,
           core.repair,
           history,
-          core.member.membership.isNewcomer ? (options.listedNodes ?? []) : null,
+          core.member.membership.isNewcomer ? (options.listPlannedNodes?.() ?? []) : null,
         ),
       health,
       standby,

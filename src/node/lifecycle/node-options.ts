@@ -87,8 +87,8 @@ export interface NodeOptions {
   readonly join: readonly string[];
   /** The first `bootstrapExpect` nodes in `join` bootstrap the cluster together. */
   readonly bootstrapExpect: number;
-  /** The names or addresses of the nodes that should be members. This node joins together with them (L16). */
-  readonly listedNodes?: readonly string[];
+  /** Returns the names or addresses of the nodes that should be members. This node joins together with them (L16). */
+  readonly listPlannedNodes?: () => readonly string[];
   /** Whether the platform runs more nodes than this one. If absent, `join` and `explicitRing` tell. */
   readonly hasPlannedPeers?: boolean;
   /** Wait for an explicit join command instead of bootstrapping a cluster. */

@@ -54,7 +54,7 @@ export class Installation {
   /** The previous read of the StatefulSet. A member counts as orphaned only if two consecutive reads agree. */
   #previousRead: DesiredNodes | null = null;
   #desiredMembers: number | null = null;
-  #ordinalsAtStart: readonly number[] = [];
+  #ordinals: readonly number[] = [];
 
   constructor(deps: InstallationDeps, options: InstallationOptions) {
     this.#deps = deps;
@@ -105,13 +105,12 @@ export class Installation {
     const desiredNodes = await this.#readWithRetry('the desired replica count', () => this.#readDesiredNodes());
     if (desiredNodes.kind !== 'known') return null;
     this.#ownerUid = desiredNodes.uid;
-    this.#ordinalsAtStart = Array.from({ length: desiredNodes.replicas }, (_, i) => desiredNodes.firstOrdinal + i);
     return code === null ? Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desiredNodes.replicas)) : getCodeWidth(code);
   }
 
-  /** Returns the names of the StatefulSet's nodes, as of `readBootstrapCount`. */
+  /** Returns the names of the StatefulSet's nodes, as of its last successful read. */
   listNodeNames(port: number): readonly string[] {
-    return this.#ordinalsAtStart.map((ordinal) => `${this.#options.statefulSet}-${ordinal}:${port}`);
+    return this.#ordinals.map((ordinal) => `${this.#options.statefulSet}-${ordinal}:${port}`);
   }
 
   /** Returns the zone of a Kubernetes node, or null if it cannot be read. */
@@ -195,6 +194,8 @@ export class Installation {
   async #readDesiredNodes(): Promise<DesiredNodes> {
     const desiredNodes = await this.#deps.info.getDesiredNodes();
     this.#desiredMembers = desiredNodes.kind === 'known' ? desiredNodes.replicas : null;
+    if (desiredNodes.kind === 'known')
+      this.#ordinals = Array.from({ length: desiredNodes.replicas }, (_, i) => desiredNodes.firstOrdinal + i);
     return desiredNodes;
   }
 

@@ -9,7 +9,7 @@ import type { SiblingDrives } from '../../../src/common/ports/sibling-drives.ts'
 import type { StartInstance } from './sim-node.ts';
 import { createObjectService } from '../../support/conditional-writes.ts';
 
-export type DriveOptions = Partial<Pick<NodeOptions, 'drive' | 'weight' | 'listedNodes'>>;
+export type DriveOptions = Partial<Pick<NodeOptions, 'drive' | 'weight' | 'listPlannedNodes'>>;
 
 export interface DhtInstanceOptions {
   readonly ring: RingOptions;

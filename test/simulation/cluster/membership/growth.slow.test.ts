@@ -74,7 +74,8 @@ class Growth extends Scenario {
     const [host = ''] = name.split(':');
     this.locations.set(name, { zone: '', machine: host });
     const drive = { host, path: '/data', directoryCount: 1 };
-    this.drives.set(name, { drive, weight, listedNodes: this.listed });
+    const { listed } = this;
+    this.drives.set(name, { drive, weight, listPlannedNodes: () => listed });
     const node = this.addNode(name, name === 'a:1' ? [] : ['a:1'], 0);
     this.resize(node, size);
     await this.#scaleObjects(node);

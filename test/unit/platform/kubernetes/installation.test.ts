@@ -124,3 +124,11 @@ test('lists the nodes of all pods, so that they join together', () =>
     await installation.readBootstrapCount();
     expect(installation.listNodeNames(7400).join()).toBe('dht-3:7400,dht-4:7400');
   }));
+
+test('stops listing a node whose scale-up was reverted, so that the others do not wait for it', () =>
+  run(async (fixture) => {
+    const { installation } = fixture;
+    fixture.desired = buildStatefulSet({ replicas: 2 });
+    await fixture.sim.clock.sleep(61_000);
+    expect(installation.listNodeNames(7400).join()).toBe('dht-0:7400,dht-1:7400');
+  }));
