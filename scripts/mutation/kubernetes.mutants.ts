@@ -115,8 +115,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['a handoff onto a full volume continues', 'isMember && desired.retainsVolumes', 'false'],
     ['a canceled handoff is repeated at once', 'sinceCanceledHandoffMs >= HANDOFF_RETRY_MS', 'true'],
   ]),
-  ...createMutants('src/cluster/layout/next-layout.ts', GUARD_TESTS, [
-    ['a change of hosts moves data onto full volumes', 'gainOfFull > gainOfOthers', 'false'],
+  ...createMutants('src/cluster/membership/placement-space-check.ts', GUARD_TESTS, [
+    ['a change of hosts fills a volume', 'this.#check.overfilled?.length === 0', 'true'],
+    ['a recipient that restarts is assumed to have space', 'volumes, fullest)', 'volumes)'],
   ]),
   ...createMutants('src/cluster/membership/layout-leader.ts', CANCEL_TESTS, [
     [

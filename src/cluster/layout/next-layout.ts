@@ -45,7 +45,6 @@ import {
   isShardRecipient,
   type ReplicaSets,
 } from '../ring/placement.ts';
-import { computeShareGains } from '../ring/shares.ts';
 import { allocateTokensInSteps } from '../ring/token-allocation.ts';
 import { balanceTokens, hasUnequalWeights, needsBalancing } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
@@ -78,6 +77,8 @@ export interface LayoutPlanInput {
   readonly full?: ReadonlySet<NodeId>;
   /** Whether the joining nodes of a transitional layout have room for their shares. If absent, they have. */
   readonly fits?: (moving: Layout) => boolean;
+  /** Whether the members have room for a rebalance that adds and removes none. If absent, they have. */
+  readonly placementFits?: boolean;
   /** How long one of `listNewcomers` has been full. Absent if none is. */
   readonly newcomerFullMs?: number | undefined;
   /** The highest epoch that each node has reported as persisted, including this node. */
@@ -273,8 +274,6 @@ interface Changes {
   readonly removals: readonly NodeId[];
 }
 
-const NO_CHANGES: Changes = { joins: [], leaves: [], removals: [] };
-
 function* planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rules): Steps<Layout | null> {
   const { live } = input;
   const isMember = (nodeId: NodeId): boolean => layout.members.some((member) => member.nodeId === nodeId);
@@ -297,10 +296,11 @@ function* planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rule
   }
   for (const nodeId of input.checkedLeaves ?? [])
     if (isMember(nodeId)) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
-  if (!isPlacedAsWanted(layout)) candidates.push(NO_CHANGES);
+  if (!isPlacedAsWanted(layout) && input.placementFits !== false)
+    candidates.push({ joins: [], leaves: [], removals: [] });
   for (const changes of candidates) {
     const moving = yield* buildTransitionalLayout(layout, changes, input, rules);
-    if (moving === null || (changes === NO_CHANGES && movesMostlyToFullMembers(moving, input))) continue;
+    if (moving === null) continue;
     // A coded cluster ignores forcing, because a smaller replica set cannot hold all shards.
     const isForced = [...changes.leaves, ...changes.removals].every(
       (nodeId) => input.leaves.has(nodeId) && layout.code === undefined,
@@ -309,20 +309,6 @@ function* planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rule
     if (canComplete(moving, live, rules) && input.fits?.(moving) !== false) return moving;
   }
   return null;
-}
-
-/**
- * Whether the members that gain data are mostly full, as when a pod of a full cluster changes hosts. They would be
- * behind until they have room, so the present replicas are the better ones (L13).
- */
-function movesMostlyToFullMembers(moving: Layout, { full }: Pick<LayoutPlanInput, 'full'>): boolean {
-  if (full === undefined || full.size === 0) return false;
-  let [gainOfFull, gainOfOthers] = [0, 0];
-  for (const [nodeId, gain] of computeShareGains(moving)) {
-    if (full.has(nodeId)) gainOfFull += gain;
-    else gainOfOthers += gain;
-  }
-  return gainOfFull > gainOfOthers;
 }
 
 /**

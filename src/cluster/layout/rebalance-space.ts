@@ -2,7 +2,7 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { computeByteLevel, isAtLeast, type VolumeSpace } from '../../common/domain/drives/space-level.ts';
-import { computeShareGains, sumShares } from '../ring/shares.ts';
+import { sumShares } from '../ring/shares.ts';
 
 export interface MemberVolume extends VolumeSpace {
   /** Total size of the replicas and shards on the volume. */
@@ -29,18 +29,22 @@ export function estimateReplicaBytes(layout: Layout, volumes: ReadonlyMap<NodeId
  * Returns the names of the members that gain data in this transitional layout, and would then reject client writes.
  * Only the net gain counts, because a full member deletes each range that it has handed over (L15).
  *
- * @param reported - A member without an entry is assumed to have space.
+ * @param assumed - The volume of each member that has not reported. By default, such a member has space.
  */
-export function findOverfilledMembers(layout: Layout, reported: ReadonlyMap<NodeId, MemberVolume>): string[] {
+export function findOverfilledMembers(
+  layout: Layout,
+  reported: ReadonlyMap<NodeId, MemberVolume>,
+  assumed?: MemberVolume,
+): string[] {
   // Cleanup waits for a member that is down (R15), so its removal must not wait for the space that cleanup frees.
   const volumes = layout.members.some(({ state }) => state === 'lost')
     ? new Map([...reported].map(([nodeId, volume]) => [nodeId, estimateAfterCleanup(volume)]))
     : reported;
   const replicaBytes = estimateReplicaBytes(layout, volumes);
-  const gains = computeShareGains(layout);
+  const [before, after] = [sumShares(layout, 'old'), sumShares(layout, 'new')];
   return layout.members.flatMap(({ nodeId, name }) => {
-    const gainedBytes = Math.round((gains.get(nodeId) ?? 0) * replicaBytes);
-    const volume = volumes.get(nodeId);
+    const gainedBytes = Math.round(((after.get(nodeId) ?? 0) - (before.get(nodeId) ?? 0)) * replicaBytes);
+    const volume = volumes.get(nodeId) ?? assumed;
     return volume !== undefined && gainedBytes > 0 && isVolumeFull(volume, gainedBytes) ? [name] : [];
   });
 }

@@ -58,6 +58,7 @@ import { JoinSpaceCheck, type JoinApplication } from './join-space-check.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipOptions, MembershipTimes } from './membership-options.ts';
+import { PlacementSpaceCheck } from './placement-space-check.ts';
 import { RemovalSpaceCheck } from './removal-space-check.ts';
 
 /**
@@ -98,6 +99,7 @@ export class LayoutLeader {
   readonly #deps: LayoutLeaderDeps;
   readonly #spaceCheck: RemovalSpaceCheck;
   readonly #joinCheck: JoinSpaceCheck;
+  readonly #placementCheck: PlacementSpaceCheck;
   readonly #joins = new Map<NodeId, PendingJoin>();
   /** Time of the latest request for each forced leave. */
   readonly #leaves = new Map<NodeId, MonotonicMs>();
@@ -127,6 +129,7 @@ export class LayoutLeader {
     this.#deps = deps;
     this.#spaceCheck = new RemovalSpaceCheck(deps);
     this.#joinCheck = new JoinSpaceCheck(deps.rules.joinChecksSpace ? deps : { ...deps, getStoredBytes: undefined });
+    this.#placementCheck = new PlacementSpaceCheck(deps);
     this.#minVersion = getMinVersion(deps.layoutState.layout);
     if (caughtUp.size > 0) this.#caughtUpRangeEnds.set(deps.self.nodeId, new Set(caughtUp));
   }
@@ -146,10 +149,11 @@ export class LayoutLeader {
     };
   }
 
-  /** Why nodes are not admitted, and what to do. Null on all nodes but the leader, so that it is shown once. */
-  get joinObstacle(): string | null {
+  /** Why joins or a rebalance wait, and what to do. Empty on all nodes but the leader, so that it is shown once. */
+  get obstacles(): readonly string[] {
     const { layout } = this.#deps.layoutState;
-    return layout !== null && this.#isLeader(layout) ? this.#joinCheck.explanation : null;
+    if (layout === null || !this.#isLeader(layout)) return [];
+    return [this.#joinCheck.explanation, this.#placementCheck.explanation].filter((text) => text !== null);
   }
 
   /** The automatic removal decision for each down member. */
@@ -420,7 +424,10 @@ export class LayoutLeader {
     if (layout !== null && rules.removalChecksSpace)
       this.#spaceCheck.tick(layout, [...this.#findRemovalCandidates(layout)], now);
     this.#expirePending(now);
-    if (layout?.voters.includes(this.#deps.self.nodeId)) this.#joinCheck.tick(layout, [...this.#joins.values()], now);
+    if (layout?.voters.includes(this.#deps.self.nodeId)) {
+      this.#joinCheck.tick(layout, [...this.#joins.values()], now);
+      this.#placementCheck.tick(layout, now);
+    }
     if (this.#nextReportAt === null || isAtOrAfter(now, this.#nextReportAt)) this.#sendCatchUpReport(now);
     this.#plan(now);
   }
@@ -529,6 +536,7 @@ export class LayoutLeader {
       live: this.#getLiveNodes(layout),
       full: full(),
       fits: (moving) => this.#joinCheck.fits(moving),
+      placementFits: this.#placementCheck.fits(layout.epoch),
       newcomerFullMs: this.#joinCheck.getFullMs(now),
       reportedEpochs: new Map([...table.reportedEpochs, [self.nodeId, layout.epoch]]),
       caughtUp: this.#caughtUpRangeEnds,

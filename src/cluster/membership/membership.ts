@@ -268,9 +268,9 @@ export class Membership {
     return { ...this.#leader.pending, ranges };
   }
 
-  /** @see LayoutLeader.joinObstacle */
-  get joinObstacle(): string | null {
-    return this.#leader.joinObstacle;
+  /** @see LayoutLeader.obstacles */
+  get obstacles(): readonly string[] {
+    return this.#leader.obstacles;
   }
 
   /** Whether this node has yet to complete its first join, as opposed to a member or one that returns. */

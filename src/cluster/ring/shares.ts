@@ -43,9 +43,3 @@ export function sumShares(layout: Layout, set: 'old' | 'new'): ReadonlyMap<NodeI
     for (const nodeId of sets[set]) shares.set(nodeId, (shares.get(nodeId) ?? 0) + getRangeShare(sets, layout.keyBits));
   return shares;
 }
-
-/** Returns the fraction of the ring that each member gains in the rebalance, net of what it hands over; at least 0. */
-export function computeShareGains(layout: Layout): ReadonlyMap<NodeId, number> {
-  const before = sumShares(layout, 'old');
-  return new Map([...sumShares(layout, 'new')].map(([id, share]) => [id, Math.max(0, share - (before.get(id) ?? 0))]));
-}

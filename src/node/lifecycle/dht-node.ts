@@ -50,7 +50,7 @@ import type {
 import { indexReports } from '../status/report-collector.ts';
 import type { StopSafety } from '../status/health/stop-safety.ts';
 import type { SpaceCheck } from '../status/previews/change-preview.ts';
-import { checkHostTolerance } from '../status/health/host-tolerance.ts';
+import { listCrowdedMembers } from '../status/health/host-tolerance.ts';
 import { countPlacedOutages } from '../status/health/tolerance.ts';
 import { registerRepairGauges } from '../status/health/repair-gauges.ts';
 import { registerClockMetrics } from '../status/health/clock-report.ts';
@@ -642,8 +642,7 @@ export class DhtNode implements NodeService {
   /** Returns the sorted names of the members on the host that reduces the host tolerance, if one does. */
   listCrowdedMembers(): readonly string[] {
     const layout = this.#components.member.driver.current()?.layout;
-    const { expectedHostOutages } = this.#status;
-    return (layout && checkHostTolerance({ layout, expectedHostOutages })?.nodes) ?? [];
+    return layout ? listCrowdedMembers(layout, this.#status.expectedHostOutages) : [];
   }
 
   /** The health is degraded while the placement tolerates fewer host outages than this. */

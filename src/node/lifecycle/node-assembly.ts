@@ -425,7 +425,7 @@ function createConfigurationCheck(
       log,
       getLayout,
       getJoinFailure,
-      getJoinObstacle: () => member.membership.joinObstacle,
+      listObstacles: () => member.membership.obstacles,
       getSecretMismatches,
       getPeerAddresses,
       getAddressProblem,

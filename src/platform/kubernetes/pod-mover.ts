@@ -1,6 +1,7 @@
 /**
- * Restores the host tolerance after a drain has moved a pod, with its volume, onto the host of another replica. One pod
- * of the crowded host evicts itself, so that the scheduler places it again. Source: protocol#disruptions.
+ * Restores the host tolerance and an even spread after a drain has moved a pod, with its volume, onto the host of
+ * another. One pod of the crowded host evicts itself, so that the scheduler places it again.
+ * Source: protocol#disruptions.
  *
  * Without cluster-wide permissions, the nodes see neither the hosts nor the kind of their volumes. They therefore act
  * only after a volume has been seen to move, and back off while the attempts do not help.
@@ -19,7 +20,7 @@ export interface PodMoverDeps {
     readonly clusterId: string | null;
     /** Whether this node has started on another host than before, with its volume. */
     readonly hasChangedHost: boolean;
-    /** Returns the sorted names of the members on the host that reduces the tolerance, if one does. */
+    /** Returns the sorted names of the members on the host that has too many, if one does. */
     listCrowdedMembers(): readonly string[];
   };
   readonly isUndisturbed: () => boolean;

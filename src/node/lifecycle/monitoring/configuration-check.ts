@@ -50,8 +50,8 @@ export interface ConfigurationCheckDeps {
   readonly getAddressProblem: () => string | null;
   /** Returns why this node has given up joining a cluster, or null. */
   readonly getJoinFailure: () => string | null;
-  /** Returns why the cluster does not admit other nodes, or null. The membership code logs that itself. */
-  readonly getJoinObstacle?: () => string | null;
+  /** Returns why the cluster does not admit other nodes or postpones a rebalance. These are not logged here. */
+  readonly listObstacles: () => readonly string[];
   readonly conflicts: { readonly conflict: ClusterConflict | null };
   /** The code that `dht server` derives from its arguments, unless the operator has set one. */
   readonly plannedCode?: ErasureCode | undefined;
@@ -101,16 +101,11 @@ export class ConfigurationCheck {
 
   /** The subset of `listWarnings` that other members show too. */
   listSettingWarnings(): readonly string[] {
-    return [...this.#listJoinObstacles(), ...this.#findSettingProblems().map(({ detail }) => detail)];
+    return [...this.#deps.listObstacles(), ...this.#findSettingProblems().map(({ detail }) => detail)];
   }
 
   listWarnings(): readonly string[] {
-    return [...this.#listJoinObstacles(), ...this.#findProblems().map(({ detail }) => detail)];
-  }
-
-  #listJoinObstacles(): readonly string[] {
-    const obstacle = this.#deps.getJoinObstacle?.() ?? null;
-    return obstacle === null ? [] : [obstacle];
+    return [...this.#deps.listObstacles(), ...this.#findProblems().map(({ detail }) => detail)];
   }
 
   /** Logs the problems that have appeared since the previous call. */

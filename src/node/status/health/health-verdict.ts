@@ -2,7 +2,6 @@
  * Decides the cluster's health from the layout and the members' reports. The status API, the CLI, the console and the
  * metrics all show this one result. Source: protocol#health; docs/operations/health.md.
  */
-import { isPlacedAsWanted } from '../../../cluster/layout/layout-ranges.ts';
 import { getMachineKey } from '../../../common/domain/cluster/domain-survival.ts';
 import { hasQuorum, isMajority } from '../../../common/domain/cluster/quorum.ts';
 import { findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../../cluster/ring/placement.ts';
@@ -475,10 +474,9 @@ function checkFullMembers(cluster: Cluster): HealthCause | null {
       ? ''
       : ` The rebalance may wait for ${cluster.names.format(recipients)} to store more shards.`;
   const advice = recipients.length === 0 ? '' : ' If a new node does not join, see docs/operations/erasure-coding.md.';
-  const delay = layout.phase === 'stable' && !isPlacedAsWanted(layout) ? ' A rebalance waits for space.' : '';
   const effect = layout.members.length === 1 ? 'uploads fail' : 'new objects get fewer replicas';
   return checkReports(cluster, 'node-full', isFull, (nodes) => ({
-    summary: `${formatSubject(cluster.names, nodes, 'is', 'are')} full, so ${effect}.${impact}${delay}`,
+    summary: `${formatSubject(cluster.names, nodes, 'is', 'are')} full, so ${effect}.${impact}`,
     nextStep: `Expand the volume, add a node, or delete objects.${advice}`,
   }));
 }

@@ -1,11 +1,22 @@
 /** The health check for replicas that Kubernetes has scheduled onto the same host. */
 import { getMachineKey } from '../../../common/domain/cluster/domain-survival.ts';
-import type { Layout } from '../../../common/domain/cluster/layout.ts';
+import type { Layout, LayoutMember } from '../../../common/domain/cluster/layout.ts';
 import { formatNames } from '../drive-names.ts';
 import type { HealthCause } from '../node-service.ts';
 import { countPlacedOutages } from './tolerance.ts';
 
 const PROCEDURE = 'docs/operations/kubernetes.md#move-a-pod-to-another-host';
+
+/**
+ * Returns the sorted names of the members on the host that one of them should leave, if there is one. An uneven spread
+ * counts even if the tolerance is intact, because a member that is alone on its host then stores far more than the rest.
+ */
+export function listCrowdedMembers(layout: Layout, expectedHostOutages: number): readonly string[] {
+  const [crowded = [], ...others] = groupByHost(layout);
+  const isUneven = layout.phase === 'stable' && others.some(({ length }) => length + 1 < crowded.length);
+  const isCrowded = isUneven || checkHostTolerance({ layout, expectedHostOutages }) !== null;
+  return isCrowded ? crowded.map(({ name }) => name).sort() : [];
+}
 
 export function checkHostTolerance({
   layout,
@@ -19,7 +30,7 @@ export function checkHostTolerance({
   // No placement makes up for a lower replication factor.
   const expected = Math.min(expectedHostOutages, drives);
   if (hosts >= expected) return null;
-  const [crowded = []] = [...Map.groupBy(layout.members, getMachineKey).values()].sort((a, b) => b.length - a.length);
+  const [crowded = []] = groupByHost(layout);
   const nodes = crowded.map(({ name }) => name).sort();
   return {
     code: 'host-tolerance-reduced',
@@ -30,4 +41,9 @@ export function checkHostTolerance({
       `${formatNames(nodes)} share host ${crowded[0]?.machine ?? ''}.`,
     nextStep: `Move ${nodes.at(-1) ?? ''} to another host. See ${PROCEDURE}.`,
   };
+}
+
+/** Returns the members of each host, starting with the host that has the most. */
+function groupByHost({ members }: Layout): (readonly LayoutMember[])[] {
+  return [...Map.groupBy(members, getMachineKey).values()].sort((a, b) => b.length - a.length);
 }

@@ -1,8 +1,10 @@
 /** Kubernetes maintenance that acts as soon as the disruption budgets and readiness allow. */
 import { describe, expect, test } from '@jest/globals';
+import { sumShares } from '../../../../src/cluster/ring/shares.ts';
 import { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { JOIN_EXPIRY_MS } from '../../../../src/platform/kubernetes/pod-shutdown.ts';
 import { generateText } from '../../../support/coded-scenario.ts';
+import { limitVolume } from '../../../support/limit-volume.ts';
 import { CODED, COPIES, NAMES, run } from './maintenance.ts';
 import type { SimKubernetes } from './sim-kubernetes.ts';
 
@@ -299,15 +301,56 @@ describe('with network volumes', () => {
         await kube.evict(kube.getPod(3));
         await scenario.waitUntil(() => kube.getPod(3).host === 'h2' && kube.isRolledOut, 'the pod has moved');
         await scenario.sleep(8_000);
-        const { phase, isSettled, causes } = await getStatus();
+        const { phase, isSettled, warnings, epoch } = await getStatus();
         expect([phase, isSettled]).toEqual(['stable', false]);
-        expect(causes.map(({ summary }) => summary).join()).toContain('A rebalance waits for space');
+        expect(warnings.join()).toContain('A rebalance waits, because dht-1:7400 would run out of space');
         expect(kube.pods.map((pod) => kube.mayEvict(pod))).toEqual([true, true, true, true]);
+        // A recipient that restarts does not report its space.
+        kube.getPod(1).node.kill();
+        await scenario.sleep(20_000);
+        expect(await getStatus()).toMatchObject({ epoch });
+        kube.cordonedHosts.clear();
         for (const { node } of kube.pods) node.fillVolume(null);
         await scenario.waitUntil(() => maintenance.hasAllData(kube.getPod(1)), 'the only pod of h1 has all data');
       },
       4,
     ));
+
+  test.each([
+    ['fit on its volume', 16, true],
+    ['fill its volume', 0.7, false],
+  ])('six pods return to two per host, if a pod that is alone on its host would %s', (_, roomRatio, isRebalanced) =>
+    run(
+      [...COPIES, ...COPIES],
+      async (maintenance, kube, scenario) => {
+        kube.hasNetworkVolumes = true;
+        await maintenance.drain('h2');
+        await maintenance.waitUntilRolledOut();
+        await scenario.waitUntilQuiescent();
+        for (const { node } of kube.pods) limitVolume(node, roomRatio * 2 ** 30);
+        kube.cordonedHosts.clear();
+        const inflated = new WeakSet<object>();
+        let maxShare = 0;
+        const isSpread = (): boolean => {
+          kube.skipBackoff();
+          // Each pod holds about half of the data, and seems to have room for `roomRatio` times as much again.
+          for (const { store } of kube.pods.flatMap(({ node }) => node.instance() ?? [])) {
+            if (inflated.has(store)) continue;
+            const totals = store.totals.bind(store);
+            inflated.add(Object.assign(store, { totals: () => ({ ...totals(), bodyBytes: 2 ** 40 }) }));
+          }
+          const layout = kube.getPod(0).node.instance()?.layout();
+          if (layout) maxShare = Math.max(maxShare, ...sumShares(layout, 'new').values());
+          return COPIES.every((host) => kube.pods.filter((pod) => pod.host === host).length === 2);
+        };
+        expect(await scenario.sim.waitUntil(isSpread, 100_000, 100)).toBe(true);
+        expect(maxShare > 0.99).toBe(isRebalanced);
+        await maintenance.waitUntilRolledOut();
+        await scenario.waitUntilHealthy(kube.getPod(0).node);
+      },
+      4,
+    ),
+  );
 
   test('the attempts to move a pod back off while its host is away', () =>
     run(COPIES, async (maintenance, kube, scenario) => {

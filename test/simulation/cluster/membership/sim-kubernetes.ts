@@ -137,6 +137,13 @@ export class SimKubernetes {
     this.#update(pod, { ownerUid: null });
   }
 
+  /** Makes the next attempt to move a pod due, which saves minutes of simulated time. */
+  skipBackoff(): void {
+    const { value, version } = this.#record;
+    const podMoves = value.podMoves?.replace(/:[1-9]\d*(:[^:]*)$/, ':0$1') ?? null;
+    if (podMoves !== value.podMoves) this.#record = { value: { ...value, podMoves }, version: version + 1 };
+  }
+
   stop(): void {
     this.#scope.stop();
   }

@@ -374,6 +374,7 @@ test.each([
       getLayout: () => layout,
       conflicts: { conflict: null },
       getJoinFailure: () => null,
+      listObstacles: () => [],
     },
     'n0:1',
   );
