@@ -15,7 +15,7 @@ type Nodes = readonly [SimNode, SimNode, SimNode, SimNode];
 const TEXT = generateText('body', 16_000);
 const COUNT = 48;
 /** A case with a disabled rule waits this long for a recovery that never comes. */
-const RECOVERY_SECONDS = scaled(12, 25);
+const RECOVERY_SECONDS = scaled(15, 25);
 /** Keeps the volumes small enough for their reserve to be a fraction of their size. */
 const SCALE = 2 ** 12;
 /** Simulated transfers are so fast that they would fill a volume between two ordinary samples. */
