@@ -9,7 +9,7 @@ const PROCEDURE = 'docs/operations/kubernetes.md#move-a-pod-to-another-host';
 
 /**
  * Returns the sorted names of the members on the host that one of them should leave, if there is one. An uneven spread
- * counts even if the tolerance is intact, because a member that is alone on its host then stores far more than the rest.
+ * counts even if the tolerance is intact, because a member that is alone on its host then stores far more than others.
  */
 export function listCrowdedMembers(layout: Layout, expectedHostOutages: number): readonly string[] {
   const [crowded = [], ...others] = groupByHost(layout);
