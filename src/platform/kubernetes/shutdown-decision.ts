@@ -153,7 +153,9 @@ function findRestartCause(state: ShutdownState): ShutdownDecision['cause'] {
 
 function mayDelayRestart(state: ShutdownState, cluster: StopSafety, cause: ShutdownDecision['cause']): boolean {
   const { podName, statefulSet, desired, pods, elapsedMs, graceMs } = state;
-  if (!state.mayListPods || elapsedMs >= (graceMs ?? UNKNOWN_GRACE_MS) - SHUTDOWN_MS) return false;
+  if (elapsedMs >= (graceMs ?? UNKNOWN_GRACE_MS) - SHUTDOWN_MS) return false;
+  // An API server that is starting also denies requests. After an uninstall, `explainExit` ends the wait.
+  if (!state.mayListPods && cause === undefined) return false;
   // This node serves no one.
   if (getCondition(cluster, podName) === 'down' || state.isCutOff) return false;
   if (desired.kind === 'known' && (desired.replicas === 0 || isSurplus(podName, statefulSet, desired))) return false;

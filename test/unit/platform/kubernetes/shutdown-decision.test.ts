@@ -150,6 +150,27 @@ test.each<[string, Overrides]>([
   expect(decide({ ...overrides, previous, desired: { kind: 'gone' } }).action).toBe('stop');
 });
 
+describe('if the API denies its requests, an evicted pod', () => {
+  const evicted = {
+    ...withMembers({ 0: DOWN }),
+    desired: buildStatefulSet({ replicas: 5 }),
+    pods: buildPods({ deletion: { ...DELETION, isEviction: true } }),
+  };
+  const denied = { ...evicted, desired: { ...OUTAGE, isDenied: true }, pods: null, mayListPods: false };
+
+  test.each<[string, Overrides, string]>([
+    ['stops', {}, 'stop'],
+    [
+      'keeps waiting for a member, because a starting API server also denies them',
+      { previous: decide(evicted) },
+      'wait',
+    ],
+    ['ends that wait if the denial lasts', { previous: decide(evicted), releaseStoppedMs: 30_000 }, 'exit'],
+  ])('%s', (_, overrides, action) => {
+    expect(decide({ ...denied, ...overrides }).action).toBe(action);
+  });
+});
+
 test.each<[string, Overrides]>([
   ['its grace period has ended', { graceMs: 10_000 }],
   ['the release stays stopped', { releaseStoppedMs: 30_000 }],
