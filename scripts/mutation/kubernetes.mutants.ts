@@ -8,6 +8,7 @@ const TESTS = ['test/unit/platform/kubernetes/kubernetes-cluster-info.test.ts'];
 const SOURCE_TESTS = ['test/unit/services/declaration/declaration-source.test.ts'];
 const GUARD_TESTS = ['test/simulation/cluster/membership/disruptions.slow.test.ts'];
 const UNDO_TESTS = ['test/simulation/cluster/membership/scaling.slow.test.ts'];
+const SPACE_TESTS = ['test/simulation/cluster/environment/full-cluster.slow.test.ts'];
 const CANCEL_TESTS = ['test/unit/cluster/membership/canceled-rebalance.test.ts'];
 const RULE_TESTS = ['test/unit/platform/kubernetes/disruption-rules.test.ts'];
 const STARTUP_TESTS = ['test/unit/platform/kubernetes/startup-protection.test.ts'];
@@ -118,6 +119,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/cluster/membership/placement-space-check.ts', GUARD_TESTS, [
     ['a change of hosts fills a volume', 'this.#check.overfilled?.length === 0', 'true'],
     ['a recipient that restarts is assumed to have space', 'volumes, fullest)', 'volumes)'],
+  ]),
+  ...createMutants('src/cluster/layout/next-layout.ts', SPACE_TESTS, [
+    ['ranges are handed over early only once a member is full', ', ...(input.filling ?? [])', ''],
   ]),
   ...createMutants('src/cluster/membership/layout-leader.ts', CANCEL_TESTS, [
     [

@@ -75,6 +75,8 @@ export interface LayoutPlanInput {
   readonly live: ReadonlySet<NodeId>;
   /** Members whose volumes are known to be full. */
   readonly full?: ReadonlySet<NodeId>;
+  /** Members whose volumes may fill before the running rebalance ends. */
+  readonly filling?: readonly NodeId[];
   /** Whether the joining nodes of a transitional layout have room for their shares. If absent, they have. */
   readonly fits?: (moving: Layout) => boolean;
   /** Whether the members have room for a rebalance that adds and removes none. If absent, they have. */
@@ -502,17 +504,17 @@ function* abort(layout: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Ste
 }
 
 /**
- * Hands over the ranges that have caught up, if a full member could then delete some of them (L15). The other ranges
- * keep moving. The joining nodes become members, because an abort must not drop them any more. That also lets the
- * rebalance give way to a further join, without the two aborting each other forever.
+ * Hands over the ranges that have caught up, if a full or filling member could then delete some of them (L15). The
+ * other ranges keep moving. The joining nodes become members, because an abort must not drop them any more. That also
+ * lets the rebalance give way to a further join, without the two aborting each other forever.
  *
  * A replacement shares its name with a member, and a change of the replication factor must apply to all ranges at once,
  * so neither is handed over early.
  */
 function* planCommit(layout: Layout, input: LayoutPlanInput, rules: Rules): Steps<Layout | null> {
-  const { full = new Set() } = input;
+  const short = [...(input.full ?? []), ...(input.filling ?? [])];
   const moving = getMovingRanges(layout);
-  if (full.size === 0 || moving.some((sets) => sets.end !== SYSTEM_POSITION && sets.old.length !== sets.new.length))
+  if (short.length === 0 || moving.some((sets) => sets.end !== SYSTEM_POSITION && sets.old.length !== sets.new.length))
     return null;
   const members = admitJoining(layout);
   const ready = moving.filter(
@@ -523,7 +525,7 @@ function* planCommit(layout: Layout, input: LayoutPlanInput, rules: Rules): Step
   );
   // The fifth member comes with more replicas of the system records.
   if (moving.some((sets) => sets.new.length > sets.old.length && !ready.includes(sets))) return null;
-  const freesSpace = ready.some((sets) => [...full].some((id) => findMember(layout, id) && !sets.new.includes(id)));
+  const freesSpace = ready.some((sets) => short.some((id) => findMember(layout, id) && !sets.new.includes(id)));
   const admitsJoin =
     input.joins.length > 0 &&
     members.some((member, i) => member !== layout.members[i]) &&

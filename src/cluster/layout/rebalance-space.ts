@@ -56,6 +56,11 @@ export function estimateAfterCleanup(volume: MemberVolume): MemberVolume {
   return { ...volume, freeBytes: volume.freeBytes + freedBytes, bodyBytes: volume.bodyBytes - freedBytes };
 }
 
+/** Whether the volume is low on space, or will be once it has received the rest of its ranges. */
+export function isFilling(volume: MemberVolume): boolean {
+  return computeByteLevel({ ...volume, freeBytes: volume.freeBytes - volume.bytesLeft }) !== 'ample';
+}
+
 /** Whether the volume would reject client writes after receiving `addedBytes` more. */
 export function isVolumeFull(volume: MemberVolume, addedBytes = 0): boolean {
   return isAtLeast(computeByteLevel({ ...volume, freeBytes: volume.freeBytes - addedBytes }), 'full');

@@ -535,6 +535,7 @@ export class LayoutLeader {
       isCanceled: this.#canceledEpoch === layout.epoch,
       live: this.#getLiveNodes(layout),
       full: full(),
+      filling: this.#placementCheck.listFilling(layout.epoch),
       fits: (moving) => this.#joinCheck.fits(moving),
       placementFits: this.#placementCheck.fits(layout.epoch),
       newcomerFullMs: this.#joinCheck.getFullMs(now),

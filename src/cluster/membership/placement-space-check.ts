@@ -1,9 +1,11 @@
 /**
  * Holds back a rebalance that changes only the placement, as after a pod has changed hosts, while its data would fill a
  * member. That member would be behind until it has room, so the present replicas are the better ones.
- * Source: protocol L13.
  *
- * Cost: one request per member, voter and interval, and only while such a rebalance is due.
+ * A member may both gain and lose ranges in such a rebalance, and only the net gain must fit. The check therefore also
+ * reports the members that cannot keep their old ranges until the end. Source: protocol L13, L15.
+ *
+ * Cost: one request per member, voter and interval, and only while such a rebalance is due or running.
  */
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -11,7 +13,7 @@ import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/insta
 import { runSlice, type Steps } from '../../common/domain/steps.ts';
 import { isPlacedAsWanted } from '../layout/layout-ranges.ts';
 import { previewRemoval } from '../layout/next-layout.ts';
-import { findOverfilledMembers, type MemberVolume } from '../layout/rebalance-space.ts';
+import { findOverfilledMembers, isFilling, type MemberVolume } from '../layout/rebalance-space.ts';
 import { getPollIntervalMs, pollCapacity } from './capacity-poll.ts';
 import type { RemovalSpaceCheckDeps } from './removal-space-check.ts';
 
@@ -23,6 +25,7 @@ interface Check {
   deciding: Steps<readonly string[]> | null;
   /** The names of the members that would run out of space. Null until the first poll has been evaluated. */
   overfilled: readonly string[] | null;
+  filling: readonly NodeId[];
 }
 
 export class PlacementSpaceCheck {
@@ -47,16 +50,23 @@ export class PlacementSpaceCheck {
     return this.#check?.epoch === epoch && this.#check.overfilled?.length === 0;
   }
 
+  /** Returns the members whose volumes may fill before the rebalance of this epoch ends. */
+  listFilling(epoch: Epoch): readonly NodeId[] {
+    return this.#check?.epoch === epoch ? this.#check.filling : [];
+  }
+
   tick(layout: Layout, now: MonotonicMs): void {
     if (this.#check?.epoch !== layout.epoch) this.#check = null;
-    if (layout.phase !== 'stable' || isPlacedAsWanted(layout)) return;
-    const check = (this.#check ??= { epoch: layout.epoch, nextPollAt: now, deciding: null, overfilled: null });
+    if (isPlacedAsWanted(layout) || layout.members.some(({ state }) => state !== 'member')) return;
+    this.#check ??= { epoch: layout.epoch, nextPollAt: now, deciding: null, overfilled: null, filling: [] };
+    const check = this.#check;
     if (check.deciding !== null) return continueDeciding(check);
     if (!isAtOrAfter(now, check.nextPollAt)) return;
     check.nextPollAt = plusMs(now, getPollIntervalMs(layout));
     const members = layout.members.filter(({ nodeId }) => this.#deps.isUp(nodeId));
     pollCapacity(this.#deps.effectTracker, members, (volumes) => {
-      check.deciding = decideBySpace(layout, volumes);
+      if (layout.phase === 'stable') check.deciding = decideBySpace(layout, volumes);
+      else check.filling = [...volumes].filter(([, volume]) => isFilling(volume)).map(([nodeId]) => nodeId);
       continueDeciding(check);
     });
   }

@@ -93,6 +93,15 @@ class FullCluster extends CodedScenario {
     return this.sim.waitUntil(condition, timeoutMs, 100);
   }
 
+  /** Keeps one range that two nodes receive from finishing, until the hold is dropped. */
+  stallRange(): ReturnType<CodedScenario['hold']> {
+    const isStalled = (end: number): boolean => {
+      const ranges = this.cluster.newestLayout()?.ranges ?? [];
+      return ranges.findLast((range) => range.new.filter((id) => !range.old.includes(id)).length > 1)?.end === end;
+    };
+    return this.hold((request) => request.kind === 'page' && isStalled(request.to));
+  }
+
   /** Restarts a removed node. Its join starts before it can clean up, as it does on any volume of a realistic size. */
   async rejoin(node: SimNode): Promise<void> {
     const hold = this.hold(({ kind }, from) => kind === 'receipts' && from === node.name);
@@ -245,12 +254,7 @@ describe('a full cluster', () => {
         await cluster.write('file');
         for (const node of nodes) cluster.fill(node, 0.93);
         await cluster.sleep(1_000);
-        // One range that two new nodes receive never finishes.
-        const isStalled = (end: number): boolean => {
-          const ranges = cluster.cluster.newestLayout()?.ranges ?? [];
-          return ranges.findLast((range) => range.new.filter((id) => !range.old.includes(id)).length > 1)?.end === end;
-        };
-        const hold = cluster.hold((request) => request.kind === 'page' && isStalled(request.to));
+        const hold = cluster.stallRange();
         const batch = cluster.hold(({ kind }) => kind === 'layout-prepare');
         for (const name of ['node:4', 'node:5', 'node:6']) cluster.join(name);
         await cluster.sleep(2_000);
@@ -266,6 +270,26 @@ describe('a full cluster', () => {
       });
     },
   );
+});
+
+test('a member that is low on space deletes the ranges that it has handed over before the rebalance ends', async () => {
+  const cluster = new FullCluster('replicated', {}, 6);
+  await cluster.check(async ([node, low]) => {
+    await cluster.write('file');
+    const usage = { totalBytes: 1e12, freeBytes: 5e9, totalInodes: 0, freeInodes: 0 };
+    jest.spyOn(low.disk, 'space').mockReturnValue(usage);
+    await cluster.sleep(1_000);
+    const getStoredBytes = (): number => cluster.getInstance(low).store.totals().bodyBytes;
+    const storedBytes = getStoredBytes();
+    const hold = cluster.stallRange();
+    await cluster
+      .getInstance(node)
+      .service.changeTopology({ weights: { 'node:1': 0.2, 'node:2': 0.2, 'node:3': 0.2 } });
+    expect(await cluster.eventually(() => getStoredBytes() < 0.7 * storedBytes, 15_000)).toBe(true);
+    expect([cluster.isIn('moving', 6), cluster.isFull(low)]).toEqual([true, false]);
+    hold.drop();
+    expect(await cluster.heals(6)).toBe(true);
+  });
 });
 
 describe('a join that waits for a node that is too small, until it is rolled back', () => {
