@@ -102,7 +102,10 @@ function adviseOnRestart({ names, deployment }: AdviceContext, members: readonly
     case 'kubernetes': {
       const pod = getHostName({ name: members[0] ?? '' }).split('.', 1)[0] ?? '';
       const namespace = manager.namespace === null ? '' : ` --namespace ${manager.namespace}`;
-      return `Kubernetes restarts ${target}. If that fails, run "kubectl describe pod ${pod}${namespace}".`;
+      return (
+        `Kubernetes restarts ${target}, unless a scale-down removed the pod; in that case, scale up again. ` +
+        `If the restart fails, run "kubectl describe pod ${pod}${namespace}".`
+      );
     }
     case 'systemd':
       return (
