@@ -28,8 +28,8 @@ spec:
 
 ---
 # Source: dht/templates/poddisruptionbudget.yaml
-# Two budgets share the blocked pods. Neither can select all pods, so neither ever permits an eviction. A single one
-# would have to allow no unavailable pod, which AKS and common admission policies reject.
+# Two budgets share the blocked pods. Neither can select enough pods to permit an eviction. A single one would have to
+# allow no unavailable pod, which AKS and common admission policies reject.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -42,7 +42,8 @@ metadata:
     app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
-  maxUnavailable: 1
+  # Rounds up to the first pod, even during a scale-down to one pod. A count would be unmet while no pod is selected.
+  minAvailable: 1%
   selector:
     matchLabels:
       app.kubernetes.io/name: dht
@@ -56,8 +57,8 @@ spec:
 
 ---
 # Source: dht/templates/poddisruptionbudget.yaml
-# Two budgets share the blocked pods. Neither can select all pods, so neither ever permits an eviction. A single one
-# would have to allow no unavailable pod, which AKS and common admission policies reject.
+# Two budgets share the blocked pods. Neither can select enough pods to permit an eviction. A single one would have to
+# allow no unavailable pod, which AKS and common admission policies reject.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

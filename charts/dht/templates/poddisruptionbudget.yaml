@@ -26,14 +26,19 @@ spec:
 {{- /* In this order, an upgrade from release 0.6.0 never leaves the first pod without a budget. */}}
 {{- range list (list "blocked-first" "In") (list "blocked" "NotIn") }}
 ---
-# Two budgets share the blocked pods. Neither can select all pods, so neither ever permits an eviction. A single one
-# would have to allow no unavailable pod, which AKS and common admission policies reject.
+# Two budgets share the blocked pods. Neither can select enough pods to permit an eviction. A single one would have to
+# allow no unavailable pod, which AKS and common admission policies reject.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   {{- include "dht.metadata" (dict "root" $ "name" (printf "%s-%s" $name (first .))) | nindent 2 }}
 spec:
+  {{- if eq (last .) "In" }}
+  # Rounds up to the first pod, even during a scale-down to one pod. A count would be unmet while no pod is selected.
+  minAvailable: 1%
+  {{- else }}
   maxUnavailable: 1
+  {{- end }}
   {{- with $budget.unhealthyPodEvictionPolicy }}
   unhealthyPodEvictionPolicy: {{ . }}
   {{- end }}

@@ -182,15 +182,15 @@ describeIfHelm('rendering', () => {
   });
 
   test.each([
-    ['replicaCount=1', [1, 1, 1]],
-    ['replicaCount=5,podDisruptionBudget.maxUnavailable=2', [1, 1, 1]],
-    ['podDisruptionBudget.maxUnavailable=null,podDisruptionBudget.minAvailable=1', [1, 1, 1]],
-    ['podDisruptionBudget.maxUnavailable=0', [0, 1, 1]],
+    ['replicaCount=1', [1, 1]],
+    ['replicaCount=5,podDisruptionBudget.maxUnavailable=2', [1, 1]],
+    ['podDisruptionBudget.maxUnavailable=null,podDisruptionBudget.minAvailable=1', [1, 1]],
+    ['podDisruptionBudget.maxUnavailable=0', [0, 1]],
     ['podDisruptionBudget.enabled=false', []],
     ['kubernetes.enabled=false,cluster.existingSecret=own,gateway.auth.anonymous=true', [1]],
   ])('with %s, the disruption budgets allow %j unavailable pods', (values, counts) => {
     const budgets = parseManifests(renderOrThrow(['--set', values])).filter(
-      ({ kind }) => kind === 'PodDisruptionBudget',
+      ({ kind, metadata }) => kind === 'PodDisruptionBudget' && !metadata.name.endsWith('-blocked-first'),
     );
     expect(budgets).toMatchObject(counts.map((maxUnavailable) => ({ spec: { maxUnavailable } })));
   });

@@ -280,19 +280,38 @@ describe('Helm chart on Kubernetes', () => {
       expect((await fetchAdminJson<NodeView>(pods[2]?.ip ?? '', '/v1/node')).clusterId).toBe(original.clusterId);
     });
 
+  /** Resolves to the HTTP status of the eviction. */
+  const evict = (name: string, dryRun?: 'All'): Promise<number> =>
+    client.core
+      .createNamespacedPodEviction({
+        namespace: client.namespace,
+        name,
+        ...(dryRun && { dryRun }),
+        body: { metadata: { name, namespace: client.namespace } },
+      })
+      .then(
+        () => 201,
+        (error: unknown) => (error as { code?: number }).code ?? 0,
+      );
+
+  test('allows no eviction of the first pod while a scale-down to one pod is blocked', async () => {
+    const first = { namespace: client.namespace, name: `${RELEASE}-0` };
+    await client.scale(RELEASE, 1);
+    await pollUntil(
+      async () => (await client.core.readNamespacedPod(first)).metadata?.labels?.['dht/eviction'] === 'blocked',
+      READY_TIMEOUT_MS,
+      'the first pod is labeled',
+    );
+    // Until Kubernetes has recomputed it, the budget is closed anyway.
+    await sleep(2_000);
+    expect(await evict(first.name, 'All')).toBe(429);
+    await client.scale(RELEASE, 3);
+    await pollUntil(async () => (await evict(first.name, 'All')) === 201, TERMINATION_TIMEOUT_MS, 'the budget opens');
+    await waitUntilStable(3);
+    expect(await findLostKeys(url)).toEqual([]);
+  });
+
   test('allows no second eviction until a replaced volume has been rebuilt', async () => {
-    const evict = (name: string, dryRun?: 'All'): Promise<number> =>
-      client.core
-        .createNamespacedPodEviction({
-          namespace: client.namespace,
-          name,
-          ...(dryRun && { dryRun }),
-          body: { metadata: { name, namespace: client.namespace } },
-        })
-        .then(
-          () => 201,
-          (error: unknown) => (error as { code?: number }).code ?? 0,
-        );
     await runUnderLoad('drain', async () => {
       const initial = await client.listPods(RELEASE);
       await pollUntil(async () => (await evict(`${RELEASE}-0`)) === 201, READY_TIMEOUT_MS, 'the first pod is evicted');
