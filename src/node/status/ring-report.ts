@@ -232,12 +232,14 @@ function countRangesByHealth(
 function listReplicationWarnings(layout: Layout, isCoded: boolean, listedDrives = 0): string[] {
   const messages: string[] = [];
   const replicas = getEffectiveReplicas(layout);
-  const isGrowing = replicas < layout.replicas && Math.max(listedDrives, layout.members.length) >= layout.replicas;
-  if (replicas === 1) messages.push(`All data has only one replica.${isGrowing ? '' : ' Add two nodes.'}`);
+  const nodeCount = Math.max(listedDrives, layout.members.length);
+  const isGrowing = replicas < layout.replicas && nodeCount >= layout.replicas;
+  const needsNodes = !isGrowing && nodeCount < 3;
+  if (replicas === 1) messages.push(`All data has only one replica.${needsNodes ? ' Add two nodes.' : ''}`);
   if (replicas === 2)
     messages.push(
       'With two replicas, a quorum needs both, so one node failure makes its data unavailable.' +
-        (isGrowing ? '' : ' Add a node.'),
+        (needsNodes ? ' Add a node.' : ''),
     );
   if (!isCoded && layout.replicas % 2 === 0 && replicas === layout.replicas && replicas > 2)
     messages.push('An even replication factor tolerates no more failures than the next lower odd one.');

@@ -43,6 +43,15 @@ test.each([
 });
 
 test.each([
+  [1, 3, true],
+  [2, 2, true],
+  [3, 1, false],
+  [3, 2, false],
+])('with %i nodes and replication factor %i, a warning asks for more nodes: %j', (memberCount, replicas, asks) => {
+  expect(/Add (a node|two nodes)/.test(buildReport(memberCount, replicas).warnings.join())).toBe(asks);
+});
+
+test.each([
   [1, 3, 3, 'Degraded: 1 of 3 nodes is down. All data is available with 2 of 3 replicas.'],
   [1, 6, 3, 'Degraded: 1 of 6 nodes is down. All data is available with at least 2 of 3 replicas.'],
   [2, 5, 5, 'Degraded: 2 of 5 nodes are down. All data is available with 3 of 5 replicas.'],
