@@ -1,7 +1,12 @@
 /** Estimates whether the data of a rebalance fits, assuming that keys are uniformly distributed over the ring. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
-import { computeByteLevel, isAtLeast, type VolumeSpace } from '../../common/domain/drives/space-level.ts';
+import {
+  computeByteLevel,
+  getUnusableBytes,
+  isAtLeast,
+  type VolumeSpace,
+} from '../../common/domain/drives/space-level.ts';
 import { sumShares } from '../ring/shares.ts';
 
 export interface MemberVolume extends VolumeSpace {
@@ -45,7 +50,9 @@ export function findOverfilledMembers(
   return layout.members.flatMap(({ nodeId, name }) => {
     const gainedBytes = Math.round(((after.get(nodeId) ?? 0) - (before.get(nodeId) ?? 0)) * replicaBytes);
     const volume = volumes.get(nodeId) ?? assumed;
-    return volume !== undefined && gainedBytes > 0 && isVolumeFull(volume, gainedBytes) ? [name] : [];
+    if (volume === undefined || gainedBytes <= 0) return [];
+    // On a small volume, body files are rejected before the reserve is reached.
+    return isVolumeFull({ ...volume, reserveBytes: getUnusableBytes(volume) }, gainedBytes) ? [name] : [];
   });
 }
 

@@ -6,7 +6,6 @@ import { findOverfilledMembers } from '../../../cluster/layout/rebalance-space.t
 import { NO_OVERLOAD, type ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, getEffectiveReplicas, findMember } from '../../../cluster/ring/placement.ts';
 import { computeNeighbors } from '../../../cluster/ring/neighbors.ts';
-import { getUnusableBytes } from '../../../common/domain/drives/space-level.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { getNamePosition, computeNodeKey } from '../../../common/domain/cluster/hasher.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
@@ -296,9 +295,7 @@ export class StatusReporter {
     const hasLayout = code === undefined || remaining.length >= replicas;
     const next = hasLayout ? await runInSlices(this.#node.deps.clock, previewRemoval(view.layout, leaving)) : null;
     if (next === null) return { overfilled: [], unknown: [] };
-    const reported = await fetchCapacity(this.#components.caller, view);
-    // On a small volume, body files are rejected before the reserve is reached.
-    const volumes = new Map([...reported].map(([id, it]) => [id, { ...it, reserveBytes: getUnusableBytes(it) }]));
+    const volumes = await fetchCapacity(this.#components.caller, view);
     const unknown = remaining.filter(({ nodeId }) => !volumes.has(nodeId)).map(({ name }) => name);
     return { overfilled: findOverfilledMembers(next, volumes).sort(), unknown: unknown.sort() };
   }
