@@ -137,8 +137,19 @@ function decideRestart(state: ShutdownState): ShutdownDecision {
     !mayDelayRestart(state, cluster, cause)
   )
     return stop;
-  const reason = explainStopWait(cluster, pods ?? [], podName);
+  const reason = explainStopWait(cause === 'scale-up' ? ignoreFullMembers(cluster) : cluster, pods ?? [], podName);
   return reason === null ? announceFirst(state, stop) : wait(reason, cause);
+}
+
+/**
+ * A full member does not catch up by itself, and would hold an undone scale-down for the whole grace period. It still
+ * serves reads, so the restart only delays some writes.
+ */
+function ignoreFullMembers(cluster: StopSafety): StopSafety {
+  const members = cluster.members.map((it) =>
+    it.condition === 'full' ? { ...it, condition: 'complete' as const } : it,
+  );
+  return { ...cluster, members };
 }
 
 /** Returns undefined for a plain deletion or an uninstall. */

@@ -30,6 +30,12 @@ function withMembers(changes: Record<number, Partial<MemberCondition>>, ordinals
   return { cluster: buildStopSafety({ members: ordinals.map((ordinal) => buildMember(ordinal, changes[ordinal])) }) };
 }
 
+/** Like `withMembers`, but the rest cannot serve without any pod. */
+function withIndispensable(changes: Record<number, Partial<MemberCondition>>): Overrides {
+  const members = [0, 1, 2, 3, 4].map((ordinal) => buildMember(ordinal, changes[ordinal]));
+  return { cluster: buildStopSafety({ members, canSpare: () => false }) };
+}
+
 /** Decides for dht-4, by default after a scale-down from five pods to three. */
 const decide = (overrides: Overrides = {}) =>
   decideShutdown({
@@ -119,6 +125,8 @@ describe('a surplus pod', () => {
     ['announces its restart', { pods: buildPods({ eviction: 'blocked' }) }, 'announce'],
     ['restarts once it has announced that', { pods: buildPods({ eviction: 'allowed' }) }, 'stop'],
     ['waits for a member that is down', withMembers({ 3: DOWN }), 'wait'],
+    ['waits for a member that is catching up', withIndispensable({ 0: { condition: 'rebuilding' } }), 'wait'],
+    ['does not wait for a member that is full', withIndispensable({ 0: { condition: 'full' } }), 'stop'],
   ])('that is wanted again %s', (_, overrides, action) => {
     const wanted = { previous: decide(), desired: buildStatefulSet({ replicas: 5 }) };
     expect(decide({ ...wanted, ...overrides }).action).toBe(action);
