@@ -30,6 +30,8 @@ const HEALTH_INTERVAL_MS = 1_000;
 const VALUES = [
   `gateway.buckets={${BUCKET}}`,
   'minReadySeconds=0',
+  // A pod that is restarting when a scale-down removes it cannot leave, and its removal must fit into the timeout.
+  'membership.reapAfterSeconds=60',
   'shutdown.drainDelaySeconds=2',
   'probes.startup.periodSeconds=1',
   'probes.readiness.periodSeconds=1',
