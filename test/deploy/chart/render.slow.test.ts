@@ -181,18 +181,21 @@ describeIfHelm('rendering', () => {
     ).toBe(renderOrThrow([]));
   });
 
+  const ONE = { maxUnavailable: 1 };
+  const FIRST_POD = { minAvailable: '1%' };
+
   test.each([
-    ['replicaCount=1', [1, 1]],
-    ['replicaCount=5,podDisruptionBudget.maxUnavailable=2', [1, 1]],
-    ['podDisruptionBudget.maxUnavailable=null,podDisruptionBudget.minAvailable=1', [1, 1]],
-    ['podDisruptionBudget.maxUnavailable=0', [0, 1]],
+    ['replicaCount=1', [ONE, FIRST_POD, ONE]],
+    ['replicaCount=5,podDisruptionBudget.maxUnavailable=2', [ONE, FIRST_POD, ONE]],
+    ['podDisruptionBudget.maxUnavailable=null,podDisruptionBudget.minAvailable=1', [ONE, FIRST_POD, ONE]],
+    ['podDisruptionBudget.maxUnavailable=0', [{ maxUnavailable: 0 }, FIRST_POD, ONE]],
     ['podDisruptionBudget.enabled=false', []],
-    ['kubernetes.enabled=false,cluster.existingSecret=own,gateway.auth.anonymous=true', [1]],
-  ])('with %s, the disruption budgets allow %j unavailable pods', (values, counts) => {
+    ['kubernetes.enabled=false,cluster.existingSecret=own,gateway.auth.anonymous=true', [ONE]],
+  ])('with %s, the disruption budgets are %j', (values, specs) => {
     const budgets = parseManifests(renderOrThrow(['--set', values])).filter(
-      ({ kind, metadata }) => kind === 'PodDisruptionBudget' && !metadata.name.endsWith('-blocked-first'),
+      ({ kind }) => kind === 'PodDisruptionBudget',
     );
-    expect(budgets).toMatchObject(counts.map((maxUnavailable) => ({ spec: { maxUnavailable } })));
+    expect(budgets).toMatchObject(specs.map((spec) => ({ spec })));
   });
 
   test('a code replaces the replication factor, and makes K + M pods bootstrap the cluster', () => {
