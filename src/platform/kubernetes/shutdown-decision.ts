@@ -143,7 +143,7 @@ function decideRestart(state: ShutdownState): ShutdownDecision {
 
 /**
  * A full member does not catch up by itself, and would hold an undone scale-down for the whole grace period. It still
- * serves reads, so the restart only delays some writes.
+ * serves reads, but some writes can fail during the restart.
  */
 function ignoreFullMembers(cluster: StopSafety): StopSafety {
   const members = cluster.members.map((it) =>
