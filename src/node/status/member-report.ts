@@ -4,7 +4,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { getRestoreId, SALVAGE_AUTHOR } from '../../common/domain/cluster/restore.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { describeRemovalGuard, type DownMember, type RemovalDecision } from '../../cluster/layout/automatic-removal.ts';
-import type { DeploymentStyle } from '../../common/domain/status/deployment-style.ts';
+import type { DeploymentStyle, ProcessManager } from '../../common/domain/status/deployment-style.ts';
 import { isMajority } from '../../common/domain/cluster/quorum.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
@@ -12,21 +12,24 @@ import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 export type DownMembers = ReadonlyMap<NodeId, DownMember & { readonly decision: RemovalDecision }>;
 
 /** Describes how long a member has been down and whether it will be removed automatically. */
-export function describeDownMember({
-  downForMs,
-  decision,
-}: DownMember & { readonly decision: RemovalDecision }): string {
-  return `down for ${formatDuration(Math.ceil(downForMs / 1000))}; ${describeAutomaticRemoval(decision)}`;
+export function describeDownMember(
+  { downForMs, decision }: DownMember & { readonly decision: RemovalDecision },
+  manager: ProcessManager | null = null,
+): string {
+  return `down for ${formatDuration(Math.ceil(downForMs / 1000))}; ${describeAutomaticRemoval(decision, manager)}`;
 }
 
-function describeAutomaticRemoval(decision: RemovalDecision): string {
+function describeAutomaticRemoval(decision: RemovalDecision, manager: ProcessManager | null): string {
   switch (decision.kind) {
     case 'due':
       return 'is being removed from the cluster';
     case 'scheduled':
       return `will be removed in ${formatDuration(Math.ceil(decision.remainingMs / 1000))} unless it returns`;
-    case 'blocked':
-      return `will not be removed: ${describeRemovalGuard(decision.reason)}`;
+    case 'blocked': {
+      // The member of a pod that a scale-down removed is an orphan, to which other rules apply (L11).
+      const condition = manager?.kind === 'kubernetes' ? ' while the StatefulSet includes its pod' : '';
+      return `will not be removed${condition}: ${describeRemovalGuard(decision.reason)}`;
+    }
   }
 }
 

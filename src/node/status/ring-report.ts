@@ -76,7 +76,7 @@ export function buildRingReport(input: RingReportInput): RingView {
     M: layout.keyBits,
     replicas: layout.replicas,
     replicationFactor: getEffectiveReplicas(layout),
-    members: buildMemberViews({ layout, liveness, down, drives, overload, reports, incomplete, adapt }),
+    members: buildMemberViews({ layout, liveness, down, drives, overload, reports, incomplete, deployment, adapt }),
     hosts: buildInventory({ layout, reports, drives, liveness, overload, incomplete }),
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
     isSettled: isSettled(layout),
@@ -164,8 +164,9 @@ function buildMemberViews({
   overload,
   reports,
   incomplete,
+  deployment,
   adapt,
-}: Pick<RingReportInput, 'liveness' | 'down' | 'overload' | 'reports'> & {
+}: Pick<RingReportInput, 'liveness' | 'down' | 'overload' | 'reports' | 'deployment'> & {
   readonly layout: Layout;
   readonly drives: ReadonlyMap<NodeId, MemberDrive>;
   readonly incomplete: Tolerance['incomplete'];
@@ -186,7 +187,7 @@ function buildMemberViews({
       state: m.state,
       liveness: liveness(m.nodeId),
       downForMs: downMember?.downForMs ?? 0,
-      trouble: downMember === undefined ? null : adapt(describeDownMember(downMember)),
+      trouble: downMember === undefined ? null : adapt(describeDownMember(downMember, deployment?.manager)),
       disk: reports.has(m.nodeId) ? describeDisk(overload, m.nodeId) : 'unknown',
       drive: toDriveView(drives.get(m.nodeId)),
       storage: toStorageView(reports.get(m.nodeId)),

@@ -27,6 +27,14 @@ describe('down member status', () => {
       }),
     ).toBe('down for 90 s; will not be removed: only 3 members: no spare node can replace it');
   });
+
+  test('does not rule out the removal of a pod that a scale-down removed', () => {
+    const decision = { kind: 'blocked', reason: { kind: 'disabled' } } as const;
+    const manager = { kind: 'kubernetes', namespace: null } as const;
+    expect(describeDownMember({ downForMs: 90_000, observedForMs: 90_000, decision }, manager)).toContain(
+      'will not be removed while the StatefulSet includes its pod: automatic removal is disabled',
+    );
+  });
 });
 
 describe('removal safety', () => {
