@@ -13,6 +13,7 @@ import { SCALE_DOWN_OBSTACLES, type EventReason, type Pod, type PodControl, type
 import type { Random } from '../../common/ports/random.ts';
 import type { StopSafety } from '../../node/status/health/stop-safety.ts';
 import {
+  adviseOnFullPod,
   decideEviction,
   explainDrainWait,
   getCondition,
@@ -321,9 +322,10 @@ export class DisruptionGuard {
     if (secretWarning !== null) await this.#createEvent(state, 'SecretMissing', secretWarning);
     else if (decision?.obstacle !== undefined) {
       if (advice !== null && state.self.obstacle !== null) await this.#createEvent(state, 'ScaleDownBlocked', advice);
-    } else if (decision?.action === 'wait')
-      await this.#createEvent(state, 'ShutdownDelayed', `The pod keeps serving because ${decision.reason}.`);
-    else if (message !== null && problem === null && state.self.isReady)
+    } else if (decision?.action === 'wait') {
+      const remedy = adviseOnFullPod(state, state.statefulSet?.updateRevision ?? null, this.#options.namespace);
+      await this.#createEvent(state, 'ShutdownDelayed', `The pod keeps serving because ${decision.reason}.${remedy}`);
+    } else if (message !== null && problem === null && state.self.isReady)
       await this.#createEvent(state, 'DrainBlocked', message);
   }
 

@@ -84,6 +84,21 @@ export function explainStopWait(cluster: StopSafety, pods: readonly Pod[], self:
   );
 }
 
+/** An update may be what gives a full pod room, but it reaches the pods in a fixed order. Returns "" or a sentence. */
+export function adviseOnFullPod(
+  { cluster, pods }: DisruptionState,
+  updateRevision: string | null,
+  namespace: string,
+): string {
+  const full = pods.find(({ name, deletion }) => deletion === null && getCondition(cluster, name) === 'full');
+  if (full === undefined) return '';
+  const isOutdated = updateRevision !== null && full.revision !== updateRevision;
+  const update = isOutdated
+    ? ` To update it first, run "kubectl --namespace ${namespace} delete pod ${full.name}".`
+    : '';
+  return ` Expand the volume of ${full.name}, or delete objects.${update}`;
+}
+
 /**
  * Whether a pod that has left the layout awaits only members on its own host, while the rest have all data. Those
  * members return after the host's drain, which waits for this pod.

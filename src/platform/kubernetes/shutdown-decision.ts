@@ -142,8 +142,8 @@ function decideRestart(state: ShutdownState): ShutdownDecision {
 }
 
 /**
- * A full member does not catch up by itself, and would hold an undone scale-down for the whole grace period. It still
- * serves reads, but some writes can fail during the restart.
+ * A full member does not catch up by itself, and would hold an undone scale-down for the whole grace period. During
+ * the restart, writes to its ranges can fail, and so can reads of the records that it has missed.
  */
 function ignoreFullMembers(cluster: StopSafety): StopSafety {
   const members = cluster.members.map((it) =>

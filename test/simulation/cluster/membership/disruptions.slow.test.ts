@@ -259,6 +259,23 @@ test('a full replica that has missed a write blocks the drain of the others', ()
     expect(kube.getPod(0).process?.meter.value('dht_kubernetes_drains_blocked')).toBe(1);
   }));
 
+test('an update that waits for a full pod names the command that updates that pod first', () =>
+  run(COPIES, async (maintenance, kube, scenario) => {
+    const full = kube.getPod(0);
+    full.node.fillVolume(1);
+    await scenario.sleep(15_000);
+    expect(await scenario.put(kube.getPod(1).node, 'missed', generateText('missed'))).toBe('stored');
+    await scenario.sleep(30_000);
+    kube.revision = 'r2';
+    await scenario.sleep(15_000);
+    expect(kube.events.join('\n')).toMatch(/run "kubectl --namespace \S+ delete pod dht-0"/);
+    kube.delete(full);
+    await scenario.waitUntil(() => full.state.revision === 'r2', 'the full pod is updated');
+    expect(kube.getPod(2).state.revision).toBe('r1');
+    full.node.fillVolume(null);
+    await maintenance.waitUntilRolledOut();
+  }));
+
 test('the drain of the only host waits, and names the value that lets it finish', () =>
   run(['h0', 'h0', 'h0'], async (maintenance, kube, scenario) => {
     kube.cordonedHosts.add('h0');
