@@ -19,6 +19,7 @@ const PROGRAMS = {
   nginx: { args: ['-v'], version: /nginx\//, source: 'nginx (Debian: nginx-light)' },
   rclone: { args: ['version'], version: /rclone v/, source: 'rclone (conda-forge: rclone)' },
   restic: { args: ['version'], version: /restic \d/, source: 'restic (conda-forge: restic)' },
+  samtools: { args: ['--version'], version: /^samtools \d/, source: 'samtools (Debian: samtools)' },
   vault: { args: ['version'], version: /Vault v/, source: 'Vault (conda-forge: vault)' },
 } as const;
 

@@ -59,6 +59,23 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     await run(process.execPath, ['--input-type=module', '-'], { cwd: NODE_DIRECTORY, env: cluster.environment, input });
   });
 
+  // Its C library finds the ETag of a part only if the header has that spelling.
+  if (scheme === 'http')
+    test('samtools', async () => {
+      const { id, secret } = cluster.credential;
+      const headers = { authorization: `Bearer ${id}:${secret}` };
+      expect((await fetch(`${cluster.endpoint(0)}/reads`, { method: 'PUT', headers })).status).toBe(200);
+      const samtools = (index: 0 | 1, args: readonly string[], input = ''): Promise<string> => {
+        const { host } = new URL(cluster.endpoint(index));
+        const env = { ...cluster.environment, HTS_S3_HOST: host, HTS_S3_ADDRESS_STYLE: 'path' };
+        return run(requireProgram('samtools'), ['view', ...args], { env, input });
+      };
+      const url = 's3+http://reads/sample.bam';
+      const alignment = 'r1\t4\t*\t0\t0\t*\t*\t0\t0\tACGT\t*\n';
+      await samtools(0, ['--bam', '--output', url, '-'], `@HD\tVN:1.6\n${alignment}`);
+      expect(await samtools(1, [url])).toBe(alignment);
+    });
+
   async function testAws(executable: string, bucket: string): Promise<void> {
     const files = createTree(bucket);
     const downloadDirectory = path.join(cluster.directory(bucket), 'back');

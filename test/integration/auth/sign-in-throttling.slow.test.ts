@@ -69,7 +69,7 @@ test('policies and the Location header honor X-Forwarded-*; the admin port rejec
       withForwardedFor(address, { method: 'POST', target: '/', headers, body: encodeForm([['key', 'a']]) }),
     );
   };
-  expect((await post('192.0.2.1', 'https')).headerText).toContain('location: https://files.s3.test/a\r\n');
+  expect((await post('192.0.2.1', 'https')).headerText).toContain('Location: https://files.s3.test/a\r\n');
   expect((await post('192.0.2.1', 'http')).status).toBe(403);
   expect((await post('192.0.2.1, 198.51.100.1', 'https')).status).toBe(403);
 

@@ -67,7 +67,7 @@ test('only the listed hosts lose the sandbox, and their pages get no credentials
       expect((await get(ports.gateway, target, { ...BASIC, ...fromPage })).status).toBe(403);
   }
   const typed = await get(ports.gateway, '/other/a', { ...BASIC, ...BROWSER, 'sec-fetch-site': 'none' });
-  expect([typed.status, /^vary: sec-fetch-site/m.test(typed.headerText)]).toEqual([200, true]);
+  expect([typed.status, /^Vary: sec-fetch-site/m.test(typed.headerText)]).toEqual([200, true]);
   const fromAllowedHost = { ...BASIC, host: 'localhost', origin: `https://${HOST}` };
   expect((await get(ports.admin, '/v1/ring', fromAllowedHost)).status).toBe(403);
 
@@ -103,6 +103,32 @@ test('only the listed hosts lose the sandbox, and their pages get no credentials
   for (const name of [HOST, host, 'Console.example.com:443']) expect(await getStatus(name)).not.toBe(200);
   expect([await getStatus(`${host}.`), (await signIn()).status]).toEqual([200, 403]);
 }, 60_000);
+
+test('a link to audio, video or a PDF has no sandbox, but one to anything that can run scripts has', async () => {
+  fixture = await HttpFixture.start({ rootKey: NODE_KEY, allowedHosts: [HOST] });
+  await sendRaw(fixture.port, signRequest('PUT', '/files'));
+  const media = ['audio/mpeg', 'video/mp4; codecs=avc1', 'Application/PDF'];
+  const pages = [
+    'text/html',
+    'image/svg+xml',
+    'text/xml',
+    'video/x+xml',
+    'video/mp4;a=b, text/html',
+    'application/pdfx',
+  ];
+  for (const type of [...media, ...pages]) {
+    await sendRaw(fixture.port, signRequest('PUT', '/files/a', 'data', { 'content-type': type }));
+    expect([type, isSandboxed(await get(fixture.port, presign('/files/a')))]).toEqual([type, pages.includes(type)]);
+    for (const override of ['text/html', ''])
+      expect(isSandboxed(await get(fixture.port, presign('/files/a', { 'response-content-type': override })))).toBe(
+        true,
+      );
+  }
+  // The browser may have cached the same bytes as a page, whose policy a 304 would replace.
+  const target = presign('/files/a', { 'response-content-type': 'application/pdf' });
+  const { status, headerText } = await get(fixture.port, target, { 'if-none-match': '*' });
+  expect([status, headerText.includes('content-security-policy')]).toEqual([304, false]);
+});
 
 test('a console behind a proxy works while no bucket can be read', async () => {
   fixture = await HttpFixture.start({ rootKey: NODE_KEY });

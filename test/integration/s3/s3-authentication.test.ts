@@ -211,7 +211,7 @@ describe('POST Object', () => {
       ['x-amz-meta-name', '${filename}'],
     ];
     const response = await post(fields, "dir/$'?à");
-    expect(response.headerText).toContain(`location: http://${host}/files/up/%24'%3F%C3%A0\r\n`);
+    expect(response.headerText).toContain(`Location: http://${host}/files/up/%24'%3F%C3%A0\r\n`);
     expect((await headObject('/files/up/%24%27%3F%C3%A0')).headers['x-amz-meta-name']).toBe(toLatin1("$'?à"));
     expect((await post([['key', '${filename}']], 'evil', [['starts-with', '$key', '$']])).code).toBe('AccessDenied');
   });

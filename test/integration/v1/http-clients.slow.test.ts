@@ -132,7 +132,7 @@ describeClient(HAS_CURL, 'curl', () => {
     expect(await curl(objectUrl('curl/range'), '--etag-compare', 'etag', '-o', 'again', '-w', '%{http_code}')).toBe(
       '304',
     );
-    expect(await curl('-I', objectUrl('curl/range'))).toContain(`content-length: ${LARGE_BODY.length}`);
+    expect(await curl('-I', objectUrl('curl/range'))).toContain(`Content-Length: ${LARGE_BODY.length}`);
   });
 
   test('uploads a form with -F and lists the objects', async () => {

@@ -233,7 +233,7 @@ describe('object key', () => {
     const response = await fixture.sendTarget(`/v1/objects/${target}`);
     expect(response).toMatch(/^HTTP\/1\.1 400 /);
     expect(response).toContain(`"code":"${code}"`);
-    expect(response).toContain('content-type: application/problem+json');
+    expect(response).toContain('Content-Type: application/problem+json');
   });
 
   test.each([
@@ -620,7 +620,7 @@ describe('gateway', () => {
     });
     expect(response).toMatch(/^HTTP\/1\.1 503 /);
     expect(response).toContain('DHT_ERR_OVERLOADED');
-    expect(response).toContain('retry-after: 1');
+    expect(response).toContain('Retry-After: 1');
     fixture.node.nextUpdate = null;
     finish?.({ kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail: '' });
     expect((await first).status).toBe(503);

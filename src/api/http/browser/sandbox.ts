@@ -10,7 +10,7 @@ import type { IncomingMessage } from 'node:http';
 import { isUnauthenticated } from '../../../iam/access/principal.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { Authenticator } from '../auth/authenticator.ts';
-import { EMBEDDABLE_HEADER_LIST, UNSANDBOXED_HEADER_LIST } from './browser-headers.ts';
+import { EMBEDDABLE_HEADER_LIST, isMediaType, MEDIA_HEADER_LIST, UNSANDBOXED_HEADER_LIST } from './browser-headers.ts';
 import { isFromTrustedOrigin } from './cross-site.ts';
 import { normalizeHost, type PageHosts } from './page-hosts.ts';
 import type { RequestContext } from '../request/request-context.ts';
@@ -34,9 +34,10 @@ export class Sandbox {
   /**
    * Relaxes the security headers of an object that is read anonymously or with a presigned URL.
    *
-   * @param bucket - Null keeps the sandbox.
+   * @param bucket - Null keeps the sandbox of a page.
+   * @param contentType - That of the response.
    */
-  async relax(context: RequestContext, bucket: Bucket | null): Promise<void> {
+  async relax(context: RequestContext, bucket: Bucket | null, contentType = ''): Promise<void> {
     const { req } = context;
     const { principal } = context.identity;
     const isOpenAccess = principal.kind === 'user' && isUnauthenticated(principal);
@@ -47,7 +48,8 @@ export class Sandbox {
     const entry = bucket?.sandboxExemptHosts?.find((exempt) => normalizeHost(exempt) === normalizeHost(host));
     const isExempt =
       entry !== undefined && this.findConflict(context, entry) === null && (await this.#deps.pageHosts.add(entry));
-    context.browserHeaders = isExempt ? UNSANDBOXED_HEADER_LIST : EMBEDDABLE_HEADER_LIST;
+    if (isExempt) context.browserHeaders = UNSANDBOXED_HEADER_LIST;
+    else context.browserHeaders = isMediaType(contentType) ? MEDIA_HEADER_LIST : EMBEDDABLE_HEADER_LIST;
   }
 
   /** Returns why pages must stay sandboxed under HOST[:PORT], or null. */

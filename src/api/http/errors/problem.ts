@@ -2,6 +2,7 @@
  * Serializes errors from the error catalog as problem details. A failed write always reports its `outcome`, either
  * "not-applied" or "unknown". Source: [RFC 9457] "Problem Details for HTTP APIs".
  */
+import { spellHeader } from '../../../common/domain/http/header-spelling.ts';
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { DhtError, ERRORS, type ErrorCode } from '../../../common/domain/errors/error-catalog.ts';
 import type { ModelError, ModelErrorCode } from '../../../common/domain/errors/model-error.ts';
@@ -129,7 +130,10 @@ export function encodeRawProblem(cause: string, requestId: string): Buffer {
   const problem = { code, detail, requestId, status } as const;
   const body = encodeProblem(problem);
   const headers = Object.entries({ ...buildProblemHeaders(problem, body.length), connection: 'close' });
-  const lines = [`HTTP/1.1 ${status} ${reason}`, ...headers.map(([name, value]) => `${name}: ${String(value)}`)];
+  const lines = [
+    `HTTP/1.1 ${status} ${reason}`,
+    ...headers.map(([name, value]) => `${spellHeader(name)}: ${String(value)}`),
+  ];
   return Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), body]);
 }
 

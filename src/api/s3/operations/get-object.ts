@@ -22,14 +22,19 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
   checkReadInputs(request);
   const lookup = await (request.query.has('partNumber') ? openPart(request, authz) : openObject(request, authz));
   if (request.identity.isPresigned || request.principal.kind === 'anonymous')
-    await request.service.sandbox?.relax(request.context, mayOverrideIntoPage(request, lookup) ? null : bucket);
+    await relaxSandbox(request, bucket, lookup);
   await sendObject(request, bucket, lookup);
 }
 
-/** A reader must not be able to turn an object into a page, such as a text file or an attachment. */
-function mayOverrideIntoPage({ query }: S3Request, { version }: FoundObject): boolean {
-  const type = query.get('response-content-type') ?? version.metadata.contentType;
-  return type !== 'application/pdf' && query.keys().some((name) => name.startsWith('response-'));
+async function relaxSandbox(
+  { context, query, service }: S3Request,
+  bucket: Bucket,
+  { version }: FoundObject,
+): Promise<void> {
+  // A reader must not be able to turn an object into a page, such as a text file or an attachment.
+  const hasOverride = query.keys().some((name) => name.startsWith('response-'));
+  const contentType = query.get('response-content-type') ?? version.metadata.contentType ?? '';
+  await service.sandbox?.relax(context, hasOverride ? null : bucket, contentType);
 }
 
 /**

@@ -20,6 +20,7 @@ import {
   PipelinedRequests,
   type HttpExchange,
 } from './http-connection.ts';
+import { SpelledResponse } from './spelled-response.ts';
 import { nodeHttp } from './node-http.ts';
 import { checkTls, createContextSelector, type ContextSelector, type TlsIdentity } from './tls-identity.ts';
 import { ProgressWatchdog, type ProgressOptions } from './progress-watchdog.ts';
@@ -262,6 +263,7 @@ function batchRequests(serve: http.RequestListener): http.RequestListener {
 
 function createServer(tls: TlsIdentity | null, state: ServerState, listener: http.RequestListener): http.Server {
   const options: http.ServerOptions = {
+    ServerResponse: SpelledResponse as typeof http.ServerResponse,
     requestTimeout: 0,
     headersTimeout: HEADERS_TIMEOUT_MS,
     keepAliveTimeout: KEEP_ALIVE_TIMEOUT_MS,

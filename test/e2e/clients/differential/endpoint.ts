@@ -36,7 +36,7 @@ export interface Presigning {
 }
 
 /**
- * Values by field: "status", "code", "body", a header name, or the name of a top-level XML element. "document" is the
+ * Values by field: "status", "code", "body", "spelling", a header name, or the name of a top-level XML element. "document" is the
  * text of a bucket's configuration, and is not compared.
  */
 export type Result = Record<string, string>;
@@ -52,6 +52,8 @@ const COMPARED_HEADERS = [
   /^x-amz-(?:meta-|object-lock-|checksum-|(?:copy-source-)?version-id|delete-marker|tagging-count|mp-parts-count)/,
   /^x-amz-expiration$/,
 ];
+/** The headers that both servers always send with an object, and that MinIO spells as AWS does. */
+const SPELLED_HEADER = /^(?:etag|content-length|last-modified|x-amz-meta-.*)$/i;
 const OBJECT_HEADERS = ['content-type', 'content-length'];
 /** Elements whose values depend on the server's clock, accounts or address, or are opaque. */
 const VOLATILE_ELEMENTS =
@@ -155,6 +157,10 @@ export class Endpoint {
         (isObject && status < 300 && OBJECT_HEADERS.includes(name))
       )
         result[name] = String(value);
+    // Some clients depend on the spelling, which `response.headers` has lost.
+    const names = response.rawHeaders.filter((name, i) => i % 2 === 0 && SPELLED_HEADER.test(name));
+    if (isObject ? status < 300 : /^(?:PutObject|UploadPart)$/.test(request.operation))
+      result['spelling'] = names.toSorted().join();
     if (isObject) result['body'] = hash('md5', bytes);
     return { result, elements: isObject ? [] : parseXml(bytes) };
   }
