@@ -73,7 +73,7 @@ ENV MINIO_CONFIG_ENV_FILE=config.env
 VOLUME /data
 EXPOSE 9000 9001
 ENTRYPOINT ["/usr/bin/docker-entrypoint.sh"]
-CMD ["minio"]
+CMD ["server", "/data"]
 
 # The default target, which must stay last.
 FROM runtime

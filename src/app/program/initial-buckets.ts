@@ -1,8 +1,9 @@
-/** Creates the buckets of --buckets and, for `dht server`, those of the directories in its volumes. */
+/** Creates the buckets of --buckets and, for `dht server`, those of MINIO_DEFAULT_BUCKETS and of its volumes. */
 import { DhtError, ERRORS } from '../../common/domain/errors/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { watchBucketDirectories, type BucketDirectoriesDeps } from '../../compat/minio/server/bucket-directories.ts';
+import type { InitialBucket } from '../../compat/minio/server/server-options.ts';
 import { ROOT_USER } from '../../iam/access/principal.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 
@@ -22,16 +23,19 @@ export interface InitialBucketsDeps extends BucketDirectoriesDeps {
  */
 export async function createInitialBuckets(
   deps: InitialBucketsDeps,
-  names: readonly string[],
+  initial: readonly InitialBucket[],
   volumes: readonly string[],
 ): Promise<void> {
   const { buckets, scope, log } = deps;
-  const create = async (name: string): Promise<void> => {
+  const create = async ({ name, policy = null }: InitialBucket): Promise<void> => {
     if ((await buckets.find(name).catch((error: unknown) => ignoreLost(error) ?? 'lost')) === null)
-      await buckets.create(name, { owner: ROOT_USER }, true);
+      await buckets.create(name, { owner: ROOT_USER, policy }, true);
   };
   // A finished step is not repeated, because its bucket may have been deleted to free space.
-  const pending = new Set([...names.map((name) => () => create(name)), () => watchBucketDirectories(deps, volumes)]);
+  const pending = new Set([
+    ...initial.map((bucket) => () => create(bucket)),
+    () => watchBucketDirectories(deps, volumes),
+  ]);
   const runPending = async (): Promise<unknown[]> => {
     const errors: unknown[] = [];
     for (const step of pending)

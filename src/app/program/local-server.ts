@@ -49,8 +49,11 @@ export function logServerUrls(
 ): void {
   if (command !== 'server' || conversionKey) return;
   const hasTls = settings.tlsCertFile !== null;
+  const url = formatLocalUrl(getBindInterfaces(settings).httpListen, ports.httpPort, hasTls);
+  // Testcontainers waits for this line of MinIO.
+  log.info(`API: ${url}`);
   log.info('Serving clients', {
-    s3: formatLocalUrl(getBindInterfaces(settings).httpListen, ports.httpPort, hasTls),
+    s3: url,
     ...(consoleListen && { console: formatLocalUrl(consoleListen, ports.consolePort, hasTls) }),
   });
 }

@@ -412,7 +412,8 @@ export function startBackgroundWork(
     await (hasSecret ? provisionKeys(services, !options.mayReuseRootKey, scope) : authRequirement.enable(null));
     const files = createPolledFiles(options.volumes, () => node.standby.isActive());
     const bucketDeps = { buckets: store.buckets, files, scope, log };
-    await createInitialBuckets(bucketDeps, buckets, options.conversionKey ? [] : options.volumes);
+    const initial = [...(options.initialBuckets ?? []), ...buckets.map((name) => ({ name }))];
+    await createInitialBuckets(bucketDeps, initial, options.conversionKey ? [] : options.volumes);
     store.keyNames.startMigration();
     if (declarationFile !== null)
       services.declarations.watch(declarationFile, createFileReader(scope.clock), installation?.declarationSource);

@@ -125,6 +125,7 @@ function toPrivateSetup({ settings, options, drives }: ServerSetup, conversionKe
       ...options,
       consoleListen: null,
       consoleRedirect: null,
+      initialBuckets: [],
       oidcProviders: [],
       encryptsAll: false,
       conversionKey,

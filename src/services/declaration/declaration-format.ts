@@ -18,7 +18,7 @@ import { toDotPath } from 'zod/v4/core';
 import { hostListSchema } from '../../common/domain/http/api-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_DECLARATION_BYTES, MAX_WEB_IDENTITIES } from '../../common/domain/limits.ts';
-import type { Action } from '../../iam/access/actions.ts';
+import { toAnonymousPolicy } from '../../iam/access/anonymous-policy.ts';
 import { USER_PERMISSIONS, ROLES } from '../../common/domain/identity/permissions.ts';
 import { parseIdentityPolicy } from '../../iam/access/identity-policy.ts';
 import { parsePolicy } from '../../iam/access/policy.ts';
@@ -49,13 +49,6 @@ const MAX_CORS_BYTES = 64 * 1024;
 const MAX_RETENTION_DAYS = 36_500;
 const MAX_REPORTED_ISSUES = 5;
 const SIZE = /^(\d{1,15}) ?(?:([KMGTP])(i?)B?)?$/;
-
-const ANONYMOUS_ACTIONS = {
-  list: ['s3:ListBucket', 's3:GetBucketLocation'],
-  read: ['s3:GetObject'],
-  write: ['s3:PutObject', 's3:AbortMultipartUpload', 's3:ListMultipartUploadParts'],
-  delete: ['s3:DeleteObject'],
-} as const satisfies Record<string, readonly Action[]>;
 
 const object = z.strictObject;
 const days = z.int().min(1).max(MAX_RETENTION_DAYS);
@@ -438,16 +431,6 @@ function toObjectLock(lock: z.infer<typeof objectLock>): ObjectLock {
   const period =
     'days' in lock ? ({ unit: 'Days', count: lock.days } as const) : ({ unit: 'Years', count: lock.years } as const);
   return { default: { mode: lock.mode, ...period } };
-}
-
-function toAnonymousPolicy(name: string, permissions: readonly (keyof typeof ANONYMOUS_ACTIONS)[]): string | null {
-  const statements = permissions.map((permission) => ({
-    Effect: 'Allow',
-    Principal: '*',
-    Action: ANONYMOUS_ACTIONS[permission],
-    Resource: `arn:aws:s3:::${name}${permission === 'list' ? '' : '/*'}`,
-  }));
-  return statements.length === 0 ? null : JSON.stringify({ Version: '2012-10-17', Statement: statements });
 }
 
 function toLifecycleRule(rule: z.infer<typeof lifecycleRule>): LifecycleRule {

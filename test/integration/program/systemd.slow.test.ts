@@ -42,6 +42,7 @@ async function expectUrlsLoggedOnce(server: Program, httpPort: unknown, consoleP
     console: `http://127.0.0.1:${String(consolePort)}`,
   });
   expect((server.stdout + server.stderr).match(/Serving clients/g)).toHaveLength(1);
+  expect(server.stderr).toContain(`API: http://127.0.0.1:${String(httpPort)}`);
 }
 
 test('dht server reports readiness once it serves, and passes on no secret', async () => {

@@ -6,6 +6,11 @@ import type { ExternalKeySetting } from '../../../model/encryption/external-key.
 import type { StaleUploadCleanup } from '../../../model/jobs/jobs.ts';
 import type { RequiredParity } from './storage-class.ts';
 
+export interface InitialBucket {
+  readonly name: string;
+  readonly policy?: string | null;
+}
+
 /**
  * The behavior of `dht server` that no setting of `dht node` selects. Contains secrets, and must stay in memory. The
  * supervisor sends it to its nodes as JSON.
@@ -32,6 +37,8 @@ export interface ServerOptions {
   readonly parity: RequiredParity | null;
   /** A volume records its first peer port and keeps it. It is `unrecorded` until a node has run on the volume. */
   readonly peerPort: 'configured' | 'unrecorded' | 'recorded';
+  /** Created at startup besides those of --buckets. A policy applies only to a bucket that is created then. */
+  readonly initialBuckets?: readonly InitialBucket[];
   /** The directories in which an empty directory becomes a bucket. */
   readonly volumes: readonly string[];
   readonly oidcProviders: readonly ProviderConfig[];

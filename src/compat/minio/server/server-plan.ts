@@ -2,7 +2,8 @@
 import { posix } from 'node:path';
 import type { CertificateSettings } from '../../../common/domain/settings/certificate-settings.ts';
 import type { Environment } from '../../../config/parse-settings.ts';
-import type { CorsRule } from '../../../model/buckets/bucket.ts';
+import { isBucketName, type CorsRule } from '../../../model/buckets/bucket.ts';
+import { toAnonymousPolicy, type AnonymousPermission } from '../../../iam/access/anonymous-policy.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
 import { readCertsDirectory } from './certs-directory.ts';
 import { readAutoEncryption, readKmsKey } from './kms-variables.ts';
@@ -14,7 +15,7 @@ import { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
 import { DEFAULT_PEER_PORT, DEFAULT_PORT, parseDeployment, type Deployment } from './server-hosts.ts';
-import type { ServerOptions } from './server-options.ts';
+import type { InitialBucket, ServerOptions } from './server-options.ts';
 import { inspectVolume, inspectVolumes, type ServerVolume } from './server-volume.ts';
 import { readRedundancy } from './storage-class.ts';
 import { translateNotifyTargets } from './notify-variables.ts';
@@ -27,6 +28,15 @@ const ALL_INTERFACES = '::';
 const MIN_CLEANUP_MS = 1_000;
 /** A browser does not expand "*" for a request with credentials, so the headers that SDKs need are also named. */
 const EXPOSED_HEADERS = ['ETag', 'Content-Range', 'Accept-Ranges', 'x-amz-version-id', 'x-amz-request-id', '*'];
+
+/** The policies of `mc anonymous set`. */
+const CANNED_POLICIES = new Map<string, readonly AnonymousPermission[]>([
+  ['none', []],
+  ['private', []],
+  ['download', ['list', 'read']],
+  ['upload', ['write', 'delete']],
+  ['public', ['list', 'read', 'write', 'delete']],
+]);
 
 /** The options that every `dht server` has. */
 const MINIO_OPTIONS = {
@@ -112,6 +122,7 @@ export async function planServer(
     hasPublicMetrics: readMetricsAccess(environment),
     parity,
     peerPort: drives === null && volumes[0]?.node === null ? 'unrecorded' : 'recorded',
+    initialBuckets: readDefaultBuckets(environment),
     volumes: volumes.map(({ directory }) => directory),
     oidcProviders: translateOpenId(environment, webConsole !== null, inputs.warnings),
     kmsKey,
@@ -306,6 +317,21 @@ function readDefaultCors(environment: ServerEnvironment): readonly CorsRule[] {
     rejectSetting('invalid MINIO_API_CORS_ALLOW_ORIGIN: an origin may have one "*" and no "?"');
   const methods = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
   return [{ id: null, origins, methods, headers: ['*'], exposedHeaders: EXPOSED_HEADERS, maxAgeSeconds: null }];
+}
+
+/** The variable of Bitnami's image, which lists NAME or NAME:POLICY. */
+function readDefaultBuckets(environment: ServerEnvironment): readonly InitialBucket[] {
+  const entries = environment.take('MINIO_DEFAULT_BUCKETS')?.match(/[^\s,;]+/g) ?? [];
+  return entries.map((entry) => {
+    const [, name = '', policy = 'none'] = /^([^:]*)(?::(.*))?$/.exec(entry) ?? [];
+    const permissions = CANNED_POLICIES.get(policy);
+    if (!isBucketName(name) || permissions === undefined)
+      rejectSetting(
+        `invalid entry "${entry}" in MINIO_DEFAULT_BUCKETS: expected a bucket name, optionally with :download, ` +
+          ':upload or :public',
+      );
+    return { name, policy: toAnonymousPolicy(name, permissions) };
+  });
 }
 
 function readMetricsAccess(environment: ServerEnvironment): boolean {

@@ -28,7 +28,9 @@ function start(failure: ErrorCode | null) {
       read: () => Promise.reject(new Error('ENOENT')),
     },
   };
-  void createInitialBuckets(deps, ['configured', 'existing'], ['/data']).then(() => (state.isReady = true));
+  void createInitialBuckets(deps, [{ name: 'configured' }, { name: 'existing' }], ['/data']).then(
+    () => (state.isReady = true),
+  );
   const advance = async (seconds: number): Promise<typeof state> => {
     await new Promise(setImmediate);
     for (let i = 0; i < seconds; i++) {

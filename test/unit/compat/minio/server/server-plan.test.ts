@@ -751,3 +751,20 @@ describe('the volume', () => {
     await expect(plan('/data', { DHT_PORT: '0' })).rejects.toThrow('must not be 0');
   });
 });
+
+describe('MINIO_DEFAULT_BUCKETS', () => {
+  test('lists buckets, which are private unless an entry names a policy', async () => {
+    const { options, warnings } = await plan('/data', { MINIO_DEFAULT_BUCKETS: 'one, two:none;site:download' });
+    expect(options.initialBuckets).toEqual([
+      { name: 'one', policy: null },
+      { name: 'two', policy: null },
+      { name: 'site', policy: expect.stringContaining('s3:GetObject') },
+    ]);
+    expect(options.initialBuckets?.[2]?.policy).not.toContain('s3:PutObject');
+    expect(warnings).toEqual([]);
+  });
+
+  test.each(['Upper', 'site:everyone', 'site:'])('rejects %s', async (entry) => {
+    await expect(plan('/data', { MINIO_DEFAULT_BUCKETS: entry })).rejects.toThrow(`invalid entry "${entry}"`);
+  });
+});
