@@ -129,7 +129,7 @@ export class S3Routes {
     if (handler.scope === 'body') return await handler.handle(request, bucket);
     const normalized = await request.withNormalizedKeys(bucket);
     const authz = await authorizeOperation(normalized, operation.name, handler, bucket);
-    if (context.req.method === 'PUT') admitBody(context);
+    if (context.req.method === 'PUT') await admitBody(context);
     else context.ticket.admit();
     // The source of an import may have both "/a" and "a", which must not be merged.
     const isSlashImport = handler.action === 's3:ImportObject' && request.key.startsWith('/');

@@ -1,8 +1,10 @@
 /** Whom a request is charged to, and what clients that withhold their bodies can take from others. */
 import { createHmac } from 'node:crypto';
+import { once } from 'node:events';
 import { Agent, request, type ClientRequest } from 'node:http';
 import aws4 from 'aws4';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { UploadQueue } from '../../../src/api/http/admission/upload-queue.ts';
 import { MemoryBudget } from '../../../src/api/http/admission/memory-budget.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { USER_PERMISSIONS } from '../../../src/common/domain/identity/permissions.ts';
@@ -38,6 +40,15 @@ interface Call {
 
 let fixture: HttpFixture;
 let openRequests: ClientRequest[];
+let onQueued: () => void;
+
+const QUEUED = -1;
+const acquireUploadSlot = Reflect.get(UploadQueue.prototype, 'acquire');
+jest.spyOn(UploadQueue.prototype, 'acquire').mockImplementation(function (this: UploadQueue, ...args) {
+  const slot = acquireUploadSlot.apply(this, args);
+  if (slot instanceof Promise) onQueued();
+  return slot;
+});
 
 async function start(options: Parameters<typeof HttpFixture.start>[0]): Promise<void> {
   // No request ever counts as slow, as if each had just reconnected.
@@ -74,7 +85,10 @@ afterEach(async () => {
 const bearer = ({ id, secret }: Credential): Headers => ({ authorization: `Bearer ${id}:${secret}` });
 const getHost = (): string => `127.0.0.1:${fixture.port}`;
 
-/** Resolves to the status, to 0 if the connection was closed, or to 100 once the server waits for a withheld body. */
+/**
+ * Resolves to the status, to 0 if the connection was closed, to 100 once the server waits for a withheld body, or to
+ * QUEUED once the request waits for an upload slot.
+ */
 function send({ line, headers, body = '', port = 'port', from = 1, agent }: Call, withholdsBody = false) {
   const [method, path] = line.split(' ');
   const framing = { 'content-length': String(body.length), ...(body !== '' && { expect: '100-continue' }) };
@@ -82,6 +96,7 @@ function send({ line, headers, body = '', port = 'port', from = 1, agent }: Call
   const outgoing = request({ ...target, method, path, headers: { ...headers, ...framing } });
   openRequests.push(outgoing);
   return new Promise<number>((resolve) => {
+    onQueued = () => resolve(QUEUED);
     outgoing.on('continue', () => (withholdsBody ? resolve(100) : outgoing.end(body)));
     outgoing.on('response', (response) => response.resume().on('end', () => resolve(response.statusCode ?? 0)));
     outgoing.on('error', () => resolve(0));
@@ -248,14 +263,24 @@ test.each<[string, Call]>([
   expect(await send({ ...call, headers: { ...call.headers, ...bearer(ANNA) } })).toBe(503);
 });
 
+test('uploads beyond the share wait, as far as they have request slots', async () => {
+  await stall(UPLOAD_SHARE, () => upload(ANNA));
+  for (let i = UPLOAD_SHARE; i < SHARE; i++) expect(await send(upload(ANNA))).toBe(QUEUED);
+  expect(await send(upload(ANNA))).toBe(503);
+  expect(await send(upload(BERT))).toBe(200);
+  const responses = openRequests.slice(UPLOAD_SHARE - SHARE - 2, -2).map((queued) => once(queued, 'response'));
+  openRequests.at(-SHARE - 2)?.destroy();
+  for (const [response] of await Promise.all(responses)) expect(response).toMatchObject({ statusCode: 200 });
+});
+
 test('a large copy takes an upload slot', async () => {
   await send(upload(ANNA));
-  await stall(CAPACITY, () => upload(ANNA));
+  await stall(UPLOAD_SHARE, () => upload(ANNA));
   const copy = (key: Credential): Call => ({
     line: 'PUT /photos/b',
     headers: { ...bearer(key), 'x-amz-copy-source': 'photos/a' },
   });
-  expect(await send(copy(ANNA))).toBe(503);
+  expect(await send(copy(ANNA))).toBe(QUEUED);
   expect(await send(copy(BERT))).toBe(200);
 });
 

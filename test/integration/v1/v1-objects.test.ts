@@ -645,23 +645,20 @@ describe('gateway', () => {
     ]);
   });
 
-  test.each([1, 2])('evicts slow uploads of weight %i to admit other requests', async (uploadWeight) => {
-    const clock = await restartWithOffsetClock({ uploadsMax: 4 * uploadWeight, uploadWeight });
-    let responses = '';
+  test.each([1, 2])('queues an upload behind slow ones of weight %i', async (uploadWeight) => {
+    await restartWithOffsetClock({ uploadsMax: 4 * uploadWeight, uploadWeight });
     const slowSockets = Array.from({ length: 3 }, (_, i) => {
       const socket = net.connect(fixture.port, '127.0.0.1').on('error', () => undefined);
       socket.write(`PUT /v1/objects/slow${i} HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\nx`);
-      return socket.on('data', (bytes) => (responses += String(bytes)));
+      return socket;
     });
     while (fixture.node.streams.length < 3) await new Promise((resolve) => setImmediate(resolve));
     const large = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
-    expect((await put('large', large)).status).toBe(503);
+    const queued = put('large', large);
     expect((await put('small', 'x')).status).toBe(201);
-    clock.offsetMs = 5_000;
-    expect((await put('large', large)).status).toBe(201);
-    while (!slowSockets.some(({ closed }) => closed)) await new Promise((resolve) => setImmediate(resolve));
-    expect(slowSockets.filter(({ closed }) => closed)).toHaveLength(1);
-    expect(responses).toMatch(/^HTTP\/1.1 408/);
+    expect(fixture.node.streams).toHaveLength(3);
+    slowSockets[0]?.resetAndDestroy();
+    expect((await queued).status).toBe(201);
     for (const socket of slowSockets) socket.destroy();
   });
 

@@ -14,8 +14,8 @@ import { getContentLength, hasRequestBody } from '../bodies/body-collector.ts';
 import { getContext, type RequestContext } from '../request/request-context.ts';
 import { GatewayMetrics, type Route } from '../telemetry/gateway-metrics.ts';
 import type { OperationMetrics } from '../telemetry/operation-metrics.ts';
-import { RequestSlots } from './request-slots.ts';
 import { SlotPool } from './ticket.ts';
+import { UploadQueue } from './upload-queue.ts';
 
 /** With fewer requests in flight, they are not what fills the heap, and rejecting more would not help. */
 const MIN_REQUESTS_TO_SHED = 8;
@@ -35,7 +35,7 @@ export interface AdmissionOptions {
    * Maximum concurrent requests. Each buffers up to a few hundred KiB. See request-slots.ts for the allocation policy.
    */
   readonly requestsMax: number;
-  /** Maximum concurrent requests whose body is large or of unknown length. */
+  /** Maximum concurrent requests whose body is large or of unknown length. Further ones wait. */
   readonly uploadsMax: number;
 }
 
@@ -58,15 +58,14 @@ export class Admission {
   readonly #metrics: GatewayMetrics;
   readonly #operations: OperationMetrics;
   readonly #pool: SlotPool;
-  readonly #uploadSlots: RequestSlots;
-  readonly #uploadsMax: number;
+  readonly #uploads: UploadQueue;
 
   constructor(deps: AdmissionDeps, operations: OperationMetrics, options: AdmissionOptions) {
     this.#deps = deps;
     const { clock } = deps;
     this.#pool = new SlotPool(clock, options.requestsMax, deps.onActivity);
-    this.#uploadSlots = new RequestSlots(clock, options.uploadsMax);
-    this.#uploadsMax = options.uploadsMax;
+    // If the coordinator's limit were reached first, it would reject uploads instead of queueing them.
+    this.#uploads = new UploadQueue(clock, () => Math.floor(options.uploadsMax / (deps.getUploadWeight?.() ?? 1)));
     this.#metrics = new GatewayMetrics(deps.meter, () => this.#pool.usedCount);
     this.#operations = operations;
   }
@@ -93,7 +92,7 @@ export class Admission {
       return handler.reject(context, identity);
     }
     context.requireStarted();
-    const ticket = context.issueTicket(this.#pool, this.#getUploadSlots);
+    const ticket = context.issueTicket(this.#pool, this.#uploads);
     if (this.#pool.usedCount >= MIN_REQUESTS_TO_SHED && context.isHeapNearlyFull()) {
       if (context.client.isAnonymous) throw ticket.reject();
       // A stalled request may hold memory that it never reserved, so the shares of its groups do not matter.
@@ -102,20 +101,14 @@ export class Admission {
     const whenDequeued = ticket.enter();
     if (whenDequeued === null || (await whenDequeued)) await handler.serve(context);
   }
-
-  readonly #getUploadSlots = (): RequestSlots => {
-    // If the coordinator's limit were reached first, it would reject uploads without regard to fair shares.
-    this.#uploadSlots.setCapacity(Math.floor(this.#uploadsMax / (this.#deps.getUploadWeight?.() ?? 1)));
-    return this.#uploadSlots;
-  };
 }
 
 /**
  * Admits an authorized request whose body is object data.
  *
- * @throws DhtError DHT_ERR_OVERLOADED
+ * @throws DhtError DHT_ERR_OVERLOADED or DHT_ERR_FORBIDDEN
  */
-export function admitBody({ req, ticket }: RequestContext): void {
-  if (hasRequestBody(req) && (getContentLength(req) ?? Infinity) > MAX_INLINE_BODY_BYTES) ticket.admitUpload();
+export async function admitBody({ req, ticket }: RequestContext): Promise<void> {
+  if (hasRequestBody(req) && (getContentLength(req) ?? Infinity) > MAX_INLINE_BODY_BYTES) await ticket.admitUpload();
   else ticket.admit();
 }

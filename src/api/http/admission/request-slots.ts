@@ -8,7 +8,7 @@ import { FairShares } from '../../../common/pacing/fair-shares.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import { SlotMap } from '../../../common/domain/slot-map.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
-import type { Client } from './client.ts';
+import { getGroupKey, type Client } from './client.ts';
 
 /** Requests below this rate may be evicted. It is far below the speed of any usable link. */
 const SLOW_BYTES_PER_SECOND = 16 * 1024;
@@ -36,13 +36,16 @@ interface Slot {
 export class RequestSlots {
   readonly #clock: Clock;
   readonly #shares: FairShares;
+  /** Whether a client may evict only from one that holds more than twice as many slots. */
+  readonly #evictsOnlyLargerShares: boolean;
   readonly #slots = new SlotMap<Slot>();
   /** Eviction candidates, slowest last. */
   #evictionCandidates: Slot[] = [];
   #scannedAt: MonotonicMs | null = null;
 
-  constructor(clock: Clock, capacity: number) {
+  constructor(clock: Clock, capacity: number, { evictsOnlyLargerShares = false } = {}) {
     this.#clock = clock;
+    this.#evictsOnlyLargerShares = evictsOnlyLargerShares;
     this.#shares = new FairShares(capacity);
   }
 
@@ -89,8 +92,16 @@ export class RequestSlots {
   #mayEvict(claimant: Client, holder: Client): boolean {
     // Anonymous clients could otherwise exceed the cap that they share.
     if (claimant.isAnonymous && !holder.isAnonymous) return false;
+    if (this.#evictsOnlyLargerShares && !this.#holdsFarMore(holder, claimant)) return false;
     // Any visitor can use up its own share, which must not end the paused transfers of those who are within theirs.
     return claimant.groups.length === 0 || !this.#shares.canAcquire(holder.key, holder.groups);
+  }
+
+  /** Against a client outside their group, visitors count as one. */
+  #holdsFarMore(holder: Client, claimant: Client): boolean {
+    const isSameGroup = getGroupKey(holder) === getGroupKey(claimant);
+    const count = (client: Client): number => this.#shares.getUsedBy(isSameGroup ? client.key : getGroupKey(client));
+    return count(holder) > 2 * count(claimant);
   }
 
   #scan(now: MonotonicMs): void {

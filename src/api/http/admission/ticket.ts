@@ -9,7 +9,8 @@ import type { Clock } from '../../../common/ports/clock.ts';
 import type { Client } from './client.ts';
 import { ConcurrencyLimiter } from './concurrency-limiter.ts';
 import { PendingSlots, type PendingRequest } from './pending-slots.ts';
-import { RequestSlots, type EvictableRequest } from './request-slots.ts';
+import { RequestSlots } from './request-slots.ts';
+import type { QueuedRequest, UploadQueue } from './upload-queue.ts';
 
 /**
  * Pending requests may use the request slots that are free, and this fraction of the capacity besides. Some connections
@@ -45,8 +46,9 @@ export class SlotPool {
   }
 }
 
-interface TicketHolder extends EvictableRequest {
+interface TicketHolder extends QueuedRequest {
   readonly client: Client;
+  readonly accessChecks: { recheckIfDue(): Promise<void> };
   readonly metrics: { recordRejection(reason: 'overload'): void } | undefined;
   waitUntilDequeued(ready: Promise<void>): Promise<boolean>;
 }
@@ -54,20 +56,21 @@ interface TicketHolder extends EvictableRequest {
 export class Ticket implements PendingRequest {
   readonly #pool: SlotPool;
   readonly #request: TicketHolder;
-  readonly #getUploadSlots: (() => RequestSlots) | undefined;
+  readonly #uploads: UploadQueue | undefined;
   #isPending = false;
   #isRejected = false;
-  /** A request that waits for its body does not count toward the concurrency limit, because it uses no CPU. */
-  #phase: 'new' | 'running' | 'reading-body' = 'new';
+  /** Only a running request counts toward the concurrency limit, because the others use no CPU. */
+  #phase: 'new' | 'running' | 'reading-body' | 'awaiting-upload-slot' | 'released' = 'new';
   #releaseRequestSlot: (() => void) | null = null;
   #releaseUploadSlot: (() => void) | null = null;
+  #uploadAdmission: Promise<void> | null = null;
   /** The client of the pending slot. The other slots are charged to the identity that has been authorized. */
   readonly client: Client;
 
-  constructor(pool: SlotPool, request: TicketHolder, getUploadSlots?: () => RequestSlots) {
+  constructor(pool: SlotPool, request: TicketHolder, uploads?: UploadQueue) {
     this.#pool = pool;
     this.#request = request;
-    this.#getUploadSlots = getUploadSlots;
+    this.#uploads = uploads;
     this.client = request.client;
   }
 
@@ -111,18 +114,41 @@ export class Ticket implements PendingRequest {
   admit(): void {
     if (this.#isRejected) throw this.reject();
     if (this.#releaseRequestSlot !== null) return;
-    this.#releaseRequestSlot = this.#acquire(this.#pool.requests);
+    this.#releaseRequestSlot = this.#pool.requests.acquire(this.#request, this.#request.client);
+    if (this.#releaseRequestSlot === null) throw this.reject();
     this.#pool.onActivity?.();
     this.#releasePendingSlot();
     if (this.#phase === 'reading-body') this.#pool.limiter.resume();
     this.#phase = 'running';
   }
 
-  /** Like `admit`, for a request that may write more than MAX_INLINE_BODY_BYTES. It also takes an upload slot. */
-  admitUpload(): void {
-    assert(this.#getUploadSlots !== undefined, 'the pool has no upload slots');
+  /**
+   * Like `admit`, for a request that may write more than MAX_INLINE_BODY_BYTES. It also waits for an upload slot.
+   *
+   * @throws DhtError DHT_ERR_OVERLOADED, or DHT_ERR_FORBIDDEN if its access was revoked meanwhile.
+   */
+  async admitUpload(): Promise<void> {
     this.admit();
-    this.#releaseUploadSlot ??= this.#acquire(this.#getUploadSlots());
+    await (this.#uploadAdmission ??= this.#acquireUploadSlot());
+  }
+
+  async #acquireUploadSlot(): Promise<void> {
+    assert(this.#uploads !== undefined, 'the pool has no upload slots');
+    const slot = this.#uploads.acquire(this.#request, this.#request.client);
+    if (typeof slot === 'function') return void (this.#releaseUploadSlot = slot);
+    this.#phase = 'awaiting-upload-slot';
+    this.#pool.limiter.end();
+    const isClientWaiting = await this.#request.waitUntilDequeued(slot.then((release) => this.#resume(release)));
+    if (this.#releaseUploadSlot === null || !isClientWaiting) throw this.reject();
+    await this.#request.accessChecks.recheckIfDue();
+  }
+
+  /** The handler of a form can return while one of its files still waits. */
+  #resume(releaseUploadSlot: (() => void) | null): void {
+    if (this.#phase === 'released') return releaseUploadSlot?.();
+    this.#releaseUploadSlot = releaseUploadSlot;
+    this.#phase = 'running';
+    this.#pool.limiter.resume();
   }
 
   /** Call it once, when the handler has returned. */
@@ -134,6 +160,7 @@ export class Ticket implements PendingRequest {
     this.#releaseUploadSlot?.();
     if (this.#releaseRequestSlot !== null) this.#pool.onActivity?.();
     if (this.#phase === 'running') this.#pool.limiter.end();
+    this.#phase = 'released';
   }
 
   isWaitingForBody(): boolean {
@@ -152,12 +179,6 @@ export class Ticket implements PendingRequest {
     if (!this.#isRejected) this.#request.metrics?.recordRejection('overload');
     this.#isRejected = true;
     return new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent requests from this client.');
-  }
-
-  #acquire(slots: RequestSlots): () => void {
-    const release = slots.acquire(this.#request, this.#request.client);
-    if (release === null) throw this.reject();
-    return release;
   }
 
   #releasePendingSlot(): void {

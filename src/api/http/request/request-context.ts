@@ -23,7 +23,8 @@ import { KeepAlive, type KeepAliveOptions } from '../bodies/keep-alive.ts';
 import { UNKNOWN_OPERATION, type OperationMetrics } from '../telemetry/operation-metrics.ts';
 import { hideAddresses } from '../errors/internal-addresses.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from '../errors/problem.ts';
-import type { EvictableRequest, RequestSlots } from '../admission/request-slots.ts';
+import type { EvictableRequest } from '../admission/request-slots.ts';
+import type { UploadQueue } from '../admission/upload-queue.ts';
 import { AccessChecks } from '../auth/revocation.ts';
 import { getDirectClient, type RemoteClient } from './remote-client.ts';
 import type { RequestIds } from './request-ids.ts';
@@ -239,9 +240,9 @@ export class RequestContext implements EvictableRequest {
   }
 
   /** Creates the request's ticket, by default for a JSON or `mc admin` operation. `runHandler` releases it. */
-  issueTicket(pool = this.#selectOperationSlots(), getUploadSlots?: () => RequestSlots): Ticket {
+  issueTicket(pool = this.#selectOperationSlots(), uploads?: UploadQueue): Ticket {
     assert(this.#isHandling && this.#ticket === null, 'a ticket needs a running handler of its own');
-    return (this.#ticket = new Ticket(pool, this, getUploadSlots));
+    return (this.#ticket = new Ticket(pool, this, uploads));
   }
 
   #selectOperationSlots(): SlotPool {

@@ -59,7 +59,7 @@ async function attemptCopy(request: S3Request, authz: Authorization, bucket: Buc
     checksumAlgorithm: parseAlgorithm(request.header('x-amz-checksum-algorithm')),
     isClientWaiting: request.context.isClientWaiting,
   };
-  if (source.object.version.content.size > MAX_INLINE_BODY_BYTES) request.context.ticket.admitUpload();
+  if (source.object.version.content.size > MAX_INLINE_BODY_BYTES) await request.context.ticket.admitUpload();
   const sourceHeaders = buildSourceVersionHeader(source);
   const effective = request.store.ciphers.applyDefaults(encryption ?? bucket.encryption);
   request.keepAlive([...sourceHeaders, ...buildEncryptionHeaders(request, effective)], {

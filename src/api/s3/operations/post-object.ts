@@ -107,7 +107,7 @@ async function storeFile(
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const authz = await upload.authorize('s3:PutObject', bucket, key);
   const redirect = parseRedirect(fields);
-  admitBody(context);
+  await admitBody(context);
   const objectHeaders = await parseObjectHeaders(upload, authz, bucket);
   const sizes = policy === null ? { min: 0, max: Infinity } : getLengthRange(policy);
   const { version } = await store.objects.put(authz, {

@@ -14,7 +14,7 @@ export async function uploadPartCopy(request: S3Request, authz: Authorization): 
   await rejectCopyPayload(request);
   const source = await openCopySource(request);
   const range = parseCopyRange(request.header('x-amz-copy-source-range'), source.object.version.content.size);
-  if (range.length > MAX_INLINE_BODY_BYTES) request.context.ticket.admitUpload();
+  if (range.length > MAX_INLINE_BODY_BYTES) await request.context.ticket.admitUpload();
   const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.context.isClientWaiting };
   const headers = [...buildSourceVersionHeader(source), ...buildEncryptionHeaders(request, upload.encryption)];
   request.keepAlive(headers);

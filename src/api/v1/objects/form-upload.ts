@@ -209,7 +209,7 @@ async function storeFile(
     if (authz === null)
       return toPartProblem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
     progress.isAuthorized = true;
-    admitBody(context);
+    await admitBody(context);
     const result = await storeObject(context, store, authz, file, { contentType, meta: [], digests });
     progress.createdVersionId = getCreatedVersionId(result);
     return result.receipt;

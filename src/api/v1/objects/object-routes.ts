@@ -130,7 +130,7 @@ export class ObjectRoutes {
     if (authz !== null && authz.name !== name.name) context.audit?.set(describeName(authz.name));
     context.audit?.recordDecision(authz !== null, action);
     if (authz === null) return denyAccess(context, action);
-    if (method === 'PUT') admitBody(context);
+    if (method === 'PUT') await admitBody(context);
     else context.ticket.admit();
     if (method !== 'PUT' && hasRequestBody(context.req)) discardBody(context.req);
     if (method === 'PUT' || method === 'DELETE') return await this.#write(context, store, authz);
