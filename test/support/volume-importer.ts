@@ -16,7 +16,7 @@ export async function importBuiltVolume(
 ): Promise<{ readonly uncarried: UncarriedEntry[]; readonly differences: string[] }> {
   const clock = new NodeClock();
   const deps = { clock, http: new NodeHttpClient({ bytesMax: 2 ** 20 }) };
-  const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], { bearer: `${ROOT_KEY.id}:${ROOT_KEY.secret}` });
+  const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], { key: ROOT_KEY, region: 'us-east-1' });
   const volume = await builder.open();
   const scan = await scanVolume(volume, undefined, () => undefined, null);
   const result = { uncarried: [] as UncarriedEntry[], differences: [] as string[] };

@@ -23,8 +23,8 @@ export interface Message {
   readonly body?: Buffer;
 }
 
-/** Only dht accepts a bearer credential, ACCESS_KEY:SECRET_KEY. Null sends anonymous requests. */
-export type S3Credential = { readonly key: AccessKey; readonly region: string } | { readonly bearer: string } | null;
+/** Null sends anonymous requests. */
+export type S3Credential = { readonly key: AccessKey; readonly region: string } | null;
 
 export interface S3ClientDeps {
   readonly http: Pick<HttpClient, 'send'>;
@@ -155,8 +155,6 @@ export class S3Client {
   #authenticate(request: SignableRequest): SignableRequest {
     const { credential } = this.#options;
     if (credential === null) return request;
-    if ('bearer' in credential)
-      return { ...request, headers: { ...request.headers, authorization: `Bearer ${credential.bearer}` } };
     const nowMs = this.#deps.clock.wallNow() + this.#clockOffsetMs;
     return signWithAccessKey(request, credential.key, credential.region, nowMs);
   }

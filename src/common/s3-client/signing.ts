@@ -1,4 +1,5 @@
 /** Signs outgoing S3 requests. Source: [S3] "Authenticating Requests (AWS Signature Version 4)". */
+import { hash } from 'node:crypto';
 import aws4 from 'aws4';
 import type { HttpRequest } from '../ports/http-client.ts';
 
@@ -7,13 +8,40 @@ export interface AccessKey {
   readonly secret: string;
 }
 
+/** dht accepts a signature for any region. */
+export const DEFAULT_REGION = 'us-east-1';
+
+/** The access key ID whose secret is the operator token. No other can have a colon. */
+export const OPERATOR_KEY_ID = 'dht:operator';
+
 export type SignableRequest = Omit<HttpRequest, 'idleTimeoutMs'>;
+
+/** Signs the bytes of header values, where aws4 would encode them as UTF-8 again and collapse Unicode spaces. */
+class ByteSigner extends aws4.RequestSigner {
+  override canonicalHeaders(): string {
+    const headers = new Map(
+      Object.entries(this.request.headers ?? {}).map(([name, value]) => [name.toLowerCase(), value]),
+    );
+    const format = (name: string): string =>
+      `${name}:${String(headers.get(name))
+        .replace(/[ \t]+/g, ' ')
+        .replace(/^ | $/g, '')}`;
+    return this.signedHeaders().split(';').map(format).join('\n');
+  }
+
+  override stringToSign(): string {
+    const digest = hash('sha256', Buffer.from(this.canonicalString(), 'latin1'));
+    return ['AWS4-HMAC-SHA256', this.getDateTime(), this.credentialString(), digest].join('\n');
+  }
+}
+
+/** Add these headers before signing a request whose body is streamed. */
+export const UNSIGNED_PAYLOAD = { 'x-amz-content-sha256': 'UNSIGNED-PAYLOAD' } as const;
 
 /**
  * Adds the authentication headers. The signature covers the body.
  *
- * @param request - Header names must be lowercase. Each character of a header value is one byte on the wire,
- *   and the bytes must be valid UTF-8.
+ * @param request - Header names must be lowercase. Each character of a header value is one byte on the wire.
  * @param nowMs - Unix time in milliseconds.
  */
 export function signWithAccessKey(
@@ -27,17 +55,15 @@ export function signWithAccessKey(
   const { host } = new URL(url);
   // URL would remove dot segments, which are part of an object key.
   const path = url.replace(/^\w+:\/\/[^/?]*\/?/, '/');
-  // aws4 hashes header values as UTF-8.
-  const decoded = Object.entries(request.headers).map(([name, value]) => [name, decodeHeader(value)] as const);
   const headers = {
-    ...Object.fromEntries(decoded),
+    ...request.headers,
     'x-amz-date': new Date(nowMs).toISOString().replace(/[-:]|\.\d{3}/g, ''),
   };
   const payload = body === null ? {} : { body: Buffer.from(body.buffer, body.byteOffset, body.length) };
-  const signed = aws4.sign(
+  const signed = new ByteSigner(
     { service, region, method, host, path, headers, ...payload },
     { accessKeyId: key.id, secretAccessKey: key.secret },
-  );
+  ).sign();
   const entries = Object.entries(signed.headers ?? {}).map(([name, value]) => [name.toLowerCase(), String(value)]);
   return {
     ...request,
@@ -45,17 +71,13 @@ export function signWithAccessKey(
   };
 }
 
-/** Whether `signWithAccessKey` can sign the value. aws4 would collapse Unicode spaces, which servers do not. */
+/** Whether all servers agree on the signature of the value. They differ on invalid UTF-8 and on Unicode spaces. */
 export function isSignableHeader(value: string): boolean {
-  return !/\ufffd|[^\S \t]/.test(decodeHeader(value));
+  return !/\ufffd|[^\S \t]/.test(Buffer.from(value, 'latin1').toString('utf8'));
 }
 
 /** Percent-encodes everything except the unreserved characters of RFC 3986. */
 export function encodeComponent(text: string): string {
   const escape = (character: string): string => `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
   return encodeURIComponent(text.toWellFormed()).replace(/[!'()*]/g, escape);
-}
-
-function decodeHeader(value: string): string {
-  return Buffer.from(value, 'latin1').toString('utf8');
 }

@@ -1,5 +1,6 @@
 /** Runs the cluster for a conversion in a child process, where only the import reaches it. */
 import { formatAddress } from '../../common/domain/cluster/node-address.ts';
+import { DEFAULT_REGION } from '../../common/s3-client/signing.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -54,7 +55,6 @@ export async function withPrivateCluster(
   );
   const http = new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES });
   const sleeper = new Sleeper(clock);
-  // Not the root key, because MinIO allows characters in it that a bearer token cannot have.
   const key = { id: 'conversion', secret: new NodeRandom().hex(SECRET_BYTES) };
   child.send(toPrivateSetup(setup, key));
   const warnIfSlow = (): ReturnType<Clock['after']> =>
@@ -74,9 +74,10 @@ export async function withPrivateCluster(
   };
   const run = async (): Promise<void> => {
     const url = `http://${formatAddress({ host: LOOPBACK, port: (await listening).httpPort })}`;
-    const target = new Endpoint({ clock, http }, 'dht', [url], { bearer: `${key.id}:${key.secret}` });
+    const credential = { key, region: DEFAULT_REGION };
+    const target = new Endpoint({ clock, http }, 'dht', [url], credential);
     await waitFor(`${url}/minio/health/cluster/read`);
-    await work.prepare(await readClusterId({ clock, http }, url, { key, region: 'us-east-1' }), target);
+    await work.prepare(await readClusterId({ clock, http }, url, credential), target);
     if (work.write === undefined) return;
     slowStart = warnIfSlow();
     await waitFor(`${url}/minio/health/cluster`);

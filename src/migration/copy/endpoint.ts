@@ -9,6 +9,7 @@ import {
   type HttpResponse,
 } from '../../common/ports/http-client.ts';
 import { S3Client, type Message, type S3Credential } from '../../common/s3-client/s3-client.ts';
+import { OPERATOR_KEY_ID, UNSIGNED_PAYLOAD, type AccessKey } from '../../common/s3-client/signing.ts';
 
 export interface EndpointDeps {
   readonly http: HttpClient;
@@ -31,7 +32,7 @@ export class Endpoint extends S3Client {
 
   constructor(deps: EndpointDeps, name: string, urls: readonly string[], credential: S3Credential) {
     const pickEndpoint = (): string => this.#pickUrl();
-    const denialPrefix = `${name}: ${describeCredential(credential)}: `;
+    const denialPrefix = `${name}: ${describeKey(credential?.key)}: `;
     super(deps, { pickEndpoint, credential, idleTimeoutMs: IDLE_TIMEOUT_MS, errorPrefix: `${name}: `, denialPrefix });
     this.denialPrefix = denialPrefix;
     this.#deps = deps;
@@ -39,7 +40,7 @@ export class Endpoint extends S3Client {
   }
 
   async upload(message: Message, source: BodySource, size: number): Promise<HttpResponse> {
-    const request = this.prepareRequest('PUT', message);
+    const request = this.prepareRequest('PUT', { ...message, headers: { ...UNSIGNED_PAYLOAD, ...message.headers } });
     const response = await this.#deps.http.upload({ ...request, source, size }).catch(this.rethrowNoResponse(request));
     return this.checkResponse(response);
   }
@@ -75,8 +76,7 @@ export class Endpoint extends S3Client {
 }
 
 /** The result has no secret. */
-export function describeCredential(credential: S3Credential): string {
-  if (credential === null) return 'no access key';
-  const id = 'key' in credential ? credential.key.id : /^([^:]+):/.exec(credential.bearer)?.[1];
-  return id === undefined ? 'operator token' : `access key ${id}`;
+export function describeKey(key: AccessKey | undefined): string {
+  if (key === undefined) return 'no access key';
+  return key.id === OPERATOR_KEY_ID ? 'operator token' : `access key ${key.id}`;
 }

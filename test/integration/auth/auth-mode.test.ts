@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { RECHECK_INTERVAL_MS } from '../../../src/api/http/auth/revocation.ts';
 import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
+import { OPERATOR_KEY_ID, signWithAccessKey } from '../../../src/common/s3-client/signing.ts';
 import { ManualClock } from '../../support/replica-cluster.ts';
 import { HttpFixture, readProblem } from '../http-fixture.ts';
 
@@ -130,6 +131,22 @@ describe('while the mode is unknown', () => {
     await expectStatus(['admin GET /livez', 'admin GET /readyz', 'admin GET /metrics'], /200/);
     await expectStatus([...STATUS, 'admin POST /v1/node/leave'], /20\d/, AS_OPERATOR);
     expect((await readProblem(await send('admin GET /v1/ring'))).detail).toContain('--cluster-secret-file');
+  });
+
+  test('a signature with the operator token works like the token, and also only on the admin port', async () => {
+    await start(false, false);
+    const getStatus = async (port: number, path: string, secret: string): Promise<number> => {
+      const request = { method: 'GET', url: `http://127.0.0.1:${port}${path}`, headers: {}, body: null } as const;
+      const { url, headers } = signWithAccessKey(request, { id: OPERATOR_KEY_ID, secret }, 'any', Date.now());
+      return (await fetch(url, { headers })).status;
+    };
+    expect(await getStatus(fixture.adminPort, '/v1/ring', OPERATOR_TOKEN)).toBe(200);
+    expect(await getStatus(fixture.adminPort, '/v1/ring', 'wrong')).toBe(503);
+    await fixture.stop();
+    fixture = await HttpFixture.start({ adminToken: OPERATOR_TOKEN, rootKey: { id: 'root', secret: 'root-secret' } });
+    expect(await getStatus(fixture.adminPort, '/v1/ring', 'wrong')).toBe(401);
+    expect(await getStatus(fixture.port, '/v1/users', OPERATOR_TOKEN)).toBe(401);
+    expect(await getStatus(fixture.consolePort, '/admin/v1/ring', OPERATOR_TOKEN)).toBe(401);
   });
 
   test.each(['AssumeRole', 'AssumeRoleWithWebIdentity&WebIdentityToken=a.b.c'])('STS rejects %s', async (action) => {

@@ -3,7 +3,7 @@
  * access/decision.ts.
  *
  * A request may present an access key (as an AWS signature or in plain form, and with a session token if it is
- * temporary) or, on the admin port, the operator token derived from the cluster secret. With authentication disabled,
+ * temporary) or, on the admin port, the operator token derived from the cluster secret, in either form. With authentication disabled,
  * invalid credentials are ignored, and a client without valid ones acts as the user "anonymous" unless its request is
  * cross-site (cross-site.ts). The cross-site check also applies to Basic credentials, which browsers attach
  * automatically. While the mode is unknown, only recovery requests are served.
@@ -24,6 +24,7 @@ import { DhtError, ERRORS, type ErrorCode } from '../../../common/domain/errors/
 import type { AuthModeTracker } from '../../../iam/identity/auth-mode.ts';
 import type { Freshness, ResolvedAccessKey } from '../../../iam/identity/identities.ts';
 import type { Sessions } from '../../../iam/sts/sessions.ts';
+import { OPERATOR_KEY_ID } from '../../../common/s3-client/signing.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { S3Error } from '../errors/s3-error.ts';
 import { redactKeyId } from '../telemetry/audit-log.ts';
@@ -211,7 +212,7 @@ export class Authenticator {
   }
 
   async #authenticateRecovery(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
-    const isOperator = this.#isOperatorToken(req, parsePlainCredential(req)?.secret);
+    const isOperator = this.#isOperatorToken(req, parsePlainCredential(req)?.secret) || this.#isSignedByOperator(req);
     if (!isOperator && (await this.#options.authMode.resolve('last-known')) === 'unknown') {
       const user = this.#findDefaultUser(req);
       if (user === null) throw this.#createUnknownModeError();
@@ -311,10 +312,21 @@ export class Authenticator {
   }
 
   /** On the other ports, which are often public, the token is a wrong credential like any other. */
-  #isOperatorToken(req: IncomingMessage, token: string | undefined): boolean {
+  #findOperatorKey(req: IncomingMessage): ResolvedAccessKey | null {
     const { isAdminOperation, isConsole } = getContext(req);
-    const expected = isAdminOperation && !isConsole ? this.#options.operatorToken() : null;
-    return token !== undefined && expected !== null && isSameToken(token, expected);
+    const secret = isAdminOperation && !isConsole ? this.#options.operatorToken() : null;
+    return secret === null ? null : { id: OPERATOR_KEY_ID, secret, user: OPERATOR };
+  }
+
+  #isOperatorToken(req: IncomingMessage, token: string | undefined): boolean {
+    const key = this.#findOperatorKey(req);
+    return token !== undefined && key !== null && isSameToken(token, key.secret);
+  }
+
+  #isSignedByOperator(req: IncomingMessage): boolean {
+    const [signature, key] = [this.#parseSignature(req), this.#findOperatorKey(req)];
+    if (signature === null || signature instanceof S3Error || key === null) return false;
+    return signature.keyId === key.id && signature.verify(key.secret) !== null;
   }
 
   #getKeyFinder(req: IncomingMessage): AuthenticatorOptions['findKey'] {
@@ -354,7 +366,9 @@ export class Authenticator {
     const token = getSessionToken(signature.headers);
     const session = token === '' ? null : await this.#findSession(req, keyId, token);
     if (session instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', session);
-    const findKey = session?.findKey ?? this.#getKeyFinder(req);
+    const findKey =
+      session?.findKey ??
+      (keyId === OPERATOR_KEY_ID ? () => Promise.resolve(this.#findOperatorKey(req)) : this.#getKeyFinder(req));
     const key = session?.key ?? (await findAndAuditKey(req, keyId, findKey));
     if (key === null) {
       // S3 clients always sign, so an unknown key is accepted when authentication is disabled.

@@ -3,7 +3,7 @@
  * because values from Kubernetes Secrets often end with a newline.
  */
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
-import type { AccessKey } from '../../../common/s3-client/signing.ts';
+import { OPERATOR_KEY_ID, type AccessKey } from '../../../common/s3-client/signing.ts';
 import type { CommandContext, LocalServer } from '../command-context.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError } from '../command-failure.ts';
@@ -15,8 +15,7 @@ const TOKEN_PATTERN = /^[\x21-\x39\x3b-\x7e]+(?::[\x21-\x7e]+)?$/;
 const SESSION_PATTERN = /^(ASIA\w{16}:[\w-]+):([\w-]+)$/;
 
 export interface GatewayCredentials {
-  /** ACCESS_KEY:SECRET_KEY, or the operator token. */
-  readonly token: string;
+  readonly key: AccessKey;
   readonly sessionToken?: string;
 }
 
@@ -68,13 +67,11 @@ function readAdminUrl(context: CommandContext): string | undefined {
   return url === null ? undefined : parseBaseUrl(url);
 }
 
-/** Returns the bearer token for a long-running command, or null for anonymous requests. */
-export async function resolveGatewayToken(context: CommandContext): Promise<string | null> {
+/** Returns the access key for a long-running command, or null for anonymous requests. */
+export async function resolvePermanentKey(context: CommandContext): Promise<AccessKey | null> {
   const credentials = await resolveGatewayCredentials(context);
   if (credentials?.sessionToken !== undefined) throw createUsageError('this command needs a permanent access key');
-  if (credentials !== null && !TOKEN_PATTERN.test(credentials.token))
-    throw createUsageError('this command needs a secret key of printable ASCII without spaces; set DHT_TOKEN');
-  return credentials?.token ?? null;
+  return credentials?.key ?? null;
 }
 
 /** Returns the root key that the nodes of `dht dev` inherit, or else the client's own key, if any. */
@@ -94,16 +91,17 @@ export async function resolveGatewayCredentials(
   if (token === null) return await findLocalRootKey(context, port);
   if (text === '') return null;
   const [, temporaryKey, sessionToken] = SESSION_PATTERN.exec(text) ?? [];
-  if (temporaryKey !== undefined && sessionToken !== undefined) return { token: temporaryKey, sessionToken };
+  if (temporaryKey !== undefined && sessionToken !== undefined) return { key: parseToken(temporaryKey), sessionToken };
   // Never print the value: even a malformed token may contain a secret.
   if (!TOKEN_PATTERN.test(text))
     throw createUsageError(`invalid token in ${token.source}; expected ACCESS_KEY:SECRET_KEY`);
-  return { token: text };
+  return { key: parseToken(text) };
 }
 
-/** A root password of MinIO may have characters that a bearer token cannot. */
-export function formatAuthorization({ token }: GatewayCredentials): string {
-  return TOKEN_PATTERN.test(token) ? `Bearer ${token}` : `Basic ${Buffer.from(token).toString('base64')}`;
+/** @param token - ACCESS_KEY:SECRET_KEY, or the operator token. */
+export function parseToken(token: string): AccessKey {
+  const colon = token.indexOf(':');
+  return { id: colon < 0 ? OPERATOR_KEY_ID : token.slice(0, colon), secret: token.slice(colon + 1) };
 }
 
 export async function resolveClusterSecret(context: CommandContext): Promise<string | null> {
@@ -154,16 +152,16 @@ function findRootKey(context: CommandContext): Setting | null {
   return id === null || secret === null ? null : { value: `${id.value}:${secret.value}`, source: secret.source };
 }
 
-/** These variables configure a server, so their key is sent to nothing else: any local user can bind a free port. */
+/** These variables configure a server, so their key signs requests to nothing else: any local user can bind a free port. */
 async function findLocalRootKey(context: CommandContext, port: TargetPort): Promise<GatewayCredentials | null> {
   const { localServer } = context.options;
   const file = await readSettingFile(context, fromEnvironment(context, 'DHT_ROOT_KEY_FILE'));
   const minioKey = file === null ? await localServer.readRootKey() : null;
-  const token = minioKey === null ? file?.value.trim() : `${minioKey.id}:${minioKey.secret}`;
-  if (token === undefined) return null;
+  const key = minioKey ?? (file && parseToken(file.value.trim()));
+  if (key === null) return null;
   const urls = port === 'admin' ? [resolveAdminUrl(context)] : resolveGatewayUrls(context);
   // `dht node` ignores MinIO's variables.
-  return localServer.restrictToServer(urls, file === null ? ['server'] : ['node', 'server']) ? { token } : null;
+  return localServer.restrictToServer(urls, file === null ? ['server'] : ['node', 'server']) ? { key } : null;
 }
 
 function fromFlag(source: string, value: string | undefined): Setting | null {

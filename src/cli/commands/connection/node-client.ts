@@ -18,11 +18,15 @@ import {
   type HttpResponse,
 } from '../../../common/ports/http-client.ts';
 import { FileChangedError, type OpenFile } from '../../../common/ports/local-files.ts';
-import { signWithAccessKey } from '../../../common/s3-client/signing.ts';
+import {
+  DEFAULT_REGION,
+  OPERATOR_KEY_ID,
+  signWithAccessKey,
+  UNSIGNED_PAYLOAD,
+} from '../../../common/s3-client/signing.ts';
 import { parseXmlResponse, type ResponseElement } from '../../../common/s3-client/xml-response.ts';
 import type { CommandContext } from '../command-context.ts';
 import {
-  formatAuthorization,
   resolveAdminUrl,
   resolveClusterSecret,
   resolveGatewayCredentials,
@@ -58,6 +62,8 @@ const putResultSchema = receiptSchema.pick({
 export type PutResultJson = z.infer<typeof putResultSchema>;
 
 type Headers = HttpRequest['headers'];
+/** Null for an anonymous request. */
+type Auth = GatewayCredentials | null;
 type Method = HttpRequest['method'];
 type RequestHead = Pick<HttpRequest, 'method' | 'url' | 'headers'>;
 
@@ -73,7 +79,7 @@ export interface FileUpload {
 export class NodeClient extends ApiClient {
   readonly #context: CommandContext;
   readonly #idempotencyKeys: IdempotencyKeyGenerator;
-  readonly #credentials: Partial<Record<TargetPort, Promise<GatewayCredentials | null>>> = {};
+  readonly #credentials: Partial<Record<TargetPort, Promise<Auth>>> = {};
   /** Null until a request has been sent to the admin port. */
   #adminUrl: string | null = null;
   /** Set permanently once this client has fallen back to the default ports. */
@@ -104,8 +110,8 @@ export class NodeClient extends ApiClient {
         const { exitCode, message, code } = lastFailure;
         throw new CommandFailure(exitCode, `${message}; ${getErrorMessage(error)}`, code);
       });
-    const response = await this.#write((headers) =>
-      this.#upload(url, headers, { ...upload, open }).catch((error: unknown) => {
+    const response = await this.#write((auth, headers) =>
+      this.#upload(auth, url, headers, { ...upload, open }).catch((error: unknown) => {
         if (error instanceof CommandFailure) lastFailure = error;
         throw error;
       }),
@@ -121,20 +127,21 @@ export class NodeClient extends ApiClient {
   ): Promise<Output<O>> {
     const origin = this.#getAdminUrl();
     const url = origin + encodeRequest(operation, input).target;
-    const response = await this.#sendIdempotentToAdmin((auth) => this.#upload(url, auth, upload));
+    const response = await this.#sendIdempotentToAdmin((auth) => this.#upload(auth, url, {}, upload));
     return parseJsonResponse(operation.output, response, origin) as Output<O>;
   }
 
   /** Starts a download. Does not retry. */
   async get(name: string, headers: Headers): Promise<HttpDownload> {
-    const request = createRequest('GET', this.#toObjectUrl(name), { ...(await this.#getUserAuth()), ...headers });
+    const request = this.#sign(await this.#getUserAuth(), createRequest('GET', this.#toObjectUrl(name), headers));
     return await this.#execute(request, () => this.#context.deps.http.download(request));
   }
 
   /** Opens an event stream of the gateway. Does not retry. The caller must cancel the stream. */
   async openStream<O extends Operation>(operation: O, input: Input<O>): Promise<HttpDownload['body']> {
     const origin = this.#gatewayUrl;
-    const request = createRequest('GET', origin + encodeRequest(operation, input).target, await this.#getUserAuth());
+    const url = origin + encodeRequest(operation, input).target;
+    const request = this.#sign(await this.#getUserAuth(), createRequest('GET', url, {}));
     const { headers, body } = await this.#execute(request, () => this.#context.deps.http.download(request));
     if (headers.get('content-type')?.startsWith('text/event-stream') === true) return body;
     body.cancel();
@@ -146,7 +153,9 @@ export class NodeClient extends ApiClient {
     const url = this.#toObjectUrl(name);
     let response: HttpResponse;
     try {
-      response = await this.#write((headers) => this.#send('DELETE', url, { ...headers, 'if-match': '*' }));
+      response = await this.#write((auth, headers) =>
+        this.#send(auth, createRequest('DELETE', url, { ...headers, 'if-match': '*' })),
+      );
     } catch (error) {
       if (!(error instanceof CommandFailure && error.code === 'DHT_ERR_PRECONDITION_FAILED')) throw error;
       // The object does not exist. If an earlier attempt had an unknown outcome, assume that it deleted the object.
@@ -185,28 +194,19 @@ export class NodeClient extends ApiClient {
 
   /** Sends an S3 request without a body. Does not retry. */
   async callS3(method: Method, path: string): Promise<HttpResponse> {
-    return await this.#send(method, this.#gatewayUrl + path, await this.#getUserAuth());
+    return await this.#send(await this.#getUserAuth(), createRequest(method, this.#gatewayUrl + path, {}));
   }
 
   /** Sends a signed STS request, with retries, and returns its Result element. */
   async callSts(action: string, parameters: Readonly<Record<string, string>>): Promise<ResponseElement> {
-    const credentials = await this.#getCredentials();
-    const [, id = '', secret] = /^([^:]*):(.*)$/.exec(credentials?.token ?? '') ?? [];
-    if (credentials === null || secret === undefined)
+    const auth = await this.#getUserAuth();
+    if (auth === null || auth.key.id === OPERATOR_KEY_ID)
       throw createUsageError('this command needs an access key; set DHT_TOKEN=ACCESS_KEY:SECRET_KEY');
     const query = new URLSearchParams({ Action: action, Version: STS_VERSION, ...parameters }).toString();
     const url = `${this.#gatewayUrl}/?${query.replaceAll('+', '%20')}`;
-    const request = createRequest('GET', url, toSessionHeader(credentials));
-    const { headers } = signWithAccessKey(
-      request,
-      { id, secret },
-      'us-east-1',
-      this.#context.deps.clock.wallNow(),
-      'sts',
-    );
-    const result = parseXmlResponse((await this.#read(url, headers)).body)?.children.find(
-      ({ name }) => name === `${action}Result`,
-    );
+    const request = createRequest('GET', url, {});
+    const { body } = await readWithRetries(this.#context.deps.clock, () => this.#send(auth, request, 'sts'));
+    const result = parseXmlResponse(body)?.children.find(({ name }) => name === `${action}Result`);
     if (result !== undefined) return result;
     throw new CommandFailure(
       EXIT.ERROR,
@@ -222,8 +222,8 @@ export class NodeClient extends ApiClient {
   ): Promise<unknown> {
     const origin = port === 'admin' ? this.#getAdminUrl() : this.#gatewayUrl;
     const headers: Headers = body === undefined ? {} : { 'content-type': 'application/json' };
-    const send = (auth: Headers): Promise<HttpResponse> =>
-      this.#send(method, origin + target, { ...headers, ...auth }, body);
+    const send = (auth: Auth): Promise<HttpResponse> =>
+      this.#send(auth, createRequest(method, origin + target, headers, body));
     let response: HttpResponse;
     if (port !== 'admin') response = await send(await this.#getUserAuth());
     else if (permission === 'operator' && method !== 'GET')
@@ -233,10 +233,10 @@ export class NodeClient extends ApiClient {
   }
 
   /**
-   * Retries. The privileged operator token is sent only if the environment's token is unusable, or if the node rejects
+   * Retries. The privileged operator token is used only if the environment's token is unusable, or if the node rejects
    * the user's token or responds with 503, as it does if it needs a quorum to verify that token.
    */
-  async #sendIdempotentToAdmin(send: (auth: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
+  async #sendIdempotentToAdmin(send: (auth: Auth) => Promise<HttpResponse>): Promise<HttpResponse> {
     const userAuth = await this.#getUserAuth('admin').catch(async (error: unknown) => {
       // A pod's DHT_TOKEN_FILE is missing until the root key is in the Secret, which may take a recovery.
       const { token, tokenFile } = this.#context.flags;
@@ -244,7 +244,7 @@ export class NodeClient extends ApiClient {
       if (fallback === null) throw error;
       return fallback;
     });
-    let adminAuth: Headers | null = null;
+    let adminAuth: Auth = null;
     return await readWithRetries(this.#context.deps.clock, () =>
       send(adminAuth ?? userAuth).catch(async (error: unknown) => {
         if (adminAuth !== null || !isAuthenticationFailure(error)) throw error;
@@ -270,21 +270,22 @@ export class NodeClient extends ApiClient {
     }
   }
 
-  async #getUserAuth(port?: TargetPort): Promise<Headers> {
-    const credentials = await this.#getCredentials(port);
-    return credentials === null
-      ? {}
-      : { authorization: formatAuthorization(credentials), ...toSessionHeader(credentials) };
-  }
-
-  #getCredentials(port: TargetPort = 'gateway'): Promise<GatewayCredentials | null> {
+  #getUserAuth(port: TargetPort = 'gateway'): Promise<Auth> {
     return (this.#credentials[port] ??= resolveGatewayCredentials(this.#context, port));
   }
 
   /** Returns null if no cluster secret is configured. */
-  async #getAdminAuth(): Promise<Headers | null> {
+  async #getAdminAuth(): Promise<Auth> {
     const secret = await resolveClusterSecret(this.#context);
-    return secret === null ? null : { authorization: `Bearer ${this.#context.deps.adminToken(secret)}` };
+    return secret === null ? null : { key: { id: OPERATOR_KEY_ID, secret: this.#context.deps.adminToken(secret) } };
+  }
+
+  /** A secret key is never sent, because any local user may listen on a free port, and the admin port has no TLS. */
+  #sign(auth: Auth, request: HttpRequest, service?: 'sts'): HttpRequest {
+    if (auth === null) return request;
+    const unsigned = { ...request, headers: { ...request.headers, ...toSessionHeader(auth) } };
+    const nowMs = this.#context.deps.clock.wallNow();
+    return { ...request, ...signWithAccessKey(unsigned, auth.key, DEFAULT_REGION, nowMs, service) };
   }
 
   #toObjectUrl(name: string): string {
@@ -292,18 +293,19 @@ export class NodeClient extends ApiClient {
     return this.#gatewayUrl + encodeRequest(GetObject, { name }).target;
   }
 
-  #read(url: string, headers: Headers): Promise<HttpResponse> {
-    return readWithRetries(this.#context.deps.clock, () => this.#send('GET', url, headers));
-  }
-
-  async #write(send: (headers: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
+  async #write(send: (auth: Auth, headers: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
     const auth = await this.#getUserAuth();
     return await writeWithRetries({ clock: this.#context.deps.clock, keys: this.#idempotencyKeys }, (key) =>
-      send(key === null ? auth : { ...auth, 'idempotency-key': key }),
+      send(auth, key === null ? {} : { 'idempotency-key': key }),
     );
   }
 
-  async #upload(url: string, headers: Headers, { contentType, open, onBytes }: FileUpload): Promise<HttpResponse> {
+  async #upload(
+    auth: Auth,
+    url: string,
+    headers: Headers,
+    { contentType, open, onBytes }: FileUpload,
+  ): Promise<HttpResponse> {
     const file = await open();
     let sentBytes = 0;
     let isFullySent = file.size === 0;
@@ -321,13 +323,8 @@ export class NodeClient extends ApiClient {
         throw readError;
       }
     };
-    const request = {
-      method: 'PUT',
-      url,
-      headers: { ...headers, 'content-type': contentType },
-      size: file.size,
-      idleTimeoutMs: UPLOAD_IDLE_TIMEOUT_MS,
-    } as const;
+    const head = createRequest('PUT', url, { ...headers, ...UNSIGNED_PAYLOAD, 'content-type': contentType });
+    const request = { ...this.#sign(auth, head), size: file.size, idleTimeoutMs: UPLOAD_IDLE_TIMEOUT_MS };
     try {
       return await this.#execute(
         request,
@@ -343,8 +340,8 @@ export class NodeClient extends ApiClient {
     }
   }
 
-  #send(method: Method, url: string, headers: Headers, body?: unknown): Promise<HttpResponse> {
-    const request = createRequest(method, url, headers, body);
+  #send(auth: Auth, unsigned: HttpRequest, service?: 'sts'): Promise<HttpResponse> {
+    const request = this.#sign(auth, unsigned, service);
     return this.#execute(request, () => this.#context.deps.http.send(request));
   }
 

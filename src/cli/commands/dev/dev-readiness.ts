@@ -4,7 +4,8 @@ import { CreateSignInLink, GetCluster } from '../../../common/operations/cluster
 import { CheckReadiness } from '../../../common/operations/process.ts';
 import type { OperationRoute } from '../../../common/operations/operation.ts';
 import { sleep } from '../../../common/ports/clock.ts';
-import { resolveDevKey } from '../connection/connection-settings.ts';
+import { DEFAULT_REGION, signWithAccessKey } from '../../../common/s3-client/signing.ts';
+import { parseToken, resolveDevKey } from '../connection/connection-settings.ts';
 import { getSecretPath, type DevContext, type DevNode } from './dev-plan.ts';
 
 export const READY_TIMEOUT_MS = 60_000;
@@ -74,18 +75,15 @@ async function queryAdmin<T>(
   { method, path }: OperationRoute,
   key?: string | null,
 ): Promise<T | null> {
-  const { files, http, adminToken } = context.deps;
+  const { files, http, clock, adminToken } = context.deps;
   // With authentication enabled, these routes require a token.
   const secret = await files.read(getSecretPath(context), MAX_SECRET_FILE_BYTES).then(String, () => null);
   const token = key === undefined && secret !== null ? adminToken(secret) : (key ?? null);
+  const request = { method, url: node.admin + path, headers: {}, body: null };
+  const signed =
+    token === null ? request : signWithAccessKey(request, parseToken(token), DEFAULT_REGION, clock.wallNow());
   try {
-    const { status, body } = await http.send({
-      method,
-      url: node.admin + path,
-      headers: token === null ? {} : { authorization: `Bearer ${token}` },
-      body: null,
-      idleTimeoutMs: POLL_TIMEOUT_MS,
-    });
+    const { status, body } = await http.send({ ...signed, idleTimeoutMs: POLL_TIMEOUT_MS });
     return status === 200 ? schema.parse(JSON.parse(body.toString('utf8'))) : null;
   } catch {
     return null;

@@ -3,8 +3,9 @@ import { Option, type Command } from 'commander';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { MAX_IAM_EXPORT_BYTES } from '../../../common/domain/limits.ts';
 import { ImportIam } from '../../../common/operations/identities.ts';
+import { DEFAULT_REGION } from '../../../common/s3-client/signing.ts';
 import { importBuckets } from '../../../migration/copy/bucket-import.ts';
-import { describeCredential, Endpoint } from '../../../migration/copy/endpoint.ts';
+import { describeKey, Endpoint } from '../../../migration/copy/endpoint.ts';
 import { estimateOutage } from '../../../migration/copy/estimates.ts';
 import { importIam, reportBucketDenials, type IamUpload } from '../../../migration/copy/iam-upload.ts';
 import type { ImportReport } from '../../../migration/copy/report.ts';
@@ -15,7 +16,7 @@ import {
   parseBaseUrl,
   resolveCustomerKeys,
   resolveGatewayCredentials,
-  resolveGatewayToken,
+  resolvePermanentKey,
   resolveGatewayUrls,
   resolveSourceKey,
 } from '../connection/connection-settings.ts';
@@ -97,7 +98,7 @@ async function readIamExport(context: CommandContext, path: string): Promise<Iam
   const nameKey = async (error: unknown): Promise<never> => {
     if (!(error instanceof HttpStatusError) || ![401, 403].includes(error.response.status)) throw error;
     const credentials = await resolveGatewayCredentials(context);
-    const key = describeCredential(credentials && { bearer: credentials.token });
+    const key = describeKey(credentials?.key);
     throw new CommandFailure(error.exitCode, `destination: ${key}: ${error.message}`, error.code);
   };
   return { zip, send: (body) => readWithRetries(clock, () => client.call(ImportIam, { body })).catch(nameKey) };
@@ -113,12 +114,16 @@ async function prepareRun(
   const gateways = resolveGatewayUrls(context);
   if (gateways.includes(from)) throw createUsageError('--from is the URL of this cluster; set --url or DHT_URL');
   const key = await resolveSourceKey(context, flags.fromKeyFile);
-  // A signature could not cover streamed bodies, or metadata that is not UTF-8.
-  const bearer = await resolveGatewayToken(context);
+  const targetKey = await resolvePermanentKey(context);
   const { clock } = context.deps;
   const endpoint = new Endpoint(context.deps, 'source', [from], { key, region: flags.fromRegion });
   const customerKeys = await resolveCustomerKeys(context, flags.sseCKeyFile);
   const source = new S3Source({ clock, endpoint, report, customerKeys, inspect: flags.inspect });
-  const target = new Endpoint(context.deps, 'destination', gateways, bearer === null ? null : { bearer });
+  const target = new Endpoint(
+    context.deps,
+    'destination',
+    gateways,
+    targetKey && { key: targetKey, region: DEFAULT_REGION },
+  );
   return { ...createRun({ clock, source, target, options: flags, report }), sourceKeyId: key.id };
 }

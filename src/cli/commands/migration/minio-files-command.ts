@@ -9,8 +9,9 @@ import { readClusterId } from '../../../migration/copy/cluster-id.ts';
 import { Endpoint } from '../../../migration/copy/endpoint.ts';
 import { isReportable } from '../../../migration/copy/run.ts';
 import { describeCluster, findRisk, type KeptReason, type MinioFilesReport } from '../../../migration/minio-files.ts';
+import { DEFAULT_REGION } from '../../../common/s3-client/signing.ts';
 import type { CommandContext } from '../command-context.ts';
-import { resolveGatewayCredentials, resolveGatewayUrls } from '../connection/connection-settings.ts';
+import { resolveGatewayUrls, resolvePermanentKey } from '../connection/connection-settings.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError, ReportedFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
@@ -70,12 +71,9 @@ async function deleteFiles(context: CommandContext, isDryRun: boolean): Promise<
 /** In another cluster, every version would look as if a client had deleted it. */
 async function connect(context: CommandContext, clusterId: string): Promise<Endpoint> {
   const { deps } = context;
-  const credentials = await resolveGatewayCredentials(context);
-  const [, id, secret] = /^([^:]+):(.+)$/s.exec(credentials?.token ?? '') ?? [];
-  if (id === undefined || secret === undefined || credentials?.sessionToken !== undefined)
-    throw createUsageError("this command needs an administrator's permanent access key; set DHT_TOKEN");
-  // MinIO allows characters in the root key that a bearer token cannot have.
-  const credential = { key: { id, secret }, region: 'us-east-1' };
+  const key = await resolvePermanentKey(context);
+  if (key === null) throw createUsageError("this command needs an administrator's permanent access key; set DHT_TOKEN");
+  const credential = { key, region: DEFAULT_REGION };
   const urls = resolveGatewayUrls(context);
   for (const url of urls) {
     const found = await readClusterId(deps, url, credential).catch((error: unknown) => {

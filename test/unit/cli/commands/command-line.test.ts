@@ -9,6 +9,7 @@ import { escapeControlCharacters } from '../../../../src/cli/commands/output.ts'
 import { formatBytes } from '../../../../src/common/domain/formatting/byte-text.ts';
 import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from './fake-adapters.ts';
+import { isSignedWith } from './signed-with.ts';
 
 let adapters: FakeAdapters;
 
@@ -92,8 +93,8 @@ describe('dht', () => {
     expect(await run(['--url', 'http://h:1', '--token=t', '--json', 'ls', 'p'])).toBe(EXIT.OK);
     expect(adapters.requests[0]).toMatchObject({
       url: 'http://h:1/v1/objects?prefix=p',
-      headers: { authorization: 'Bearer t' },
     });
+    expect(isSignedWith(adapters.requests[0], 't')).toBe(true);
     expect(adapters.stdout).toBe('[]\n');
   });
 
@@ -167,8 +168,8 @@ describe('dht put', () => {
     expect(adapters.requests[0]).toMatchObject({
       method: 'PUT',
       url: 'http://h:1/v1/objects/%C3%A4%20b.txt',
-      headers: { authorization: 'Bearer t' },
     });
+    expect(isSignedWith(adapters.requests[0], 't')).toBe(true);
     expect(adapters.requests[0]?.headers['idempotency-key']).toMatch(/^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-/);
     expect(adapters.stdout).toBe('ä b.txt  5 B  3 of 3 replicas durable  owner localhost:7401\n');
   });
@@ -317,8 +318,8 @@ describe('cluster commands', () => {
     expect(adapters.requests[0]).toMatchObject({
       method: 'POST',
       url: 'http://localhost:9464/v1/node/join',
-      headers: { authorization: 'Bearer token-of-secret' },
     });
+    expect(isSignedWith(adapters.requests[0], 'token-of-secret')).toBe(true);
     expect(adapters.requests[0]?.body?.toString()).toBe('{"seeds":["a:1","b:2"]}');
     expect(adapters.stdout).toBe('h:1 is serving in layout 2.\n');
     await run(['leave'], { DHT_ADMIN_URL: 'http://x:5' });
@@ -399,10 +400,8 @@ describe('cluster commands', () => {
     for (const command of [['status'], ['explain', 'a']]) {
       adapters.requests.length = 0;
       expect(await run(command, environment)).toBe(EXIT.ERROR);
-      expect(adapters.requests.map(({ headers }) => headers)).toEqual([
-        { authorization: 'Bearer gateway-token' },
-        { authorization: 'Bearer token-of-secret' },
-      ]);
+      const tokens = ['gateway-token', 'token-of-secret'];
+      expect(adapters.requests.map((request, i) => isSignedWith(request, tokens[i] ?? ''))).toEqual([true, true]);
     }
     adapters.requests.length = 0;
     expect(await run(['status'])).toBe(EXIT.ERROR);
@@ -563,8 +562,8 @@ describe('dht dev', () => {
   });
 
   test.each([
-    { environment: {}, authorization: undefined },
-    { environment: { DHT_ROOT_KEY_FILE: 'root.key' }, authorization: 'Bearer root:root-secret' },
+    { environment: {}, token: undefined },
+    { environment: { DHT_ROOT_KEY_FILE: 'root.key' }, token: 'root:root-secret' },
   ])('requests the sign-in link with the root key or none, not with the operator token: $environment', async (row) => {
     adapters.inputFiles.set('root.key', Buffer.from('root:root-secret\n'));
     adapters.inputFiles.set('./data/cluster-secret', Buffer.from('s'.repeat(64)));
@@ -575,7 +574,8 @@ describe('dht dev', () => {
     for (const child of adapters.children) child.exit('exit code 0');
     expect(await exitCode).toBe(EXIT.OK);
     const requests = adapters.requests.filter(({ url }) => url.endsWith('/v1/sign-in-link'));
-    expect(requests.map(({ headers }) => headers['authorization'])).toEqual([row.authorization]);
+    const { token } = row;
+    expect(requests.map((it) => (token ? isSignedWith(it, token) : !('authorization' in it.headers)))).toEqual([true]);
   });
 
   test('stops the other nodes and reports the cause when a node fails to start', async () => {

@@ -31,7 +31,7 @@ async function read(target: string): Promise<string> {
 /** Returns whether each entry was added. */
 async function sendBatch(entries: readonly Partial<BatchEntry>[], key: Credential = ROOT_KEY): Promise<boolean[]> {
   const deps = { clock: new NodeClock(), http: new NodeHttpClient({ bytesMax: 2 ** 20 }) };
-  const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], { bearer: `${key.id}:${key.secret}` });
+  const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], { key, region: 'us-east-1' });
   const defaults = { key: 'key', versionId: 'v', headers: IDENTITY, data: Buffer.from('imported') };
   const body = encodeBatch(entries.map((entry) => ({ ...defaults, ...entry })));
   const response = await target.send('PUT', { path: 'bucket', query: { 'dht-import-batch': '' }, body });

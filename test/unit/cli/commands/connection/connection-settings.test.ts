@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../../src/common/domain/errors/exit-codes.ts';
 import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from '../fake-adapters.ts';
+import { isSignedWith } from '../signed-with.ts';
 
 const TOKEN = 'abcdefghijklmnopqrst';
 let adapters: FakeAdapters;
@@ -15,6 +16,7 @@ beforeEach(() => {
 const run = (args: readonly string[], environment: Record<string, string> = {}): Promise<number> =>
   runCommandLine(args, adapters.createDeps(), { ...PROGRAM_OPTIONS, environment });
 const getLastAuthorization = (): string | undefined => adapters.requests.at(-1)?.headers['authorization'];
+const expectSignedWith = (token: string): void => expect(isSignedWith(adapters.requests.at(-1), token)).toBe(true);
 
 describe('token handling', () => {
   const args = ['ls'];
@@ -25,14 +27,14 @@ describe('token handling', () => {
       adapters.inputFiles.set('t', Buffer.from(text));
       for (const environment of [{ DHT_TOKEN: text }, { DHT_TOKEN_FILE: 't' }, { DHT_TOKEN_FILE: 't\n' }]) {
         expect(await run(args, environment)).toBe(EXIT.OK);
-        expect(getLastAuthorization()).toBe(`Bearer ${TOKEN}`);
+        expectSignedWith(TOKEN);
       }
       for (const flags of [
         ['--token', text],
         ['--token-file', 't'],
       ]) {
         expect(await run([...args, ...flags], { DHT_TOKEN: 'other' })).toBe(EXIT.OK);
-        expect(getLastAuthorization()).toBe(`Bearer ${TOKEN}`);
+        expectSignedWith(TOKEN);
       }
     },
   );
@@ -41,7 +43,7 @@ describe('token handling', () => {
     'accepts the access key %j, as the server does',
     async (key) => {
       expect(await run(args, { DHT_TOKEN: key })).toBe(EXIT.OK);
-      expect(getLastAuthorization()).toBe(`Bearer ${key}`);
+      expectSignedWith(key);
     },
   );
 
@@ -66,7 +68,7 @@ describe('token handling', () => {
 
 test('status uses the cluster secret if DHT_TOKEN_FILE is missing, as in a pod without a root key', async () => {
   await run(['status'], { DHT_TOKEN_FILE: 'none', DHT_CLUSTER_SECRET: 'secret' });
-  expect(getLastAuthorization()).toBe('Bearer token-of-secret');
+  expectSignedWith('token-of-secret');
   expect(await run(['status'], { DHT_TOKEN_FILE: 'none' })).toBe(EXIT.USAGE);
   expect(await run(['status', '--token-file', 'none'], { DHT_CLUSTER_SECRET: 'secret' })).toBe(EXIT.USAGE);
 });

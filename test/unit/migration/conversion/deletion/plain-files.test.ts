@@ -41,8 +41,10 @@ async function convert(): Promise<void> {
 async function run(overrides: Partial<ReclaimDeps> = {}, isDryRun = false): Promise<MinioFilesReport> {
   const [clock, files, drives] = [new NodeClock(), new NodeReadOnlyFiles(), [builder.root]];
   const http = new NodeHttpClient({ bytesMax: 2 ** 20 });
-  const bearer = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-  const target = new Endpoint({ clock, http }, 'dht', [`http://${gateway.host}`], { bearer });
+  const target = new Endpoint({ clock, http }, 'dht', [`http://${gateway.host}`], {
+    key: ROOT_KEY,
+    region: 'us-east-1',
+  });
   const deps: ReclaimDeps = {
     ...{ files, drives, remover: new NodeFileRemover(), cluster: { id: 'own', isSalvaged: false } },
     volume: await openMinioRemains(files, drives, state.fingerprint.format),

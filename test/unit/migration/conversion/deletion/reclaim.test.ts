@@ -474,9 +474,7 @@ describe('with the import', () => {
   const withGateway = async (use: (target: Endpoint, gateway: S3Gateway) => Promise<void>): Promise<void> => {
     const gateway = await S3Gateway.start();
     const deps = { clock, http: new NodeHttpClient({ bytesMax: 2 ** 20 }) };
-    const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], {
-      bearer: `${ROOT_KEY.id}:${ROOT_KEY.secret}`,
-    });
+    const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], { key: ROOT_KEY, region: 'us-east-1' });
     // This gateway cannot import identities.
     const send = target.send.bind(target);
     const noIdentities = {
