@@ -4,7 +4,7 @@
  *
  * A root key that the cluster has not seen before replaces the current one, which is revoked. Each node saves what it
  * has read, so that the revocations also hold after a restart without a quorum. Only `dht server` ever reinstates a
- * revoked key: once every member has been started with it, it cannot be an outdated setting.
+ * revoked key: once every host has been started with it, it cannot be an outdated setting.
  *
  * @see docs/operations/credentials.md
  */
@@ -45,6 +45,8 @@ export interface AuthRequirementDeps {
 export interface Members {
   readonly self: string;
   readonly all: readonly string[];
+  /** Whether all are drives of one host. They then share one setting, so none can have an outdated one. */
+  readonly isOneHost?: boolean;
 }
 
 /** Stores the root key for the nodes that are started without one. */
@@ -326,13 +328,15 @@ function rotate(record: AuthRecord, fingerprint: string, legacy: string | undefi
 function register(record: AuthRecord, fingerprint: string, members: Members | null): AuthRecord | null {
   if (members === null) return null;
   const { current = fingerprint, revoked = [], reinstated } = record;
-  // A mere restart decides nothing: the members that had the current key may have failed and been removed.
-  if (record.configured?.[toKey(members.self)] === fingerprint) return null;
+  const previous = record.configured?.[toKey(members.self)];
   const configured = { ...record.configured, [toKey(members.self)]: fingerprint };
-  // Nor does a new member, such as an appended drive, which has the same outdated setting as its host.
-  const isReturning = record.configured?.[toKey(members.self)] !== undefined;
-  const isUnanimous = isReturning && members.all.every((name) => configured[toKey(name)] === fingerprint);
-  if (!isUnanimous || current === fingerprint || !revoked.includes(fingerprint)) return { ...record, configured };
+  // A mere restart decides nothing: the members that had the current key may have failed and been removed. Nor does a
+  // new member, such as an appended drive, which has the same outdated setting as its host.
+  const isReturning = previous !== undefined && previous !== fingerprint;
+  const isUnanimous =
+    members.isOneHost === true || (isReturning && members.all.every((name) => configured[toKey(name)] === fingerprint));
+  if (!isUnanimous || current === fingerprint || !revoked.includes(fingerprint))
+    return previous === fingerprint ? null : { ...record, configured };
   return {
     ...record,
     configured,

@@ -18,7 +18,7 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { Layout, RecoveryRecord } from '../../common/domain/cluster/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
-import { parseAddress } from '../../common/domain/cluster/node-address.ts';
+import { parseAddress, isSameHost } from '../../common/domain/cluster/node-address.ts';
 import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
@@ -388,12 +388,15 @@ export class DhtNode implements NodeService {
   }
 
   /** Returns the names of this node and of all members, or null unless it is one of several. */
-  getMemberNames(): { readonly self: string; readonly all: readonly string[] } | null {
+  getMemberNames(): { readonly self: string; readonly all: readonly string[]; readonly isOneHost: boolean } | null {
     const members = this.#components.member.driver.current()?.layout.members ?? [];
     const self = members.find(({ nodeId }) => nodeId === this.#components.store.nodeId);
-    return self === undefined || members.length === 1
-      ? null
-      : { self: self.name, all: members.map(({ name }) => name) };
+    if (self === undefined || members.length === 1) return null;
+    // Servers that share a host name differ in their machine labels.
+    const isOneHost = members.every(
+      ({ name, machine }) => machine !== '' && machine === self.machine && isSameHost(name, self.name),
+    );
+    return { self: self.name, all: members.map(({ name }) => name), isOneHost };
   }
 
   /** How many times a large upload counts toward the limit on concurrent ones. */

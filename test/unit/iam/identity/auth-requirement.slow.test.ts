@@ -95,6 +95,19 @@ describe('the members of dht server', () => {
     await expectAccepted([a, appended], NEW_SECRET);
   });
 
+  test('return to a replaced key without a failed drive, if they have only one host', async () => {
+    const startDrive = (self: string, key: Credential, previous?: Member): Promise<Member> =>
+      startNode(key, previous?.localReplica, false, { self, all: ['a', 'b'], isOneHost: true });
+    const [a, b] = [await startDrive('a', OLD), await startDrive('b', OLD)];
+    await expectAccepted([await startDrive('a', NEW_SECRET, a), await startDrive('b', NEW_SECRET, b)], NEW_SECRET);
+    // An earlier release has registered the key, but kept it revoked.
+    await expectAccepted([await startMember('a', OLD, a)], NEW_SECRET);
+    const returned = await startDrive('a', OLD, a);
+    await expectAccepted([returned], OLD);
+    // The drive remembers the revocation, and returns after the cluster has grown.
+    await expectAccepted([await startMember('b', OLD, b), returned], OLD);
+  });
+
   test('are not misled by an older copy of the record', async () => {
     const [a, b] = [await startMember('a', OLD), await startMember('b', OLD)];
     const copyRecord = async (): Promise<() => Promise<unknown>> => {
