@@ -182,7 +182,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['s3: tags need no permission', "await authorize('s3:PutObjectTagging');", ';'],
     ['s3: retention needs no permission', "request.header('x-amz-object-lock-mode') !== null", 'false'],
     ['s3: a legal hold needs no permission', "request.header('x-amz-object-lock-legal-hold')", 'null'],
-    ['s3: uploads skip BlockPublicAcls', 'checkObjectAcl(request, bucket, acl);', ';'],
+    ['s3: uploads skip BlockPublicAcls', 'checkObjectAcl(request, bucket, requestedAcl);', ';'],
     ['s3: a grantee owns its uploads', "source === 'acl' || source === 'policy'", 'true'],
     ['s3: BucketOwnerEnforced is ignored', "if (ownership === 'BucketOwnerEnforced') return owner;", ''],
     [

@@ -73,8 +73,8 @@ export const MUTANTS: readonly Mutant[] = [
       ['rotation: one member reinstates a revoked root key', 'members.all.every(', 'members.all.some('],
       [
         'rotation: a restart reinstates a revoked root key',
-        'record.configured?.[toKey(members.self)] === fingerprint',
-        'false',
+        'previous !== undefined && previous !== fingerprint',
+        'previous !== undefined',
       ],
       ['rotation: a new member reinstates a revoked root key', 'isReturning && ', ''],
       ['rotation: a reinstated root key cannot be revoked', ' || count(side) === reinstated.count', ''],

@@ -5,7 +5,7 @@ const TESTS = ['test/unit/app/program/local-server.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/cli/commands/connection/connection-settings.ts', TESTS, [
-    ['the root key goes to any listener', '? { token } : null', '? { token } : { token }'],
+    ['the root key goes to any listener', '? { key } : null', '? { key } : { key }'],
     ['any node of dht dev leaves', 'urls.length > 1', 'false'],
     ["dht node gets MinIO's credentials", "file === null ? ['server'] :", "false ? ['server'] :"],
   ]),

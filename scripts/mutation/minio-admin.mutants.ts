@@ -7,7 +7,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/iam/access/minio/translation.test.ts'],
     [
       ['an Allow of objects changes the bucket', 'implied.length === actions.length', 'true'],
-      ['an exception for objects changes the bucket', ', ...add(stillDenied, resources)', ''],
+      ['an exception for objects changes the bucket', ', ...add(stillDenied, resources.names)', ''],
     ],
   ),
   ...createMutants(
@@ -88,18 +88,32 @@ export const MUTANTS: readonly Mutant[] = [
     'src/iam/access/minio/translation.ts',
     ['test/unit/iam/access/minio/translation.test.ts'],
     [
+      ['an unsupported Deny is dropped', 'lostDeny !== null || ', ''],
+      ['an imported bucket policy applies to users', '[...it.tests, IS_ANONYMOUS]', 'it.tests'],
       [
-        'an unsupported Deny is dropped',
-        'if (isDeny(statement)) this.error ??= reason;',
-        'if (false) this.error = null;',
+        "a running server widens a bucket policy's Allow",
+        'isBucketPolicy || translated === null',
+        'translated === null',
       ],
-      [
-        'a running server widens an Allow',
-        '{ widensAllows: false, reduces: false }',
-        '{ widensAllows: true, reduces: false }',
-      ],
-      ['a bucket policy allows users more than is public', 'reduces && testsCaller(', 'false && testsCaller('],
     ],
+  ),
+  ...createMutants(
+    'src/iam/access/decision.ts',
+    ['test/unit/compat/minio/admin/policy-meaning.test.ts'],
+    [
+      ["a policy with AWS's semantics gains MinIO's", 'policy.filter(({ isMinio }) => isMinio)', 'policy'],
+      [
+        'an implied action escapes its own Deny',
+        "result === 'none' ? evaluatePolicy(minioAllows",
+        "result !== 'allow' ? evaluatePolicy(minioAllows",
+      ],
+      ['an implied action escapes the Deny of the action that implies it', "standIn.kind !== 'granted'", 'false'],
+    ],
+  ),
+  ...createMutants(
+    'src/api/s3/acl-document.ts',
+    ['test/unit/compat/minio/admin/policy-meaning.test.ts'],
+    [['an ignored ACL is stored', 'publicAccessBlock?.ignorePublicAcls === true', 'false']],
   ),
   ...createMutants(
     'src/iam/access/minio/stored-policy.ts',

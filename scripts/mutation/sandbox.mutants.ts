@@ -21,7 +21,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a sign-in works under an exempt host', 'conflict !== null', 'false'],
   ]),
   ...createMutants('src/api/s3/operations/get-object.ts', TESTS, [
-    ['a reader turns an object into a page', 'mayOverrideIntoPage(request, lookup) ? null : bucket', 'bucket'],
+    ['a reader turns an object into a page', 'hasOverride ? null : bucket', 'bucket'],
   ]),
   ...createMutants('src/api/http/auth/authenticator.ts', TESTS, [
     ['a page uses Basic credentials', '!context.isAdminOperation && mayBeFromPage(req)', 'false'],

@@ -214,6 +214,14 @@ export function checkBucketAcl(request: S3Request, { access, owner }: Bucket, ac
     throw new S3Error('AccessDenied', 'Public ACLs are blocked by the BlockPublicAcls setting.');
 }
 
+/**
+ * Many libraries send "public-read" by default. Where that has no effect, it needs no permission, and so must not take
+ * effect once the bucket's setting changes.
+ */
+export function removeIgnoredGrants(acl: Acl, { publicAccessBlock }: Pick<Bucket, 'publicAccessBlock'>): Acl {
+  return publicAccessBlock?.ignorePublicAcls === true ? acl.filter((grant) => !isPublicAcl([grant])) : acl;
+}
+
 /** Serializes an AccessControlPolicy. A null `acl` grants FULL_CONTROL to the owner only. */
 export async function buildAclDocument(request: S3Request, owner: string, acl: Acl | null): Promise<XmlNode> {
   const names = await loadDisplayNames(request, [owner, ...listGranteeIds(acl)]);

@@ -12,7 +12,7 @@ import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectProtection, ObjectVersion, Tags } from '../../model/records/object-version.ts';
 import type { Precondition } from '../../model/transaction/guards.ts';
 import type { Upload } from '../../model/uploads/upload-records.ts';
-import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
+import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders, removeIgnoredGrants } from './acl-document.ts';
 import { createS3ConditionValues, type S3Request } from './s3-request.ts';
 import { encodeTagQuery, TAGS_HEADER } from './tag-document.ts';
 
@@ -128,7 +128,8 @@ export async function authorizeNewObject(
     request.authorize(action, bucket, key, null, { mode });
   const owner = resolveNewObjectOwner(request, authz, bucket);
   const hasAcl = hasAclHeaders(request) && !(await request.store.buckets.ignoresAcls(bucket));
-  const acl: Acl | null = hasAcl ? await parseAclHeaders(request, owner, bucket.owner) : null;
+  const requestedAcl: Acl | null = hasAcl ? await parseAclHeaders(request, owner, bucket.owner) : null;
+  const acl = requestedAcl && removeIgnoredGrants(requestedAcl, bucket);
   // Clients send "private" and "bucket-owner-full-control" by default, and neither shares the object.
   if (acl !== null)
     await authorize('s3:PutObjectAcl', isPrivateAcl(acl, owner, bucket.owner) ? 'unless-denied' : undefined);
@@ -136,7 +137,7 @@ export async function authorizeNewObject(
   if (request.header('x-amz-object-lock-mode') !== null) await authorize('s3:PutObjectRetention');
   const legalHold = request.header('x-amz-object-lock-legal-hold');
   if (legalHold !== null) await authorize('s3:PutObjectLegalHold', getLegalHoldMode(legalHold));
-  if (acl !== null) checkObjectAcl(request, bucket, acl);
+  if (requestedAcl !== null) checkObjectAcl(request, bucket, requestedAcl);
   const isWriterOwned = owner !== bucket.owner;
   const storedAcl = bucket.access.hasAcls ? acl : null;
   // An ACL has a grant for the owner. After a bucket transfer, that grant is ignored only if the owner is recorded.
@@ -177,13 +178,13 @@ function getLegalHoldMode(status: string): Mode {
  */
 export async function authorizePrecondition(
   request: S3Request,
-  { key }: Authorization,
+  { action: minioAction, key }: Authorization,
   bucket: Bucket,
   precondition: Precondition | null,
   versionId: string | null = null,
 ): Promise<void> {
-  if (precondition?.comparesEtag === true)
-    await request.authorize(versionId === null ? 's3:GetObject' : 's3:GetObjectVersion', bucket, key, versionId);
+  const action = versionId === null ? 's3:GetObject' : 's3:GetObjectVersion';
+  if (precondition?.comparesEtag === true) await request.authorize(action, bucket, key, versionId, { minioAction });
 }
 
 /**

@@ -3,7 +3,7 @@
  * honors. operation-inputs.ts decides what happens to all other inputs, and xml-schemas.ts declares the request bodies.
  * Source: [S3] "Actions".
  */
-import { IMPORTED_POLICY_HEADER } from '../../common/domain/identity/written-policy.ts';
+import { ENFORCED_POLICY_HEADER, IMPORTED_POLICY_HEADER } from '../../common/domain/identity/written-policy.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
@@ -261,7 +261,9 @@ export const S3_OPERATIONS: readonly S3Operation[] = [
   ),
   define('GetBucketAcl', 'GET /BUCKET?acl', onResource('s3:GetBucketAcl', getBucketAcl)),
   define('PutBucketAcl', 'PUT /BUCKET?acl', onResource('s3:PutBucketAcl', putBucketAcl), [...BODY_HEADERS, ...ACL]),
-  define('GetBucketPolicy', 'GET /BUCKET?policy', onResource('s3:GetBucketPolicy', getBucketPolicy)),
+  define('GetBucketPolicy', 'GET /BUCKET?policy', onResource('s3:GetBucketPolicy', getBucketPolicy), [
+    ENFORCED_POLICY_HEADER,
+  ]),
   define('PutBucketPolicy', 'PUT /BUCKET?policy', onResource('s3:PutBucketPolicy', putBucketPolicy), [
     ...BODY_HEADERS,
     IMPORTED_POLICY_HEADER,

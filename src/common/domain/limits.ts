@@ -47,8 +47,6 @@ export const MAX_CONTENT_TYPE_BYTES = 256;
 export const MAX_BUCKET_POLICY_BYTES = 20 * 1024;
 /** The OIDC subjects that one user may trust. */
 export const MAX_WEB_IDENTITIES = 100;
-/** Per request of `dht import --iam`, which evaluates each of them for a page of users. */
-export const MAX_COMPARED_BUCKET_POLICIES = 20;
 /** Maximum UTF-8 length of a record's `value`. */
 export const MAX_RECORD_VALUE_BYTES = 48 * 1024;
 /** Maximum chunk CRCs in a record. Only early releases wrote any; the body file holds the CRCs of all its chunks. */

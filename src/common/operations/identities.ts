@@ -1,12 +1,7 @@
 /** Users, access keys, identity policies and groups. */
 import * as z from 'zod';
 import * as api from '../domain/http/api-types.ts';
-import {
-  MAX_BUCKET_POLICY_BYTES,
-  MAX_COMPARED_BUCKET_POLICIES,
-  MAX_IAM_EXPORT_BYTES,
-  MAX_WEB_IDENTITIES,
-} from '../domain/limits.ts';
+import { MAX_BUCKET_POLICY_BYTES, MAX_IAM_EXPORT_BYTES, MAX_WEB_IDENTITIES } from '../domain/limits.ts';
 import { PROVIDER_NAME, RECORD_NAME, SUBJECT } from '../domain/identity/identity-names.ts';
 import { ROLES, USER_PERMISSIONS } from '../domain/identity/permissions.ts';
 import { dryRunQuery, MAX_CURSOR_BYTES, pageQuery, responseField, boundedText } from './inputs.ts';
@@ -341,11 +336,6 @@ export const ImportIam = defineOperation({
     zip: z.string().describe('The file, in base64.'),
     dryRun: z.boolean(),
     sourceRootUser: z.string().optional().describe("The access key of MinIO's root user."),
-    bucketPolicies: z
-      .array(z.strictObject({ bucket: z.string(), policy: z.string().max(MAX_BUCKET_POLICY_BYTES) }))
-      .max(MAX_COMPARED_BUCKET_POLICIES)
-      .optional()
-      .describe('If present, `losses` lists what the Deny statements of these policies take away, and nothing else.'),
     offset: z.int().nonnegative(),
   }),
   maxBodyBytes: MAX_IAM_EXPORT_BYTES * 1.5,

@@ -10,6 +10,7 @@ import { aclAllows, BUCKET_PERMISSIONS, isPublicAcl, OBJECT_PERMISSIONS, type Ac
 import { getResourceType, type Action } from './actions.ts';
 import { appliesToAllActions } from './condition-keys.ts';
 import { BUILT_IN_BUCKET_NAME, expandGrants, splitResource } from './grants.ts';
+import { findMinioAction } from './minio/actions.ts';
 import {
   evaluatePolicy,
   isPublicPolicy,
@@ -63,6 +64,10 @@ export type AuthorizationSource = 'user' | 'bucket-owner' | 'grant' | 'policy' |
 export interface AccessRequest {
   readonly principal: Principal;
   readonly action: Action;
+  /** The action that selects the condition keys, if `action` only stands in for it. */
+  readonly primaryAction?: Action;
+  /** For a secondary action that MinIO does not check, the action with which it authorizes the request. */
+  readonly minioAction?: Action | undefined;
   /** Further actions whose effect the request has. Each of them must be allowed too. */
   readonly effects?: readonly Action[] | undefined;
   /** Null for ListBuckets. */
@@ -228,11 +233,35 @@ function toResource(action: Action, { bucket, prefix }: Scope): Pick<PolicyReque
   return getResourceType(action) === 'object' ? { bucket, key: prefix, isPrefix: true } : { bucket, key: null };
 }
 
+/**
+ * An Allow that was written for MinIO also allows the requests that MinIO authorizes with its actions. The caller needs
+ * that action in every respect, so that no Deny or limit loses its effect.
+ */
 function decideAction(request: AccessRequest): Decision {
+  const decision = decideWith(request, evaluatePolicy);
+  if (decision.kind !== 'denied' || !hasMinioAllow(request.principal)) return decision;
+  const action = request.minioAction ?? findMinioAction(request.action, request.mode === 'upload-option');
+  if (action === null) return decision;
+  const standIn = decideWith({ ...request, action, primaryAction: getPrimaryAction(request) }, evaluatePolicy);
+  if (standIn.kind !== 'granted') return standIn.kind === 'denied' ? decision : standIn;
+  return decideWith(request, (policy, policyRequest) => {
+    const result = evaluatePolicy(policy, policyRequest);
+    const minioAllows = policy.filter(({ isMinio }) => isMinio);
+    return result === 'none' ? evaluatePolicy(minioAllows, { ...policyRequest, action }) : result;
+  });
+}
+
+function hasMinioAllow(principal: Principal): boolean {
+  const policies = principal.kind === 'user' ? [principal.policy ?? [], ...listLimitPolicies(principal)] : [];
+  return policies.some((policy) => policy.some(({ isMinio }) => isMinio));
+}
+
+/** @param evaluate - Evaluates the user's own policies and limits. */
+function decideWith(request: AccessRequest, evaluate: typeof evaluatePolicy): Decision {
   const { principal } = request;
   if (ADMIN_ACTIONS.includes(request.action) && !isAdmin(principal)) return deny(request, 'role');
   if (principal.kind !== 'user') return decideByResource(request, false);
-  const result = evaluateUser(principal, request);
+  const result = evaluateUser(principal, request, evaluate);
   if (result === 'limited') return deny(request, 'limit');
   if (result === 'deny') return deny(request, 'identity');
   if (result === 'unknown') return NEEDS_OBJECT;
@@ -240,14 +269,18 @@ function decideAction(request: AccessRequest): Decision {
 }
 
 /** Evaluates the user's own policies. The result is "limited" if a limit does not allow the request. */
-function evaluateUser({ policy, sessionPolicies }: User, request: AccessRequest): PolicyResult | 'limited' {
+function evaluateUser(
+  { policy, sessionPolicies }: User,
+  request: AccessRequest,
+  evaluate: typeof evaluatePolicy,
+): PolicyResult | 'limited' {
   if (policy === undefined && sessionPolicies === undefined) return 'none';
   const policyRequest = toIdentityRequest(request);
   // ListBuckets needs no Allow, because it returns only the buckets that the policies mention.
   const needsAllow = request.mode !== 'unless-denied' && request.action !== 's3:ListAllMyBuckets';
-  const limits = (sessionPolicies ?? []).map((limit) => evaluatePolicy(limit.policy, policyRequest));
+  const limits = (sessionPolicies ?? []).map((limit) => evaluate(limit.policy, policyRequest));
   if (limits.includes('deny') || (needsAllow && limits.includes('none'))) return 'limited';
-  const result = evaluatePolicy(policy ?? [], policyRequest);
+  const result = evaluate(policy ?? [], policyRequest);
   return result !== 'deny' && limits.includes('unknown') ? 'unknown' : result;
 }
 
@@ -263,12 +296,11 @@ function toIdentityRequest(request: AccessRequest): PolicyRequest {
 
 function toPolicyRequest(request: AccessRequest, bucket: string): PolicyRequest {
   const { principal, action, key, conditionValues, isProvisional = false, sharedBudget, mode } = request;
-  const primaryAction = mode !== undefined && action.startsWith('s3:PutObject') ? 's3:PutObject' : action;
   const [isVersioned, isUploadOption] = [request.settings?.isVersioned === true, mode === 'upload-option'];
   return {
     principal,
     action,
-    primaryAction,
+    primaryAction: getPrimaryAction(request),
     bucket,
     key,
     dropsLeadingSlash: request.settings?.deniesBothSpellings,
@@ -278,6 +310,10 @@ function toPolicyRequest(request: AccessRequest, bucket: string): PolicyRequest 
     isProvisional,
     sharedBudget,
   };
+}
+
+function getPrimaryAction({ action, primaryAction = action, mode }: AccessRequest): Action {
+  return mode !== undefined && action.startsWith('s3:PutObject') ? 's3:PutObject' : primaryAction;
 }
 
 /** @param isGranted - Whether the user's own policies allow the request. */

@@ -10,11 +10,11 @@ import type { JsonObject } from '../../common/domain/http/json-values.ts';
 import { KNOWN_ACTIONS, MINIO_ACTIONS, toEnforcedAction } from './actions.ts';
 import {
   ARN_PREFIX,
+  catchInvalid,
   createActionExpander,
   DENY_ALL,
   fail,
   findVariableError,
-  InvalidPolicyError,
   MATCH_ALL,
   parseConditions,
   parseEffect,
@@ -29,6 +29,12 @@ import {
 import { parsePattern, type Pattern } from './wildcard.ts';
 
 export const MAX_IDENTITY_POLICY_BYTES = 20 * 1024;
+
+/**
+ * Marks an Allow that was written for MinIO, where some actions also authorize the requests of others (minio/actions.ts).
+ * Earlier releases ignore it, and so allow less.
+ */
+export const MINIO_SID = 'dht:minio';
 
 const OTHER_SERVICES = ['admin', 'kms', 'sts', 's3tables', 's3express'] as const;
 export type OtherService = (typeof OTHER_SERVICES)[number];
@@ -47,15 +53,12 @@ export const DENY_EVERYTHING: Policy = [{ ...DENY_ALL, source: 'unreadable', den
 export function parseIdentityPolicy(text: string): Policy | string {
   if (Buffer.byteLength(text) > MAX_IDENTITY_POLICY_BYTES)
     return `The policy exceeds ${MAX_IDENTITY_POLICY_BYTES} bytes.`;
-  try {
+  return catchInvalid(() => {
     const { statements, hasVariables } = parseStatements(text, false);
     if (statements.length === 0) fail('The policy has no Statement.');
     const expandAction = createActionExpander(S3_ACTIONS);
     return statements.map((statement) => parseStatement(statement, hasVariables, expandAction));
-  } catch (error) {
-    if (error instanceof InvalidPolicyError) return error.message;
-    throw error;
-  }
+  });
 }
 
 /** Like `parseIdentityPolicy`, but a policy that this release cannot parse denies everything. */
@@ -81,23 +84,30 @@ function parseStatement(value: unknown, hasVariables: boolean, expandAction: Act
   const [resources, isNotResource] = isForS3 ? parseNegatable(elements, 'Resource') : [[], false];
   const conditions = isForS3 ? parseConditions(elements['Condition'], { isStored: false, hasVariables }) : [];
   const coversOtherResources = resources.includes('*') !== isNotResource;
+  const isMinio = !isDeny && elements['Sid'] === MINIO_SID;
   return {
     isDeny,
+    ...(isMinio && { isMinio }),
     principals: ['*'],
     actions,
     isNotAction,
     resources: resources.flatMap((resource) => parseResource(resource, hasVariables)),
     isNotResource,
     conditions: conditions.map((condition) => (typeof condition === 'string' ? fail(condition) : condition)),
-    source: toSource(elements, hasVariables),
+    source: toSource(elements, hasVariables) + (isMinio ? MINIO_SID : ''),
     deniedServices: isDeny ? listServices(names, isNotAction, coversOtherResources) : [],
   };
+}
+
+export function isOtherServiceAction(name: string): boolean {
+  const action = name.toLowerCase();
+  return OTHER_SERVICES.some((service) => action.startsWith(`${service}:`)) && /^\w+:[a-z\d*?]+$/.test(action);
 }
 
 /** Returns no pattern for an action of another service. */
 function parseAction(name: string, isDenied: boolean, expandAction: ActionExpander): readonly Pattern[] {
   const action = name.toLowerCase();
-  if (OTHER_SERVICES.some((service) => action.startsWith(`${service}:`)) && /^\w+:[a-z\d*?]+$/.test(action)) return [];
+  if (isOtherServiceAction(name)) return [];
   const enforced = toEnforcedAction(action, isDenied);
   const pattern = /^(?:s3:[a-z*?]+|\*)$/.test(action)
     ? parsePattern(enforced, { hasWildcards: true, hasVariables: false })

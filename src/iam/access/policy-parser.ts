@@ -22,6 +22,8 @@ export interface Statement {
   readonly resources: readonly Pattern[];
   readonly isNotResource: boolean;
   readonly conditions: readonly Condition[];
+  /** Only in identity policies. See MINIO_SID. */
+  readonly isMinio?: boolean;
   /** Only in identity policies. Statements with the same source have the same effect. */
   readonly source?: string;
   /** Only in identity policies. The services other than S3 of which the statement denies an action. */
@@ -47,7 +49,7 @@ interface Context {
 /** Returns the known actions that an action pattern matches. `name` identifies the pattern. */
 export type ActionExpander = (name: string, pattern: Pattern) => readonly string[];
 
-export class InvalidPolicyError extends Error {}
+class InvalidPolicyError extends Error {}
 
 /** MinIO returns a missing version as "", and expands the variables of such a policy. */
 const VERSIONS_WITH_VARIABLES: readonly unknown[] = ['2012-10-17', ''];
@@ -90,8 +92,13 @@ export const DENY_ALL: Statement = {
  * @returns The policy, or an error message.
  */
 export function parsePolicy(text: string, bucket: string): Policy | string {
+  return catchInvalid(() => parseDocument(text, bucket, false));
+}
+
+/** Returns the result, or the message of a call to `fail`. */
+export function catchInvalid<T>(parse: () => T): T | string {
   try {
-    return parseDocument(text, bucket, false);
+    return parse();
   } catch (error) {
     if (error instanceof InvalidPolicyError) return error.message;
     throw error;
@@ -138,7 +145,7 @@ export function createActionExpander(actions: readonly string[]): ActionExpander
 export function parseStatements(
   text: string,
   isStored: boolean,
-): { readonly statements: readonly unknown[]; readonly hasVariables: boolean } {
+): { readonly statements: readonly unknown[]; readonly version: unknown; readonly hasVariables: boolean } {
   const document = requireObject(parseJson(text), 'The policy', POLICY_ELEMENTS);
   if (!isStored) {
     rejectDuplicateKeys(text);
@@ -147,11 +154,15 @@ export function parseStatements(
   if (!('Statement' in document)) fail('The policy has no Statement.');
   const hasVariables = VERSIONS_WITH_VARIABLES.includes(document['Version']);
   // MinIO returns an empty list as null.
-  return { statements: toList(document['Statement'] ?? []).map(omitEmptyLists), hasVariables };
+  return {
+    statements: toList(document['Statement'] ?? []).map(omitEmptyLists),
+    version: document['Version'],
+    hasVariables,
+  };
 }
 
 /** MinIO ignores an empty list of actions or resources, and returns `"Resource": []` next to a NotResource. */
-export function omitEmptyLists<T>(statement: T): T {
+function omitEmptyLists<T>(statement: T): T {
   if (!isJsonObject(statement)) return statement;
   const isEmptyList = (name: string, value: unknown): boolean =>
     /^(?:Not)?(?:Action|Resource)$/.test(name) && toList(value ?? []).length === 0;
@@ -284,16 +295,7 @@ function checkApplicability(
   { bucket, expandAction }: Context,
 ): void {
   const { isDeny, isNotAction, resources, isNotResource, conditions } = statement;
-  const hasResourceFor = {
-    bucket: resources.some((pattern) => isBucket(pattern, bucket)) !== isNotResource,
-    object: isNotResource
-      ? !resources.some((pattern) => isEveryObjectIn(pattern, bucket))
-      : resources.some((pattern) => isObjectIn(pattern, bucket)),
-  };
-  const hasResource = (action: string): boolean => {
-    const type = getResourceType(action);
-    return type !== null && hasResourceFor[type];
-  };
+  const hasResource = createResourceTest(resources, isNotResource, bucket);
   const namedActions = new Set<string>();
   for (const text of new Set(rawValues)) {
     const actions = [...expandAction(text.toLowerCase(), parseActionPattern(text))];
@@ -308,6 +310,24 @@ function checkApplicability(
   const inapplicable = conditions.find(({ key }) => !actions.some((action) => appliesTo(key, action)));
   if (inapplicable !== undefined)
     fail(`Condition key "${inapplicable.key}" does not apply to the actions and resources in the statement.`);
+}
+
+/** Returns a test for whether the resources of a bucket policy's statement include one that an action applies to. */
+export function createResourceTest(
+  resources: readonly Pattern[],
+  isNotResource: boolean,
+  bucket: string,
+): (action: string) => boolean {
+  const hasResourceFor = {
+    bucket: resources.some((pattern) => isBucket(pattern, bucket)) !== isNotResource,
+    object: isNotResource
+      ? !resources.some((pattern) => isEveryObjectIn(pattern, bucket))
+      : resources.some((pattern) => isObjectIn(pattern, bucket)),
+  };
+  return (action) => {
+    const type = getResourceType(action);
+    return type !== null && hasResourceFor[type];
+  };
 }
 
 function isBucket(pattern: Pattern, bucket: string): boolean {
@@ -338,7 +358,7 @@ function toList(value: unknown): readonly unknown[] {
 }
 
 /** Returns null unless the value is a scalar or a list of scalars. */
-function toStrings(value: unknown): readonly string[] | null {
+export function toStrings(value: unknown): readonly string[] | null {
   const items = toList(value);
   return items.some((item) => typeof item === 'object') ? null : items.map(String);
 }

@@ -4,7 +4,7 @@ import { listRemoteUploads } from '../../common/s3-client/listing.ts';
 import { isResponse } from '../../common/s3-client/s3-error.ts';
 import { finishBuckets, forEach, importAllObjects, prepareBuckets } from '../copy/bucket-import.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
-import { createIamSender, importIam, reportBucketDenials, type IamUpload } from '../copy/iam-upload.ts';
+import { createIamSender, importIam, type IamUpload } from '../copy/iam-upload.ts';
 import { formatSubject, ImportReport, type ImportProblem, type ProblemKind } from '../copy/report.ts';
 import { attemptStep, createRun, isTransient, retry, type ImportRun, type KeyResult } from '../copy/run.ts';
 import type { SourceBucket } from '../copy/source.ts';
@@ -146,13 +146,10 @@ export class VolumeImport {
   }
 
   async #finishSettings(): Promise<void> {
-    const { report, denials } = this.#run;
-    const { rootUser: sourceRootUser } = this.#options;
     // No client sees the cluster before the operator has accepted its gaps, so no setting needs to wait for them.
     await carryRules(this.#settingsRun, this.#listAccepted());
     await finishBuckets(this.#settingsRun, this.#buckets, this.bucketNames);
-    if (this.#iam !== null) await reportBucketDenials(this.#iam, { sourceRootUser, policies: denials }, report);
-    this.#sorter.finishSettings(report.warnings.splice(0));
+    this.#sorter.finishSettings(this.#run.report.warnings.splice(0));
   }
 }
 
@@ -171,7 +168,7 @@ function createVolumeRun(deps: VolumeImportDeps, options: VolumeImportOptions, s
     ),
     options: {
       ...{ concurrency: CONCURRENCY, lifecycle: false, skipsFailedVersions: true, usesBatches: true },
-      ...{ keepsPolicyText: true, hasExactHeaders: true },
+      hasExactHeaders: true,
       ...(reclaim && { verifyData: true, keepsImported: true, waitsForSpace: true }),
     },
     wrapKey: (bucket, history, work) => {

@@ -146,19 +146,19 @@ async function prepareBucket(run: ImportRun, name: string): Promise<SourceBucket
     report.preview('create', { bucket: name });
     if (options.dryRun !== true) await retry(run, () => target.send('PUT', { path: name }));
   }
-  if (versioning !== null) await copyVersioning(run, name, versioning);
+  if (versioning !== null) await copyVersioning(run, bucket, versioning);
   if (lock !== null)
     await attemptStep(run, { bucket: name, setting: 'object-lock' }, () =>
-      applySetting(run, name, 'object-lock', lock),
+      applySetting(run, bucket, 'object-lock', lock),
     );
   return bucket;
 }
 
-async function copyVersioning(run: ImportRun, bucket: string, document: Buffer): Promise<void> {
+async function copyVersioning(run: ImportRun, source: SourceBucket, document: Buffer): Promise<void> {
   const status = hasValue(document, 'Status', 'Enabled') ? 'Enabled' : 'Suspended';
   const body = Buffer.from(`<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`);
-  const subject = { bucket, setting: 'versioning' };
-  await attemptStep(run, subject, () => applySetting(run, bucket, 'versioning', body));
+  const subject = { bucket: source.name, setting: 'versioning' };
+  await attemptStep(run, subject, () => applySetting(run, source, 'versioning', body));
   const hasExclusions = findElements(parseXmlResponse(document), 'ExcludedPrefixes').length > 0;
   if (hasExclusions || hasValue(document, 'ExcludeFolders', 'true') || hasValue(document, 'MfaDelete', 'Enabled'))
     run.report.addProblem(subject, 'dht supports neither excluded prefixes and folders nor MFA delete', 'difference');

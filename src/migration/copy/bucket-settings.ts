@@ -1,7 +1,6 @@
 /** Copies the settings of a bucket. A setting that dht already has is never replaced. */
 import * as z from 'zod';
 import { IMPORTED_POLICY_HEADER } from '../../common/domain/identity/written-policy.ts';
-import { MAX_BUCKET_POLICY_BYTES } from '../../common/domain/limits.ts';
 import { ignoreStatus, isResponse } from '../../common/s3-client/s3-error.ts';
 import {
   findElements,
@@ -13,7 +12,7 @@ import {
 import { RESOURCE_ACTIONS, toVersionedAction } from '../../iam/access/actions.ts';
 import { canonicalizePolicy } from '../../iam/access/canonical-policy.ts';
 import { createActionMatcher } from '../../iam/access/minio/actions.ts';
-import { ON_IMPORT, testsCaller, translatePolicy } from '../../iam/access/minio/translation.ts';
+import { ON_IMPORT, translatePolicy } from '../../iam/access/minio/translation.ts';
 import type { Server } from './listing.ts';
 import { attemptStep, DifferenceError, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source.ts';
@@ -43,9 +42,15 @@ const minioQuotaSchema = z
   .refine(({ quotatype }) => quotatype !== 'fifo');
 
 /** Returns the document of a bucket subresource, or null if it is not set. */
-export async function fetchSetting(server: Server, bucket: string, name: string): Promise<Buffer | null> {
+export async function fetchSetting(
+  server: Server,
+  bucket: string,
+  name: string,
+  headers: Readonly<Record<string, string>> = {},
+): Promise<Buffer | null> {
   try {
-    const { body } = await retry(server, () => server.endpoint.send('GET', { path: bucket, query: { [name]: '' } }));
+    const message = { path: bucket, query: { [name]: '' }, headers };
+    const { body } = await retry(server, () => server.endpoint.send('GET', message));
     return describe(name, body) === '' ? null : body;
   } catch (error) {
     if (isResponse(error, 404, 501)) return null;
@@ -69,7 +74,13 @@ export function hasValue(document: Buffer, name: string, value: string): boolean
 }
 
 /** @param document - The source's setting. */
-export async function applySetting(run: ImportRun, bucket: string, name: string, document: Buffer): Promise<void> {
+export async function applySetting(
+  run: ImportRun,
+  source: SourceBucket,
+  name: string,
+  document: Buffer,
+): Promise<void> {
+  const bucket = source.name;
   const existing = await readTargetSetting(run, bucket, name);
   if (existing !== null && describe(name, existing) === describe(name, document)) {
     // A dry run cannot know the defaults of a new bucket, and counts them too.
@@ -80,8 +91,7 @@ export async function applySetting(run: ImportRun, bucket: string, name: string,
     throw new ImportError('dht has a different setting, which is kept');
   await change(run, bucket, name, async () => {
     const body = name === 'encryption' ? await translateKmsKey(run, document) : document;
-    const headers =
-      name === 'policy' && run.options.keepsPolicyText === true ? { [IMPORTED_POLICY_HEADER]: 'true' } : {};
+    const headers = name === 'policy' && source.hasMinioAccessRules ? { [IMPORTED_POLICY_HEADER]: 'true' } : {};
     await run.target.send('PUT', { path: bucket, query: { [name]: '' }, headers, body }).catch((error: unknown) => {
       const hasTransition = name === 'lifecycle' && /<(?:NoncurrentVersion)?Transition>/.test(body.toString());
       throw hasTransition && isResponse(error, 400, 501) ? new DifferenceError(error.message) : error;
@@ -114,9 +124,9 @@ export function copySetting(run: ImportRun, source: SourceBucket, name: string, 
     }
     const existing = isDeferred ? await readTargetSetting(run, bucket, name) : null;
     if (!isDeferred || (existing !== null && !isInterim(name, existing, document)))
-      return await applySetting(run, bucket, name, document);
+      return await applySetting(run, source, name, document);
     const denials = name === 'policy' ? pickDenials(document) : null;
-    if (denials !== null) await applySetting(run, bucket, name, denials);
+    if (denials !== null) await applySetting(run, source, name, denials);
     if (denials === null || describe(name, denials) !== describe(name, document)) throw createDeferredError();
   });
 }
@@ -125,38 +135,25 @@ export function copySetting(run: ImportRun, source: SourceBucket, name: string, 
 async function readSourceSetting(run: ImportRun, bucket: SourceBucket, name: string): Promise<Buffer | null> {
   const document = await readSetting(bucket, name);
   if (!bucket.hasMinioAccessRules) return document;
-  if (name === 'policy' && document !== null) return translateMinioPolicy(run, bucket, document);
+  if (name === 'policy' && document !== null) checkMinioPolicy(run, bucket, document);
   if (name !== 'publicAccessBlock' || document !== null) return document;
   const existing = await readTargetSetting(run, bucket.name, name);
   const hasOther = existing !== null && describe(name, existing) !== describe(name, IGNORE_PUBLIC_ACLS);
   return hasOther ? null : IGNORE_PUBLIC_ACLS;
 }
 
-function translateMinioPolicy(
-  run: ImportRun,
-  { name: bucket, isVersioned }: SourceBucket,
-  document: Buffer,
-): Buffer | null {
+/** Reports what the destination's translation will drop. */
+function checkMinioPolicy(run: ImportRun, { name: bucket, isVersioned }: SourceBucket, document: Buffer): void {
   const { document: translated, error, problems } = translatePolicy(document.toString(), { ...ON_IMPORT, bucket });
   if (error !== null) throw new ImportError(error);
   if (problems.length > 0) run.report.addProblem({ bucket, setting: 'policy' }, problems.join(' '), 'difference');
-  if (translated === null) return run.options.keepsPolicyText === true ? document : null;
+  if (translated === null) return;
   const statements = policySchema.parse(JSON.parse(translated)).Statement;
-  const appliesToUsers = !testsCaller(translated);
-  const denials = appliesToUsers ? pickDenials(Buffer.from(translated)) : null;
-  // The comparison with the users' policies takes no larger one.
-  if (denials !== null && denials.length <= MAX_BUCKET_POLICY_BYTES && !run.denials.has(bucket)) {
-    run.denials.set(bucket, denials.toString());
-    run.report.warnings.push(`the Deny statements in the policy of ${bucket} also apply to users, unlike in MinIO`);
-  }
-  if (appliesToUsers && statements.some(({ Effect }) => Effect === 'Allow'))
-    run.report.warnings.push(`what the policy of ${bucket} makes public is open to users too, unlike in MinIO`);
   const missing = new Set(isVersioned ? statements.flatMap(listMissingVersionActions) : []);
   if (missing.size > 0)
     run.report.warnings.push(
       `anonymous clients of ${bucket} lose requests for versions: its policy lacks ${[...missing].sort().join(', ')}`,
     );
-  return run.options.keepsPolicyText === true ? document : Buffer.from(translated);
 }
 
 /** Returns the actions for versions that an Allow covers only in MinIO. */

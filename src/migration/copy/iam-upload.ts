@@ -1,6 +1,5 @@
 /** `dht import --iam`: sends MinIO's IAM export to a node, which creates the users, keys, groups and policies. */
 import type { IamImportJson } from '../../common/domain/http/api-types.ts';
-import { MAX_COMPARED_BUCKET_POLICIES } from '../../common/domain/limits.ts';
 import { ImportIam } from '../../common/operations/identities.ts';
 import { encodeRequest, type Input } from '../../common/operations/operation.ts';
 import { parseJsonAs } from './bucket-settings.ts';
@@ -14,7 +13,6 @@ export interface IamUploadOptions {
 }
 
 type Body = Input<typeof ImportIam>['body'];
-type Request = Omit<Body, 'zip' | 'offset'>;
 type Entry = IamImportJson['entries'][number];
 
 export interface IamUpload {
@@ -68,28 +66,11 @@ function isDifference({ outcome, problems, hasGain }: Entry): boolean {
   return outcome !== 'conflict' && !problems.some((problem) => LOST_DENY.test(problem));
 }
 
-/**
- * Reports the users and service accounts that lose a permission to a bucket policy. Changes nothing.
- *
- * @param policies - By bucket.
- */
-export async function reportBucketDenials(
-  source: IamUpload,
-  { sourceRootUser, policies }: Pick<IamUploadOptions, 'sourceRootUser'> & { policies: ReadonlyMap<string, string> },
-  report: ImportReport,
-): Promise<void> {
-  const remaining = [...policies].map(([bucket, policy]) => ({ bucket, policy }));
-  while (remaining.length > 0) {
-    const bucketPolicies = remaining.splice(0, MAX_COMPARED_BUCKET_POLICIES);
-    await Array.fromAsync(sendExport(source, { dryRun: true, sourceRootUser, bucketPolicies }, report));
-  }
-}
-
 /** Yields the entries of all pages, and reports their losses. */
-async function* sendExport(source: IamUpload, request: Request, report: ImportReport): AsyncGenerator<Entry> {
+async function* sendExport(source: IamUpload, options: IamUploadOptions, report: ImportReport): AsyncGenerator<Entry> {
   report.position = 'the IAM export';
   for (let offset: number | null = 0; offset !== null;) {
-    const page: IamImportJson = await source.send({ zip: source.zip.toString('base64'), ...request, offset });
+    const page: IamImportJson = await source.send({ zip: source.zip.toString('base64'), ...options, offset });
     for (const { kind, name, losses } of page.entries)
       if (losses.length > 0) report.warnings.push(`${kind} ${name} loses: ${losses.join('; ')}`);
     yield* page.entries;

@@ -19,8 +19,6 @@ export interface ImportOptions {
   readonly ignoresDeletions?: boolean;
   /** Puts a placeholder in the place of a version that has failed, and copies the newer versions of its key. */
   readonly skipsFailedVersions?: boolean;
-  /** Has the destination translate MinIO's bucket policies, so that they read back as written. 0.5.0 cannot. */
-  readonly keepsPolicyText?: boolean;
   /** Never replaces an imported null version, of which dht may have the only copy. */
   readonly keepsImported?: boolean;
   /** Repeats a write that dht has no space for, because it may be about to free some. */
@@ -61,12 +59,10 @@ export interface ImportRun extends ImportSetup {
   readonly newBuckets: Set<string>;
   /** The buckets with a copy that failed verification and was kept. */
   readonly unverifiedBuckets: Set<string>;
-  /** By bucket, a policy with the Deny statements that bind only anonymous clients in MinIO, but also users in dht. */
-  readonly denials: Map<string, string>;
 }
 
 export function createRun(setup: ImportSetup): ImportRun {
-  return { ...setup, kmsKeys: new Set(), newBuckets: new Set(), unverifiedBuckets: new Set(), denials: new Map() };
+  return { ...setup, kmsKeys: new Set(), newBuckets: new Set(), unverifiedBuckets: new Set() };
 }
 
 /** Something cannot be carried over. The message contains no secret. */

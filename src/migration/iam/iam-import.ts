@@ -21,7 +21,7 @@ import { canonicalizePolicy } from '../../iam/access/canonical-policy.ts';
 import { deniesService, parseStoredIdentityPolicy } from '../../iam/access/identity-policy.ts';
 import { isTranslationOf, pairWithText } from '../../iam/access/minio/stored-policy.ts';
 import { ON_IMPORT, translatePolicy } from '../../iam/access/minio/translation.ts';
-import { parseStoredPolicy, type Policy } from '../../iam/access/policy-parser.ts';
+import type { Policy } from '../../iam/access/policy-parser.ts';
 import { changePolicies } from '../../iam/identity/groups.ts';
 import { USER_NAME, validateCredential, type Credential } from '../../iam/identity/identities.ts';
 import { pickAttributes, validateAttributes } from '../../iam/identity/key-attributes.ts';
@@ -35,15 +35,13 @@ import {
 import { changeGroups, encodeAccess, parseUserRecord, type UserDefinition } from '../../iam/identity/user-record.ts';
 import { matchesBuiltIn } from './built-in-policies.ts';
 import type { ExportedServiceAccount, IamExport } from './iam-export.ts';
-import { listBucketDenials, listLostBucketChanges, listLostRequests } from './lost-permissions.ts';
+import { listLostBucketChanges, listLostRequests } from './lost-permissions.ts';
 
 type Entry = IamImportJson['entries'][number];
 
 export interface IamImportOptions {
   readonly dryRun: boolean;
   readonly sourceRootUser?: string | undefined;
-  /** If present, the losses are those that these policies cause. */
-  readonly bucketPolicies?: readonly { readonly bucket: string; readonly policy: string }[] | undefined;
 }
 
 /** What to do with one entry. */
@@ -99,16 +97,11 @@ export class IamImport {
   readonly #options: IamImportOptions;
   /** Emptied after each creation of a policy or group, because a plan depends on what exists. */
   readonly #plans = new Map<string, Promise<AttachmentPlan>>();
-  readonly #bucketDenials: readonly (readonly [bucket: string, denials: Policy])[] | undefined;
 
   constructor(services: Pick<AdminServices, 'identities' | 'clock'>, source: IamExport, options: IamImportOptions) {
     this.#services = services;
     this.#source = source;
     this.#options = options;
-    this.#bucketDenials = options.bucketPolicies?.map(({ bucket, policy }) => [
-      bucket,
-      parseStoredPolicy(policy, bucket).filter(({ isDeny }) => isDeny),
-    ]);
   }
 
   /** @throws DhtError if the cluster is unavailable. A repetition continues where it stopped. */
@@ -332,8 +325,7 @@ export class IamImport {
 
   /** Lists what an imported policy, user or service account could do in MinIO, but cannot in dht. */
   async #listLosses(kind: Entry['kind'], name: string): Promise<readonly string[]> {
-    if (kind === 'policy' && this.#bucketDenials === undefined)
-      return listLostBucketChanges((await this.#findPlan(kind, name)).policy ?? []);
+    if (kind === 'policy') return listLostBucketChanges((await this.#findPlan(kind, name)).policy ?? []);
     const account = kind === 'service-account' ? this.#source['svcaccts.json'].get(name) : undefined;
     if (account === undefined ? kind !== 'user' : isDisabledAccount(account)) return [];
     const userName = account?.parent ?? name;
@@ -342,10 +334,6 @@ export class IamImport {
     const inline = account && importInlinePolicy(account);
     const limits = inline ? [parseStoredIdentityPolicy(inline.stored?.document)] : [];
     const policies = [...access.policies, ...limits];
-    if (this.#bucketDenials !== undefined)
-      return access.isAdmin
-        ? []
-        : this.#bucketDenials.flatMap(([bucket, denials]) => listBucketDenials(userName, policies, bucket, denials));
     const inlineLosses = inline?.problems.length ? ['what was dropped from its inline policy'] : [];
     const requests = listLostRequests(userName, policies, access.isAdmin && limits.length === 0);
     return [...access.losses, ...inlineLosses, ...requests];
@@ -467,9 +455,9 @@ function importPolicy(original: unknown): {
   readonly problems: readonly string[];
 } {
   const text = JSON.stringify(original ?? null);
-  const { document, error, hasDeny, problems } = translatePolicy(text, ON_IMPORT);
+  const { document, error, hasDeny, problems, hasLostAllow } = translatePolicy(text, ON_IMPORT);
   if (error !== null) return { stored: null, hasDeny, problems: [error] };
-  const isLost = document === null && problems.some((problem) => problem.startsWith('Dropped an Allow statement'));
+  const isLost = document === null && hasLostAllow;
   return { stored: isLost ? null : pairWithText(document ?? INERT_POLICY, text), hasDeny, problems };
 }
 

@@ -5,12 +5,13 @@
  * Policies are compared on samples: one resource for each resource pattern, and one request for each statement's
  * conditions. Such a request is taken to meet those conditions and no others.
  */
-import { getResourceType, RESOURCE_ACTIONS, type Action } from '../../iam/access/actions.ts';
+import { getResourceType, type Action } from '../../iam/access/actions.ts';
 import { ADMIN_ACTIONS } from '../../iam/access/decision.ts';
+import { SETTING_READS } from '../../iam/access/minio/actions.ts';
 import { PROTECTED_ACTIONS } from '../../iam/access/minio/resources.ts';
 import type { Condition } from '../../iam/access/policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from '../../iam/access/policy-parser.ts';
-import { evaluatePolicy, matchesAction, type PolicyResult } from '../../iam/access/policy.ts';
+import { evaluatePolicy, type PolicyResult } from '../../iam/access/policy.ts';
 import type { User } from '../../iam/access/principal.ts';
 import type { Budget, Pattern } from '../../iam/access/wildcard.ts';
 
@@ -34,43 +35,37 @@ const REPLICATION = 's3:PutReplicationConfiguration';
 
 /** As listed in docs/guides/identity-policies.md. A unit test compares them with the checks of the S3 API. */
 const STRICTER_RULES: readonly StricterRule[] = [
-  ['reading the current version', 's3:GetObjectVersion', ['s3:GetObject']],
-  // The import adds this action to an Allow, so only a wildcard in a Deny or NotAction can exclude it.
-  ['reading by version ID', 's3:GetObject', ['s3:GetObjectVersion']],
+  ['reading by version ID', 's3:GetObject', ['s3:GetObjectVersion'], IF_DENIED],
   // MinIO obeys a Deny of this action too.
   ['deleting by version ID', 's3:DeleteObject', ['s3:DeleteObjectVersion'], { lostIf: ['none'] }],
-  ['listing versions', 's3:ListBucket', ['s3:ListBucketVersions']],
-  ['uploading or copying with tags', 's3:PutObject', ['s3:PutObjectTagging']],
+  ['listing versions', 's3:ListBucket', ['s3:ListBucketVersions'], IF_DENIED],
+  ['uploading or copying with tags', 's3:PutObject', ['s3:PutObjectTagging'], IF_DENIED],
   [
     'copying a tagged object',
     's3:GetObject',
     ['s3:GetObjectTagging', 's3:GetObjectVersionTagging'],
-    { requires: 's3:PutObject' },
+    { ...IF_DENIED, requires: 's3:PutObject' },
   ],
-  ['uploading with an ACL where ACLs are enabled', 's3:PutObject', ['s3:PutObjectAcl']],
-  ['uploading with a legal hold', 's3:PutObject', ['s3:PutObjectLegalHold']],
+  ['uploading with an ACL that takes effect', 's3:PutObject', ['s3:PutObjectAcl']],
+  ['uploading with a legal hold', 's3:PutObject', ['s3:PutObjectLegalHold'], IF_DENIED],
   ['uploading a form with a retention', 's3:PutObject', ['s3:PutObjectRetention']],
-  ['uploading with If-Match', 's3:PutObject', ['s3:GetObject']],
-  ['deleting with If-Match', 's3:DeleteObject', ['s3:GetObject']],
+  ['uploading with If-Match', 's3:PutObject', ['s3:GetObject'], IF_DENIED],
+  ['deleting with If-Match', 's3:DeleteObject', ['s3:GetObject'], IF_DENIED],
   ['sending x-amz-bypass-governance-retention', 's3:DeleteObject', ['s3:BypassGovernanceRetention']],
   ['sending x-amz-bypass-governance-retention', 's3:PutObjectRetention', ['s3:BypassGovernanceRetention']],
   ['setting a retention', 's3:BypassGovernanceRetention', ['s3:PutObjectRetention']],
-  ['reading tags by version ID', 's3:GetObjectTagging', ['s3:GetObjectVersionTagging']],
-  ['setting tags by version ID', 's3:PutObjectTagging', ['s3:PutObjectVersionTagging']],
-  ['deleting tags by version ID', 's3:DeleteObjectTagging', ['s3:DeleteObjectVersionTagging']],
+  ['reading tags by version ID', 's3:GetObjectTagging', ['s3:GetObjectVersionTagging'], IF_DENIED],
+  ['setting tags by version ID', 's3:PutObjectTagging', ['s3:PutObjectVersionTagging'], IF_DENIED],
+  ['deleting tags by version ID', 's3:DeleteObjectTagging', ['s3:DeleteObjectVersionTagging'], IF_DENIED],
   [
     'setting an empty tag set',
     's3:PutObjectTagging',
     ['s3:DeleteObjectTagging', 's3:DeleteObjectVersionTagging'],
     IF_DENIED,
   ],
-  ['reading ACLs', 's3:GetBucketPolicy', ['s3:GetBucketAcl', 's3:GetObjectAcl', 's3:GetObjectVersionAcl']],
+  ['reading object ACLs', 's3:GetBucketPolicy', ['s3:GetObjectAcl', 's3:GetObjectVersionAcl']],
   ['setting ACLs', 's3:PutBucketPolicy', ['s3:PutBucketAcl', 's3:PutObjectAcl', 's3:PutObjectVersionAcl']],
-  [
-    'reading other bucket settings',
-    's3:GetBucketPolicy',
-    ['s3:GetAccelerateConfiguration', 's3:GetBucketLogging', 's3:GetBucketRequestPayment', 's3:GetBucketWebsite'],
-  ],
+  ['reading other bucket settings', 's3:GetBucketPolicy', SETTING_READS, IF_DENIED],
   [
     'creating a bucket with an ACL, Object Ownership or tags',
     's3:CreateBucket',
@@ -131,7 +126,7 @@ export function listLostRequests(
   const losses = rules.flatMap(([request, minioAction, dhtActions, options = {}]) =>
     dhtActions
       .filter((action) => policies.some((policy) => sampler.isLost(policy, minioAction, action, options)))
-      .map((action) => ({ start: `${request} (${options === IF_DENIED ? 'denied' : 'needs'}`, action })),
+      .map((action) => ({ start: `${request} (${options.lostIf === IF_DENIED.lostIf ? 'denied' : 'needs'}`, action })),
   );
   const lost = Map.groupBy(losses, ({ start }) => start)
     .entries()
@@ -153,20 +148,6 @@ function describeBucketChanges(sampler: Sampler): readonly string[] {
   return actions.length === 0 ? [] : [`${actions.join(', ')} through BUCKET/* (needs the bucket's own ARN)`];
 }
 
-/** Like `listLostRequests`, for the Deny statements of a bucket policy, which in MinIO do not bind users. */
-export function listBucketDenials(
-  userName: string,
-  policies: readonly Policy[],
-  bucket: string,
-  denials: Policy,
-): readonly string[] {
-  const sampler = new Sampler(userName, policies, { bucket, denials });
-  const actions = RESOURCE_ACTIONS.filter((action) => sampler.mayDeny(denials, action));
-  const examples = `${actions.slice(0, 5).join(', ')}${actions.length > 5 ? ' and more' : ''}`;
-  if (actions.length === 0) return sampler.isExhausted ? [INCOMPLETE] : [];
-  return [`${examples} where the policy of the bucket ${bucket} denies it`];
-}
-
 class Sampler {
   readonly #principal: User;
   /** Without the Deny statements that a request can avoid, and with all conditions of an Allow met. */
@@ -175,15 +156,14 @@ class Sampler {
   readonly #allowedByAction = new Map<string, readonly Resource[]>();
   readonly #budget: Budget = { steps: MAX_STEPS };
 
-  /** @param scope - Limits the samples to one bucket, and adds those of its policy. */
-  constructor(name: string, policies: readonly Policy[], scope?: { bucket: string; denials: Policy }) {
+  constructor(name: string, policies: readonly Policy[]) {
     this.#principal = { kind: 'user', name, grants: [], mayCreateBuckets: false, roles: [] };
     this.#lenientPolicies = policies.map((policy) => this.#select(policy, ({ isDeny }) => !isDeny));
-    const patterns = [...policies.flat(), ...(scope?.denials ?? [])].flatMap(({ resources }) => resources);
+    const patterns = policies.flat().flatMap(({ resources }) => resources);
     const samples = new Set([FILLER, ...patterns.map((pattern) => createSample(pattern, name))]);
     this.#resources = [...samples].map((sample) => {
       const [bucket = '', ...segments] = sample.split('/');
-      return { bucket: scope?.bucket ?? bucket, key: segments.join('/') || FILLER };
+      return { bucket, key: segments.join('/') || FILLER };
     });
   }
 
@@ -230,12 +210,6 @@ class Sampler {
 
   mayAllow(action: string): boolean {
     return this.#listAllowed(action).length > 0;
-  }
-
-  mayDeny(denials: Policy, action: Action): boolean {
-    if (!denials.some((statement) => matchesAction(statement, action))) return false;
-    const selected = this.#select(denials, () => true);
-    return this.#listAllowed(action).some((resource) => this.#evaluate(selected, action, resource) === 'deny');
   }
 
   #listAllowed(action: string): readonly Resource[] {

@@ -227,7 +227,7 @@ export class Buckets {
         'BucketAlreadyExists',
         `Objects already exist under ${name}/. Only an administrator can create a bucket over them.`,
       );
-    const initial = { ...(await this.#getDefaults(settings.owner)), ...settings };
+    const initial = { ...(await this.getDefaults(settings.owner)), ...settings };
     const isCreated = isAvailable && (await this.#insert(name, initial, existing));
     this.#cache.invalidate(BUCKET_PREFIX + name);
     if (isCreated) return;
@@ -240,7 +240,7 @@ export class Buckets {
   async createOnce(name: string, owner: string): Promise<'created' | 'exists' | 'deleted'> {
     const record = await this.#readRecord(name);
     if (record !== null) return record.state === 'deleted' ? 'deleted' : 'exists';
-    const isCreated = await this.#insert(name, await this.#getDefaults(owner), null);
+    const isCreated = await this.#insert(name, await this.getDefaults(owner), null);
     return isCreated ? 'created' : 'exists';
   }
 
@@ -249,7 +249,8 @@ export class Buckets {
     return !access.hasAcls && (await this.minioConversion.isConverted());
   }
 
-  async #getDefaults(owner: string): Promise<BucketSettings> {
+  /** Returns the settings of a new bucket. */
+  async getDefaults(owner: string): Promise<BucketSettings> {
     const ownership = (await this.minioConversion.isConverted()) ? 'BucketOwnerEnforced' : null;
     return { ...newBucket(owner), ownership, ...this.#deps.bucketDefaults };
   }

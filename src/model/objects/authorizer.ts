@@ -35,7 +35,10 @@ export interface AuthorizerDeps {
   readonly reader: Pick<ObjectReader, 'findForAuthorization'>;
 }
 
-export interface AccessQuery extends Pick<AccessRequest, 'effects' | 'isProvisional' | 'mode' | 'sharedBudget'> {
+export interface AccessQuery extends Pick<
+  AccessRequest,
+  'effects' | 'isProvisional' | 'minioAction' | 'mode' | 'sharedBudget'
+> {
   readonly principal: Principal;
   readonly action: Action;
   readonly conditionValues: ConditionValues;
@@ -258,6 +261,7 @@ function toAccessRequest(
     principal: query.principal,
     action: query.action,
     effects: query.effects,
+    minioAction: query.minioAction,
     mode: query.mode,
     sharedBudget: query.sharedBudget,
     // Unknown object tags never count in the client's favor, because the handler would not authorize again.

@@ -1,6 +1,7 @@
 /** The import operations, and `dht import` between two gateways. migration.clients.ts imports from a real MinIO. */
 import { createCipheriv } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { IMPORTED_POLICY_HEADER } from '../../../src/common/domain/identity/written-policy.ts';
 import { S3_OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 import type { CommandDeps } from '../../../src/cli/commands/command-context.ts';
 import { runCommandLine } from '../../../src/cli/commands/command-line.ts';
@@ -1162,9 +1163,48 @@ describe('dht import', () => {
       expect(await getAnonymously('/secret')).toBe(403);
     });
 
-    test('warns that a Deny also applies to users', async () => {
-      await putPolicy({ Effect: 'Deny' });
-      expect(await importSettings()).toMatchObject({ warnings: [expect.stringContaining('also apply to users')] });
+    describe("a bucket policy's Deny", () => {
+      let userCount = 0;
+      /** Returns the statuses of a read by a user who may read the bucket, and by an anonymous client. */
+      async function tryReads(): Promise<readonly number[]> {
+        const credential = await target.addUser(`reader-${userCount++}`, [
+          { resource: `${bucket}/`, permissions: ['read'] },
+        ]);
+        return [(await target.send('GET', `/${bucket}/a`, { credential })).status, await getAnonymously('/a')];
+      }
+      const putDenial = async (): Promise<void> => {
+        await write(source, 'PUT', '/a', 'data');
+        await putPolicy({}, { Effect: 'Deny', Resource: `arn:aws:s3:::${bucket}/a` });
+      };
+
+      test('from MinIO binds only anonymous clients until its text changes', async () => {
+        await putDenial();
+        expect(await importSettings()).toMatchObject({ exitCode: 0, warnings: [] });
+        const { text } = await send(target, 'GET', '?policy');
+        await write(target, 'PUT', '?policy', text);
+        expect(await tryReads()).toEqual([200, 403]);
+        await write(target, 'PUT', '?policy', text.replace('/a"', '/a*"'));
+        expect(await tryReads()).toEqual([403, 403]);
+      });
+
+      test('from dht binds everyone, even if the source denies the request that tells it from MinIO', async () => {
+        await putDenial();
+        const send: HttpClient['send'] = (request) =>
+          request.url.includes(`${source.host}/${bucket}?publicAccessBlock`)
+            ? Promise.resolve({ status: 403, headers: new Map(), body: Buffer.alloc(0) })
+            : (asMinio(() => 501).send?.(request) ?? http.send(request));
+        await runImport([], { send });
+        expect(await tryReads()).toEqual([403, 403]);
+      });
+
+      test('keeps the meaning that it has in the dht source', async () => {
+        await putDenial();
+        const { text } = await send(source, 'GET', '?policy');
+        await write(source, 'PUT', '?policy', text, { [IMPORTED_POLICY_HEADER]: 'true' });
+        expect(await runImport()).toMatchObject({ exitCode: 0 });
+        expect(await runImport()).toMatchObject({ exitCode: 0, settings: 0 });
+        expect(await tryReads()).toEqual([200, 403]);
+      });
     });
 
     test.each([
@@ -1175,8 +1215,7 @@ describe('dht import', () => {
       await write(source, 'PUT', '?versioning', VERSIONING);
       await putPolicy({ Action, Resource: [`arn:aws:s3:::${bucket}`, `arn:aws:s3:::${bucket}/*`] });
       const id = await write(source, 'PUT', '/a', 'data');
-      const texts = ['open to users too', ...(missing === null ? [] : [`lacks ${missing}`])];
-      const warnings = texts.map((text) => expect.stringContaining(text));
+      const warnings = missing === null ? [] : [expect.stringContaining(`lacks ${missing}`)];
       expect(await importSettings()).toMatchObject({ exitCode: 0, warnings });
       expect(await getAnonymously(`/a?versionId=${id}`)).toBe(Action === 's3:GetObject' ? 403 : 200);
     });

@@ -1,5 +1,5 @@
 import { describeEditableClaims } from '../../../common/domain/identity/jwt-claims.ts';
-import { IMPORTED_POLICY_HEADER } from '../../../common/domain/identity/written-policy.ts';
+import { ENFORCED_POLICY_HEADER, IMPORTED_POLICY_HEADER } from '../../../common/domain/identity/written-policy.ts';
 import { MAX_BUCKET_POLICY_BYTES } from '../../../common/domain/limits.ts';
 import { isPublicAcl } from '../../../iam/access/acl.ts';
 import {
@@ -20,7 +20,8 @@ import type { ResourceHandler, S3Request } from '../s3-request.ts';
 export const getBucketPolicy: ResourceHandler = (request, _authz, bucket) => {
   const policy = findPolicy(bucket);
   if (policy === null) throw new S3Error('NoSuchBucketPolicy', 'The bucket policy does not exist');
-  request.respond(200, ['content-type', 'application/json'], Buffer.from(getWrittenText(policy)));
+  const text = request.header(ENFORCED_POLICY_HEADER) === null ? getWrittenText(policy) : policy.document;
+  request.respond(200, ['content-type', 'application/json'], Buffer.from(text));
   return Promise.resolve();
 };
 
@@ -47,7 +48,7 @@ export const putBucketPolicy: ResourceHandler = async (request, _authz, bucket) 
 function prepareStorage(request: S3Request, bucket: Bucket, text: string): StoredPolicy | string {
   const existing = findPolicy(bucket);
   if (request.header(IMPORTED_POLICY_HEADER) !== null) {
-    // Reducing a hostile policy can take seconds.
+    // The Deny statements of such a policy do not bind users.
     if (!isAdmin(request.principal)) throw new S3Error('AccessDenied', 'Importing a policy requires the admin role.');
     return translateWrite(text, null, { ...ON_IMPORT, bucket: bucket.name });
   }

@@ -98,7 +98,7 @@ async function resolveTags(request: S3Request, { bucket, key, versionId, object 
   if (isReplaced(request, 'tagging')) return parseTagQuery(request.header(TAGS_HEADER) ?? '');
   const { tags } = object.version.protection;
   const action = versionId === null ? 's3:GetObjectTagging' : 's3:GetObjectVersionTagging';
-  if (tags.length > 0) await request.authorize(action, bucket, key, versionId);
+  if (tags.length > 0) await request.authorize(action, bucket, key, versionId, { minioAction: 's3:GetObject' });
   return tags;
 }
 

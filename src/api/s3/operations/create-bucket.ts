@@ -4,7 +4,7 @@ import type { Action } from '../../../iam/access/actions.ts';
 import { getNewBucketOwner, isAdmin } from '../../../iam/access/principal.ts';
 import { OBJECT_OWNERSHIPS } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/errors/s3-error.ts';
-import { checkOwnership, hasAclHeaders, mayEnableAcls, parseAclHeaders } from '../acl-document.ts';
+import { checkOwnership, hasAclHeaders, mayEnableAcls, parseAclHeaders, removeIgnoredGrants } from '../acl-document.ts';
 import { accessDenied, type S3Request } from '../s3-request.ts';
 import { checkTags, MAX_BUCKET_TAGS, parseTags } from '../tag-document.ts';
 import { parseXml } from '../xml.ts';
@@ -22,12 +22,13 @@ export async function createBucket(request: S3Request): Promise<void> {
   // MinIO ignores both kinds of header.
   const ownershipHeader = (await mayEnableAcls(request, owner)) ? request.header('x-amz-object-ownership') : null;
   const ignoresAcl = ownershipHeader === null && (await store.buckets.minioConversion.isConverted());
-  const acl = hasAclHeaders(request) && !ignoresAcl ? await parseAclHeaders(request, owner, owner) : null;
+  const requestedAcl = hasAclHeaders(request) && !ignoresAcl ? await parseAclHeaders(request, owner, owner) : null;
+  const acl = requestedAcl && removeIgnoredGrants(requestedAcl, await store.buckets.getDefaults(owner));
   const ownership =
     ownershipHeader === null ? null : OBJECT_OWNERSHIPS.find((candidate) => candidate === ownershipHeader);
   if (ownership === undefined)
     throw new S3Error('InvalidArgument', `Invalid ObjectOwnership: ${ownershipHeader ?? ''}`);
-  checkOwnership(ownership ?? null, acl, owner);
+  checkOwnership(ownership ?? null, requestedAcl, owner);
   const hasObjectLock = request.parseFlag('x-amz-bucket-object-lock-enabled');
   if ((request.header('x-amz-bucket-namespace') ?? 'global') !== 'global')
     throw new S3Error('NotImplemented', 'Only the global bucket namespace is supported.');

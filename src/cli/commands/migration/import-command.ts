@@ -7,7 +7,7 @@ import { DEFAULT_REGION } from '../../../common/s3-client/signing.ts';
 import { importBuckets } from '../../../migration/copy/bucket-import.ts';
 import { describeKey, Endpoint } from '../../../migration/copy/endpoint.ts';
 import { estimateOutage } from '../../../migration/copy/estimates.ts';
-import { importIam, reportBucketDenials, type IamUpload } from '../../../migration/copy/iam-upload.ts';
+import { importIam, type IamUpload } from '../../../migration/copy/iam-upload.ts';
 import type { ImportReport } from '../../../migration/copy/report.ts';
 import { createRun, type ImportOptions, type ImportRun } from '../../../migration/copy/run.ts';
 import { S3Source } from '../../../migration/sources/s3/s3-source.ts';
@@ -78,14 +78,12 @@ async function runImport(context: CommandContext, flags: ImportFlags): Promise<v
   const run = isIamOnly ? null : await prepareRun(context, flags, report);
   const sourceRootUser = iamRootUser ?? run?.sourceKeyId;
   await printer.track(async () => {
-    const users = iam === undefined ? null : await readIamExport(context, iam);
     // Users come first, because bucket policies can name them.
-    if (users !== null) await importIam(users, { dryRun, sourceRootUser }, report);
+    if (iam !== undefined) await importIam(await readIamExport(context, iam), { dryRun, sourceRootUser }, report);
     if (run === null) return;
     const startMs = run.clock.monotonicNow();
     await importBuckets(run);
     if (dryRun) printer.setOutage(estimateOutage(report, run.clock.monotonicNow() - startMs, flags.concurrency));
-    if (users !== null) await reportBucketDenials(users, { sourceRootUser, policies: run.denials }, report);
   });
 }
 

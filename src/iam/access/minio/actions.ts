@@ -1,18 +1,21 @@
 /** MinIO has coarser actions than AWS: one of them authorizes requests that need different actions in dht. */
-import type { JsonObject } from '../../../common/domain/http/json-values.ts';
+import { isDeepStrictEqual } from 'node:util';
 import { RESOURCE_ACTIONS, toVersionedAction, type Action } from '../actions.ts';
 import { ARN_PREFIX } from '../policy-parser.ts';
 import { matchesWildcard, parsePattern } from '../wildcard.ts';
+import { extendSelection, select, type Selection, type Statement } from './statement.ts';
 
+/** MinIO authorizes these with s3:GetBucketPolicy. */
+export const SETTING_READS: readonly Action[] = [
+  's3:GetBucketAcl',
+  's3:GetAccelerateConfiguration',
+  's3:GetBucketLogging',
+  's3:GetBucketRequestPayment',
+  's3:GetBucketWebsite',
+];
 const SETTING_ACTIONS: Readonly<Partial<Record<Action, readonly Action[]>>> = {
   's3:PutBucketPolicy': ['s3:PutBucketAcl', 's3:PutBucketOwnershipControls', 's3:PutBucketPublicAccessBlock'],
-  's3:GetBucketPolicy': [
-    's3:GetBucketAcl',
-    's3:GetAccelerateConfiguration',
-    's3:GetBucketLogging',
-    's3:GetBucketRequestPayment',
-    's3:GetBucketWebsite',
-  ],
+  's3:GetBucketPolicy': SETTING_READS,
 };
 /** Pairs of an action, and another one whose requests MinIO authorizes with the first. */
 const IMPLICATIONS = RESOURCE_ACTIONS.flatMap((action) =>
@@ -22,96 +25,116 @@ const IMPLICATIONS = RESOURCE_ACTIONS.flatMap((action) =>
 );
 /** MinIO accepts the second action of these pairs in a policy, but an Allow of it has no effect. */
 const IGNORED_ALLOWS = IMPLICATIONS.filter(([, implied]) => /Version(?:Tagging)?$/.test(implied));
+/** Omits the permanent deletion of a version, and the changes of access, which have no effect in MinIO. */
+const MINIO_ACTIONS_BY_ACTION = new Map<Action, Action>([
+  ['s3:GetObjectVersion', 's3:GetObject'],
+  ['s3:GetObjectVersionTagging', 's3:GetObjectTagging'],
+  ['s3:PutObjectVersionTagging', 's3:PutObjectTagging'],
+  ['s3:DeleteObjectVersionTagging', 's3:DeleteObjectTagging'],
+  ['s3:ListBucketVersions', 's3:ListBucket'],
+  ...SETTING_READS.map((action) => [action, 's3:GetBucketPolicy'] as const),
+]);
+const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectTagging', 's3:PutObjectLegalHold'];
+
+/**
+ * Returns the other action with which MinIO authorizes a request, or null.
+ *
+ * @param isUploadOption - Whether the action sets an attribute of the object that is being uploaded.
+ */
+export function findMinioAction(action: Action, isUploadOption: boolean): Action | null {
+  if (isUploadOption) return UPLOAD_OPTIONS.includes(action) ? 's3:PutObject' : null;
+  return MINIO_ACTIONS_BY_ACTION.get(action) ?? null;
+}
 
 /** Extends the actions that a statement denies or excepts from an Allow. Returns it and the statements to add. */
-export function extendExcludedActions(statement: JsonObject): readonly JsonObject[] {
-  const element = 'NotAction' in statement ? 'NotAction' : 'Action';
-  const isDeny = statement['Effect'] === 'Deny';
-  const names = toStrings(statement[element]);
-  const [isNamed, isNamedInMinio] = [createActionMatcher(names), createMinioMatcher(names)];
-  if (isDeny && element === 'NotAction') {
-    const Action = IMPLICATIONS.filter(([action, implied]) => isNamed(implied) && !isNamedInMinio(action));
-    const { Sid: _sid, NotAction: _names, ...rest } = statement;
-    return Action.length === 0 ? [statement] : [statement, { ...rest, Action: Action.map(([, implied]) => implied) }];
+export function extendExcludedActions(statement: Statement): readonly Statement[] {
+  const { isDeny, actions } = statement;
+  if (isDeny && actions.isNegated) {
+    const denied = IMPLICATIONS.filter(
+      ([action, implied]) => coversInMinio(actions, action) && !covers(actions, implied),
+    ).map(([, implied]) => implied);
+    return denied.length === 0 ? [statement] : [statement, { ...statement, actions: select(denied) }];
   }
-  if (!isDeny && element === 'Action') return [statement];
-  const missing = IMPLICATIONS.filter(([action]) => isNamedInMinio(action))
+  if (!isDeny && !actions.isNegated) return [statement];
+  const missing = IMPLICATIONS.filter(([action]) => coversInMinio(actions, action) === isDeny)
     .flat()
-    .filter((action) => !isNamed(action));
-  return [missing.length === 0 ? statement : { ...statement, [element]: [...new Set([...names, ...missing])] }];
+    .filter((action) => covers(actions, action) !== isDeny);
+  return [missing.length === 0 ? statement : { ...statement, actions: extendSelection(actions, missing) }];
 }
 
 /** MinIO matches an `admin:` action against the resource "/", which "arn:aws:s3:::*" covers. */
-export function listAdminDenials(statement: JsonObject): readonly JsonObject[] {
-  const resources = toStrings(statement['Resource']);
+export function listAdminDenials({ isDeny, actions, resources }: Statement): readonly Statement[] {
   const isDenied =
-    statement['Effect'] === 'Deny' &&
-    !resources.includes('*') &&
-    createActionMatcher(resources)(`${ARN_PREFIX}/`) &&
-    ('NotAction' in statement ? coversAction(statement, 'admin:*') : toStrings(statement['Action']).includes('*'));
-  return isDenied ? [{ Effect: 'Deny', Action: ['admin:*'] }] : [];
+    isDeny &&
+    !resources.isNegated &&
+    !resources.names.includes('*') &&
+    covers(resources, `${ARN_PREFIX}/`) &&
+    (actions.isNegated ? covers(actions, 'admin:*') : actions.names.includes('*'));
+  return isDenied ? [{ isDeny, actions: select(['admin:*']), resources: select([]), tests: [] }] : [];
 }
 
-/** `mc cp` and `mc cat` read the current version by its ID, which MinIO allows with s3:GetObject. */
-export function allowVersionReads(statement: JsonObject): JsonObject {
-  if (statement['Effect'] !== 'Allow' || !('Action' in statement)) return statement;
-  if (!coversAction(statement, 's3:GetObject') || coversAction(statement, 's3:GetObjectVersion')) return statement;
-  return { ...statement, Action: [...toStrings(statement['Action']), 's3:GetObjectVersion'] };
+export function allowCurrentReads(allow: Statement): Statement {
+  const { actions } = allow;
+  const isMissing = coversInMinio(actions, 's3:GetObject') && !covers(actions, 's3:GetObject');
+  return isMissing ? { ...allow, actions: extendSelection(actions, ['s3:GetObject']) } : allow;
 }
 
 /**
  * MinIO requires the plain action for a request with a version ID. So an Allow keeps the action for versions only if
  * the policy allows the plain one as broadly. Otherwise, the narrower statements that allow the plain one get it.
  */
-export function confineVersionActions(allow: JsonObject, statements: readonly JsonObject[]): readonly JsonObject[] {
+export function confineVersionActions(allow: Statement, statements: readonly Statement[]): readonly Statement[] {
+  const { actions } = allow;
   const broader = [allow, ...statements.filter((other) => isAsBroad(other, allow))];
-  const isAllowed = (action: Action): boolean => broader.some((it) => coversAction(it, action, createMinioMatcher));
-  const removed = IGNORED_ALLOWS.filter(([action, implied]) => coversAction(allow, implied) && !isAllowed(action));
+  const isAllowed = (action: Action): boolean => broader.some((it) => coversInMinio(it.actions, action));
+  const removed = IGNORED_ALLOWS.filter(([action, implied]) => covers(actions, implied) && !isAllowed(action));
   const added = IGNORED_ALLOWS.filter(
-    ([action, implied]) => coversAction(allow, action) && !coversAction(allow, implied) && isAllowed(implied),
+    ([action, implied]) => covers(actions, action) && !covers(actions, implied) && isAllowed(implied),
   );
-  const Action = [...toStrings(allow['Action']), ...added.map(([, implied]) => implied)];
-  const extended = added.length > 0 && 'Action' in allow ? { ...allow, Action } : allow;
-  return removeActions(
-    extended,
-    removed.map(([, implied]) => implied),
-  );
+  const toImplied = ([, implied]: readonly [Action, Action]): Action => implied;
+  const extended = actions.isNegated ? allow : { ...allow, actions: extendSelection(actions, added.map(toImplied)) };
+  return removeActions(extended, removed.map(toImplied));
 }
 
 /** Whether `other` is an Allow that certainly applies to every resource and request that `allow` applies to. */
-function isAsBroad(other: JsonObject, allow: JsonObject): boolean {
-  const patterns = toStrings(other['Resource']);
+function isAsBroad({ isDeny, resources, tests }: Statement, allow: Statement): boolean {
   const isCovered = (resource: string): boolean =>
-    patterns.some((it) => it === resource || (it.endsWith('*') && resource.startsWith(it.slice(0, -1))));
+    resources.names.some((it) => it === resource || (it.endsWith('*') && resource.startsWith(it.slice(0, -1))));
   return (
-    other['Effect'] === 'Allow' &&
-    (other['Condition'] === undefined || JSON.stringify(other['Condition']) === JSON.stringify(allow['Condition'])) &&
-    toStrings(allow['Resource'] ?? `${ARN_PREFIX}*`).every(isCovered)
+    !isDeny &&
+    !resources.isNegated &&
+    (allow.resources.isNegated ? [`${ARN_PREFIX}*`] : allow.resources.names).every(isCovered) &&
+    (tests.length === 0 || isDeepStrictEqual(tests, allow.tests))
   );
 }
 
 /** Returns no statement if no action remains. A wildcard that matches a removed action is expanded. */
-export function removeActions(statement: JsonObject, removed: readonly string[]): readonly JsonObject[] {
-  if (!removed.some((action) => coversAction(statement, action))) return [statement];
-  const { Action: named, NotAction: excepted, ...rest } = statement;
-  const names = toStrings(named);
-  if (excepted !== undefined || names.includes('s3:*') || names.includes('*'))
-    return [{ ...rest, NotAction: [...toStrings(excepted), ...removed] }];
-  const remaining = names.flatMap((name) => {
+export function removeActions(statement: Statement, removed: readonly string[]): readonly Statement[] {
+  const { actions } = statement;
+  if (!removed.some((action) => covers(actions, action))) return [statement];
+  if (actions.isNegated) return [{ ...statement, actions: extendSelection(actions, removed) }];
+  if (actions.names.includes('s3:*') || actions.names.includes('*'))
+    return [{ ...statement, actions: select(removed, true) }];
+  const remaining = actions.names.flatMap((name) => {
     const isMatch = createActionMatcher([name]);
     return removed.some(isMatch) ? RESOURCE_ACTIONS.filter((it) => isMatch(it) && !removed.includes(it)) : [name];
   });
-  return remaining.length === 0 ? [] : [{ ...statement, Action: [...new Set(remaining)] }];
+  return remaining.length === 0 ? [] : [{ ...statement, actions: select(remaining) }];
 }
 
-export function coversAction(statement: JsonObject, action: string, createMatcher = createActionMatcher): boolean {
-  const isNegated = 'NotAction' in statement;
-  return createMatcher(toStrings(statement[isNegated ? 'NotAction' : 'Action']))(action) !== isNegated;
+/** Statements are compared in pairs, so each one's patterns are parsed only once. */
+const matchers = new WeakMap<Selection, (action: string) => boolean>();
+
+export function covers(selection: Selection, action: string): boolean {
+  const isNamed = matchers.get(selection) ?? createActionMatcher(selection.names);
+  matchers.set(selection, isNamed);
+  return isNamed(action) !== selection.isNegated;
 }
 
 /** In MinIO, s3:GetObjectVersion also matches s3:GetObject, but a wildcard for it does not. */
-function createMinioMatcher(names: readonly string[]): (action: string) => boolean {
-  return createActionMatcher(names.includes('s3:GetObjectVersion') ? [...names, 's3:GetObject'] : names);
+function coversInMinio(actions: Selection, action: string): boolean {
+  const isAlias = action === 's3:GetObject' && actions.names.includes('s3:GetObjectVersion');
+  return isAlias ? !actions.isNegated : covers(actions, action);
 }
 
 /** Returns a test for whether any of the action names, which may have wildcards, matches an action. */
@@ -124,8 +147,4 @@ export function createActionMatcher(names: readonly string[]): (action: string) 
     const name = action.toLowerCase();
     return exactNames.has(name) || patterns.some((pattern) => matchesWildcard(pattern, name));
   };
-}
-
-export function toStrings(value: unknown): readonly string[] {
-  return [value].flat().filter((item) => typeof item === 'string');
 }

@@ -1,10 +1,9 @@
 /** Rewrites the conditions of a statement so that dht evaluates them as MinIO does. */
-import { isJsonObject, type JsonObject } from '../../../common/domain/http/json-values.ts';
+import { isDeepStrictEqual } from 'node:util';
 import { REQUEST_TAG } from '../condition-keys.ts';
 import { isConditionMet, parseCondition, type Condition } from '../policy-condition.ts';
-import { coversAction, toStrings } from './actions.ts';
-
-export type Test = readonly [operator: string, key: string, values: unknown];
+import { covers } from './actions.ts';
+import { mapTexts, select, type Statement, type Test } from './statement.ts';
 
 /** If a request lacks one of these, its value is "" in MinIO, but absent in dht. */
 const EMPTY_KEYS = ['aws:Referer', 'aws:UserAgent', 's3:VersionId'];
@@ -19,18 +18,18 @@ const MINIO_ONLY_VALUES = [
 ] as const;
 /** The other names that MinIO has for aws:username. */
 const USER_KEY = /^(?:aws:userid|ldap:username)$/i;
-const USER_VARIABLE = /(?<=\$\{ *)(?:aws:userid|ldap:username)\b/gi;
+const USER_VARIABLE = /\$\{ *(?:aws:userid|ldap:username)\b/gi;
 const TAGGING_ACTIONS = ['s3:PutObject', 's3:PutObjectTagging', 's3:PutObjectVersionTagging'];
 const EXISTING_TAG = /^s3:ExistingObjectTag\//i;
 
-export function renameUserKeys(original: JsonObject): JsonObject {
-  const statement = JSON.parse(JSON.stringify(original).replace(USER_VARIABLE, 'aws:username')) as JsonObject;
+export function renameUserKeys(original: Statement): Statement {
+  const statement = mapTexts(original, (text) => text.replace(USER_VARIABLE, () => '${aws:username'));
   const rename = ([operator, key, values]: Test): Test[] => [[operator, key.replace(USER_KEY, 'aws:username'), values]];
   return replaceTests(statement, rename) ?? statement;
 }
 
 /** Returns null if the conditions never hold in MinIO. A condition that dht cannot parse is left as it is. */
-export function translateConditions(statement: JsonObject, isBucketPolicy: boolean): JsonObject | null {
+export function translateConditions(statement: Statement, isBucketPolicy: boolean): Statement | null {
   const emptyKeys = isBucketPolicy ? EMPTY_ANONYMOUS_KEYS : EMPTY_KEYS;
   return replaceTests(statement, (test) => translateTest(translateOperator(test), emptyKeys));
 }
@@ -38,7 +37,7 @@ export function translateConditions(statement: JsonObject, isBucketPolicy: boole
 /** MinIO negates the result of a set operator, whereas AWS negates the test of each value. */
 function translateOperator([operator, key, values]: Test): Test {
   if (operator === 'BinaryEquals')
-    return ['StringEquals', key, toStrings(values).map((value) => Buffer.from(value, 'base64').toString())];
+    return ['StringEquals', key, values.map((value) => Buffer.from(value, 'base64').toString())];
   const [, set, negated] =
     /^(ForAllValues|ForAnyValue):(StringNot(?:Equals|EqualsIgnoreCase|Like))$/.exec(operator) ?? [];
   if (negated === undefined) return [operator, key, values];
@@ -61,10 +60,10 @@ function translateTest(test: Test, emptyKeys: readonly string[]): readonly Test[
  * Returns the key of a condition that depends on values which only MinIO has, if the statement would therefore allow
  * more or deny less in dht.
  */
-export function findLaxKey(statement: JsonObject, isBucketPolicy: boolean): string | null {
+export function findLaxKey(statement: Statement, isBucketPolicy: boolean): string | null {
   const isLax = (condition: Condition, values: readonly string[]): boolean =>
-    holds(condition, values) === (statement['Effect'] === 'Allow');
-  const names = toStrings(statement['Action']);
+    holds(condition, values) === !statement.isDeny;
+  const names = statement.actions.isNegated ? [] : statement.actions.names;
   const found = listConditions(statement).find((condition) =>
     condition.key === 'aws:PrincipalType'
       ? !isBucketPolicy &&
@@ -76,66 +75,40 @@ export function findLaxKey(statement: JsonObject, isBucketPolicy: boolean): stri
 }
 
 /** For a request that sets tags, MinIO's s3:ExistingObjectTag has the new ones. Returns a Deny of those, if needed. */
-export function listNewTagDenials(deny: JsonObject): readonly JsonObject[] {
-  const tests = listTests(deny);
-  const Action = TAGGING_ACTIONS.filter((action) => coversAction(deny, action));
-  if (Action.length === 0 || !tests.some(([, key]) => EXISTING_TAG.test(key))) return [];
-  const { Sid: _sid, NotAction: _names, ...rest } = deny;
-  const renamed = tests.map(([operator, key, values]): Test => [
+export function listNewTagDenials(deny: Statement): readonly Statement[] {
+  const actions = TAGGING_ACTIONS.filter((action) => covers(deny.actions, action));
+  if (actions.length === 0 || !deny.tests.some(([, key]) => EXISTING_TAG.test(key))) return [];
+  const tests = deny.tests.map(([operator, key, values]): Test => [
     operator,
     key.replace(EXISTING_TAG, REQUEST_TAG),
     values,
   ]);
-  return [withTests({ ...rest, Action }, renamed)];
+  return [{ ...deny, actions: select(actions), tests }];
 }
 
-/** Evaluates the selected conditions for a request that lacks their keys. Returns null if one does not hold. */
-export function assumeAbsent(statement: JsonObject, isSelected: (test: Test) => boolean): JsonObject | null {
+/** Evaluates the conditions on keys that no request has. Returns null if one does not hold. */
+export function assumeAbsent(statement: Statement, isAbsent: (key: string) => boolean): Statement | null {
   return replaceTests(statement, (test) => {
     const condition = parseTest(test);
-    if (condition === null || !isSelected(test)) return [test];
+    if (condition === null || !isAbsent(condition.key)) return [test];
     return holds(condition, []) ? [] : null;
   });
 }
 
-export function addTest(statement: JsonObject, test: Test): JsonObject {
-  return withTests(statement, [...listTests(statement), test]);
-}
-
-function replaceTests(statement: JsonObject, replace: (test: Test) => readonly Test[] | null): JsonObject | null {
-  const tests = listTests(statement);
-  const replacements = tests.map(replace);
+/** Returns the same statement if no test changes. */
+function replaceTests(statement: Statement, replace: (test: Test) => readonly Test[] | null): Statement | null {
+  const replacements = statement.tests.map(replace);
   if (replacements.includes(null)) return null;
-  const replaced = replacements.flatMap((replacement) => replacement ?? []);
-  return JSON.stringify(replaced) === JSON.stringify(tests) ? statement : withTests(statement, replaced);
+  const tests = replacements.flatMap((replacement) => replacement ?? []);
+  return isDeepStrictEqual(tests, statement.tests) ? statement : { ...statement, tests };
 }
 
-export function withTests({ Condition: _old, ...statement }: JsonObject, tests: readonly Test[]): JsonObject {
-  const blocks = new Map<string, Map<string, unknown>>();
-  for (const [operator, key, values] of tests) {
-    const block = blocks.get(operator) ?? new Map<string, unknown>();
-    // Keys are case-insensitive, so another test of the same key can have another spelling.
-    let spelling = key;
-    for (let i = 1; block.has(spelling) && i <= key.length; i++)
-      spelling = key.slice(0, i).toUpperCase() + key.slice(i);
-    blocks.set(operator, block.set(spelling, values));
-  }
-  const entries = [...blocks].map(([operator, block]) => [operator, Object.fromEntries(block)] as const);
-  return entries.length === 0 ? statement : { ...statement, Condition: Object.fromEntries(entries) };
-}
-
-function listTests({ Condition: blocks }: JsonObject): readonly Test[] {
-  return Object.entries(isJsonObject(blocks) ? blocks : {}).flatMap(([operator, block]) =>
-    Object.entries(isJsonObject(block) ? block : {}).map(([key, values]): Test => [operator, key, values]),
-  );
-}
-
-function listConditions(statement: JsonObject): readonly Condition[] {
-  return listTests(statement).flatMap((test) => parseTest(test) ?? []);
+function listConditions({ tests }: Statement): readonly Condition[] {
+  return tests.flatMap((test) => parseTest(test) ?? []);
 }
 
 function parseTest([operator, key, values]: Test): Condition | null {
-  const condition = parseCondition(operator, key, [values].flat().map(String), true);
+  const condition = parseCondition(operator, key, values, true);
   return typeof condition === 'string' ? null : condition;
 }
 

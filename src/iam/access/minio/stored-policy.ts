@@ -7,7 +7,9 @@ import { isJsonObject } from '../../../common/domain/http/json-values.ts';
 import type { WrittenPolicy } from '../../../common/domain/identity/written-policy.ts';
 import { canonicalizePolicy } from '../canonical-policy.ts';
 import { formatPrefix, parseRange } from '../ip-range.ts';
-import { ON_SERVER, translatePolicy, type TranslationOptions } from './translation.ts';
+import { parseStoredIdentityPolicy } from '../identity-policy.ts';
+import { readPolicy } from './statement.ts';
+import { ON_IMPORT, ON_SERVER, translatePolicy, type TranslationOptions } from './translation.ts';
 
 export interface StoredPolicy {
   /** JSON with AWS's semantics. */
@@ -37,7 +39,8 @@ export function getWrittenText(stored: StoredPolicy): string {
 /** Whether `text` is the policy that `stored` was translated from, in any spelling. */
 export function isTranslationOf(stored: StoredPolicy, text: string): boolean {
   const written = findWrittenText(stored);
-  if (written === null) return false;
+  // The comparison is too slow for deeply nested JSON.
+  if (written === null || typeof readPolicy(text) === 'string') return false;
   try {
     // Only MinIO writes an empty version, for a policy that has none.
     const defaults = written.includes('"Version":""') && { Version: '' };
@@ -69,7 +72,7 @@ function parsePrefix(text: string): string | null {
 
 /**
  * Returns what to store for a policy that a client of MinIO writes, or an error message. Writing the same policy again
- * changes nothing, so an init script keeps the translation of a conversion.
+ * keeps its translation, so that an init script does not undo a conversion's.
  *
  * @param existing - The policy that is being replaced.
  */
@@ -78,25 +81,19 @@ export function translateWrite(
   existing: StoredPolicy | null,
   options: TranslationOptions = ON_SERVER,
 ): ReturnType<typeof pairWithText> | string {
-  if (existing !== null && isTranslationOf(existing, text)) return pairWithText(existing.document, text);
-  const widensAllows = options.widensAllows || (options.bucket === undefined && wasWidened(existing, text));
-  const { document, error } = translatePolicy(text, { ...options, widensAllows });
-  return error ?? pairWithText(document ?? EMPTY_BUCKET_POLICY, text);
+  const isRepeated = existing !== null && isTranslationOf(existing, text);
+  const isOutdated = isRepeated && options.bucket === undefined && lacksMinioMeaning(existing);
+  if (isRepeated && !isOutdated) return pairWithText(existing.document, text);
+  const { document, error } = translatePolicy(text, options);
+  if (error === null) return pairWithText(document ?? EMPTY_BUCKET_POLICY, text);
+  // An import accepts policies that a running server rejects.
+  return isRepeated ? pairWithText(translatePolicy(text, ON_IMPORT).document ?? existing.document, text) : error;
 }
 
-/** Release 0.5.0 widened the Allow statements of every identity policy, and did not keep the text. */
-function wasWidened(existing: StoredPolicy | null, text: string): boolean {
-  if (existing === null || findWrittenText(existing) !== null) return false;
-  const { document } = translatePolicy(text, { widensAllows: true, reduces: false });
-  return document !== null && describeAllows(document) === describeAllows(existing.document);
-}
-
-/** Omits the statements for other services, which an import drops. */
-function describeAllows(document: string): string {
-  const { Statement } = JSON.parse(document) as { readonly Statement: unknown };
-  const isS3Allow = (json: string): boolean => json.includes('"Effect":"Allow"') && !/"(?:admin|kms):/.test(json);
-  const allows = [Statement].flat().filter((statement) => isS3Allow(JSON.stringify(statement)));
-  return canonicalizePolicy(JSON.stringify(allows));
+/** Whether an identity policy was translated by release 0.6.0 or earlier, whose Allow statements allow less. */
+function lacksMinioMeaning({ document }: StoredPolicy): boolean {
+  const allows = parseStoredIdentityPolicy(document).filter(({ isDeny }) => !isDeny);
+  return allows.length > 0 && !allows.some(({ isMinio }) => isMinio);
 }
 
 function findWrittenText({ document, written }: StoredPolicy): string | null {

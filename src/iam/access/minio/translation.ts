@@ -3,33 +3,25 @@
  * Source: docs/guides/identity-policies.md, "Policies written for MinIO". test/e2e/minio-volume/policies.release.ts
  * compares the result with a real MinIO.
  */
-import { isJsonObject, type JsonObject } from '../../../common/domain/http/json-values.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { isJsonObject } from '../../../common/domain/http/json-values.ts';
 import { parseIdentityPolicy } from '../identity-policy.ts';
-import { ARN_PREFIX, omitEmptyLists, parsePolicy } from '../policy-parser.ts';
+import { parsePolicy, toStrings } from '../policy-parser.ts';
 import {
-  allowVersionReads,
+  allowCurrentReads,
   confineVersionActions,
   extendExcludedActions,
   listAdminDenials,
   removeActions,
-  toStrings,
 } from './actions.ts';
-import {
-  addTest,
-  assumeAbsent,
-  findLaxKey,
-  listNewTagDenials,
-  renameUserKeys,
-  translateConditions,
-  withTests,
-} from './conditions.ts';
+import { removeInapplicable } from './applicability.ts';
+import { findLaxKey, listNewTagDenials, renameUserKeys, translateConditions } from './conditions.ts';
 import { addBucketResources, confineToObjects } from './resources.ts';
+import { formatPolicy, listTexts, mapTexts, readPolicy, type Statement } from './statement.ts';
 
 export interface TranslationOptions {
   /** The bucket of a bucket policy. Omitted for an identity policy. */
   readonly bucket?: string | undefined;
-  /** Whether an Allow in an identity policy gains the reads and listings that MinIO implies. */
-  readonly widensAllows: boolean;
   /**
    * Whether to remove what would allow more than in MinIO, and what dht rejects but need not enforce. If not, an
    * invalid policy has no result.
@@ -37,10 +29,10 @@ export interface TranslationOptions {
   readonly reduces: boolean;
 }
 
-/** For a policy that a client sends to a running server. Only its exclusions grow. */
-export const ON_SERVER = { widensAllows: false, reduces: false } as const satisfies TranslationOptions;
+/** For a policy that a client sends to a running server. Its Denies also keep what they cover on AWS. */
+export const ON_SERVER = { reduces: false } as const satisfies TranslationOptions;
 /** For a policy that MinIO has enforced. The result allows no more than MinIO did. */
-export const ON_IMPORT = { widensAllows: true, reduces: true } as const satisfies TranslationOptions;
+export const ON_IMPORT = { reduces: true } as const satisfies TranslationOptions;
 
 export interface TranslatedPolicy {
   /** JSON. Null if `error` is set, or if no statement has an effect. */
@@ -51,179 +43,148 @@ export interface TranslatedPolicy {
   readonly hasDeny: boolean;
   /** What was dropped, and why. */
   readonly problems: readonly string[];
+  /** Whether that includes an Allow that has an effect in MinIO. */
+  readonly hasLostAllow: boolean;
 }
 
-/** In dht, only roles allow these. */
-const ADMIN_ACTION = /^(?:admin|kms):/;
+/** A part of the policy that the translation lacks. Only a Deny makes it fail. */
+interface Omission {
+  readonly kind: 'deny' | 'allow' | 'part';
+  readonly reason: string;
+}
+
+/** Each step replaces a statement with any number of these. */
+type Item = Statement | Omission;
+
+const VERSION = '2012-10-17';
 const KNOWN_VARIABLES =
   'aws:(?:username|groups|principaltype|Referer|SourceIp|UserAgent|SecureTransport|CurrentTime|EpochTime)\\}|' +
   's3:(?:authType|signature|x-amz-content-sha256|LocationConstraint)|jwt:|ldap:';
 /** Starts what MinIO takes as literal text, because it does not know such a variable. */
 const LITERAL_VARIABLE = new RegExp(`\\$\\{(?![*?$]\\}|${KNOWN_VARIABLES})`, 'g');
-const CALLER_KEY = /["{](?:aws:(?:username|principaltype)|jwt:\w+|s3:(?:authtype|signature\w+|x-amz-content-\w+))["}]/i;
 const IS_ANONYMOUS = ['StringEquals', 'aws:PrincipalType', ['Anonymous']] as const;
-const ANY_STATEMENT = { Effect: 'Allow', Principal: '*', Resource: `${ARN_PREFIX}*` };
-const NAMED_PRINCIPALS =
-  'Dropped the statements for users, because MinIO applies a bucket policy only to anonymous clients.';
+const NAMED_PRINCIPALS: Omission = {
+  kind: 'part',
+  reason: 'Dropped the statements for users, because MinIO applies a bucket policy only to anonymous clients.',
+};
+const UNMATCHED_BUCKETS: Omission = {
+  kind: 'part',
+  reason: 'Dropped the actions on buckets from a resource that matches no bucket in MinIO.',
+};
 
 /** @returns `text` itself as the document, if the policy needs no change. */
 export function translatePolicy(text: string, options: TranslationOptions): TranslatedPolicy {
   const { bucket, reduces } = options;
-  const invalidity = reduces ? null : findError(text, bucket);
-  const policy = parseDocument(text);
-  if (policy === null || invalidity !== null)
-    return { document: null, error: invalidity ?? 'The policy is malformed.', hasDeny: true, problems: [] };
-  // On a running server, a bucket policy may name users, and does so by their canonical ID.
-  const statements = bucket === undefined || reduces ? policy.statements.map(renameUserKeys) : policy.statements;
-  const translation = new Translation(statements, options);
-  const Statement = translation.run();
-  const result = { hasDeny: policy.statements.some(isDeny), problems: [...translation.problems] };
-  if (translation.error !== null || (reduces && Statement.length === 0))
-    return { document: null, error: translation.error, ...result };
+  const policy = (reduces ? null : findError(text, bucket)) ?? readPolicy(text);
+  if (typeof policy === 'string')
+    return { document: null, error: policy, hasDeny: true, problems: [], hasLostAllow: false };
+  const items = translateStatements(policy.statements, options);
+  const statements = items.filter(isStatement);
+  const omissions = items.filter((item) => 'kind' in item);
+  const result = {
+    hasDeny: policy.statements.some(({ isDeny }) => isDeny),
+    problems: [...new Set(omissions.filter(({ kind }) => kind !== 'deny').map(({ reason }) => reason))],
+    hasLostAllow: omissions.some(({ kind }) => kind === 'allow'),
+  };
+  const lostDeny = omissions.find(({ kind }) => kind === 'deny')?.reason ?? null;
+  if (lostDeny !== null || (reduces && statements.length === 0)) return { document: null, error: lostDeny, ...result };
   // MinIO expands policy variables whatever the version is.
-  const expanded = reduces || bucket === undefined ? Statement : Statement.filter(isDeny);
-  const version = JSON.stringify(expanded).includes('${') && { Version: '2012-10-17' };
-  const header = reduces && bucket === undefined ? { Version: '2012-10-17' } : { ...policy.header, ...version };
-  const translated = JSON.stringify({ ...header, Statement });
-  const isSame = translated === JSON.stringify({ ...policy.header, Statement: policy.statements });
-  const document = isSame ? text : translated;
+  const expanded = statements.filter(({ isDeny }) => isDeny || reduces || bucket === undefined);
+  const hasVariables = expanded.flatMap(listTexts).some((value) => value.includes('${'));
+  const translated = { version: hasVariables || reduces ? VERSION : policy.version, statements };
+  const document = isDeepStrictEqual(translated, policy) ? text : formatPolicy(translated);
   // A stored bucket policy may have statements that cannot apply.
   const error = bucket === undefined || reduces ? findError(document, bucket) : null;
   return { document: error === null ? document : null, error, ...result };
 }
 
-/**
- * MinIO applies a bucket policy only to anonymous clients. An import does the same if the policy can tell a user from
- * one, because it could then allow a user more than is public.
- */
-export function testsCaller(json: string): boolean {
-  return CALLER_KEY.test(json);
+function translateStatements(statements: readonly Statement[], options: TranslationOptions): readonly Item[] {
+  const { bucket, reduces } = options;
+  // On a running server, a bucket policy may name users, and does so by their canonical ID.
+  const renamed = bucket === undefined || reduces ? statements.map(renameUserKeys) : statements;
+  const originals = reduces ? renamed.flatMap((it) => normalize(it, options)) : renamed;
+  let items = applyStep(originals, (it) => translateTests(it, options));
+  items = applyStep(items, extendExcludedActions);
+  if (reduces) {
+    const all = items.filter(isStatement);
+    items = applyStep(items, (it) => narrow(it, all, options));
+  }
+  if (bucket === undefined) {
+    items = applyStep(items, (it) => translateResources(it, options));
+    items = applyStep(items, (it) => [it.isMinio === true ? allowCurrentReads(it) : it]);
+    items = [
+      ...addBucketResources(items.filter(isStatement)),
+      ...originals.filter(isStatement).flatMap(listAdminDenials),
+      ...items.filter((item) => !isStatement(item)),
+    ];
+  } else if (reduces) items = applyStep(items, (it) => [{ ...it, tests: [...it.tests, IS_ANONYMOUS] }]);
+  return reduces ? applyStep(items, (it) => removeRejected(it, bucket)) : items;
 }
 
-class Translation {
-  readonly problems = new Set<string>();
-  error: string | null = null;
-  readonly #statements: readonly JsonObject[];
-  readonly #options: TranslationOptions;
-
-  constructor(statements: readonly JsonObject[], options: TranslationOptions) {
-    this.#statements = statements;
-    this.#options = options;
-  }
-
-  run(): readonly JsonObject[] {
-    const { bucket, reduces, widensAllows } = this.#options;
-    const originals = reduces ? this.#statements.flatMap((it) => this.#normalize(it)) : this.#statements;
-    let statements: readonly JsonObject[] = originals
-      .flatMap((statement) => this.#translateConditions(statement))
-      .flatMap(extendExcludedActions);
-    if (reduces) statements = statements.flatMap((statement, _, all) => this.#narrow(statement, all));
-    if (bucket === undefined) {
-      statements = statements.flatMap((it) => (reduces || isDeny(it) ? this.#confineToObjects(it) : it));
-      statements = addBucketResources(widensAllows ? statements.map(allowVersionReads) : statements, widensAllows);
-      statements = [...statements, ...originals.flatMap(listAdminDenials)];
-    } else if (reduces && testsCaller(JSON.stringify(originals)))
-      statements = statements.map((statement) => addTest(statement, IS_ANONYMOUS));
-    return reduces ? statements.flatMap((statement) => this.#removeRejected(statement)) : statements;
-  }
-
-  /** Spells out what MinIO reads in the statement, and drops it if it applies to no client there. */
-  #normalize(original: JsonObject): readonly JsonObject[] {
-    const statement = JSON.parse(JSON.stringify(original).replace(LITERAL_VARIABLE, () => '${$}{')) as JsonObject;
-    if (this.#options.bucket === undefined) {
-      const { Principal: _ignored, ...rest } = statement;
-      return [rest];
-    }
-    const { Principal: principal } = statement;
-    const names = toStrings(isJsonObject(principal) ? principal['AWS'] : principal);
-    if (names.join() === '*') return [statement];
-    this.problems.add(NAMED_PRINCIPALS);
-    return names.includes('*') ? [{ ...statement, Principal: '*' }] : [];
-  }
-
-  #translateConditions(statement: JsonObject): readonly JsonObject[] {
-    const { bucket, reduces } = this.#options;
-    if (!reduces && !isDeny(statement)) return [statement];
-    const translated = translateConditions(statement, bucket !== undefined);
-    const key = translated && findLaxKey(translated, bucket !== undefined);
-    if (key !== null) return this.#reject(statement, `The condition key "${key}" has other values in dht.`);
-    if (!isDeny(statement)) return translated === null ? [] : [translated];
-    const inMinio = translated === null ? [] : [translated, ...listNewTagDenials(translated)];
-    if (translated === statement || reduces) return inMinio;
-    return [statement, ...inMinio.map(({ Sid: _sid, ...rest }) => rest)];
-  }
-
-  /** Removes from an Allow what MinIO does not allow with it. */
-  #narrow(statement: JsonObject, all: readonly JsonObject[]): readonly JsonObject[] {
-    if (isDeny(statement)) return [statement];
-    const confined = confineVersionActions(statement, all);
-    // MinIO never lets an anonymous client change a retention.
-    return this.#options.bucket === undefined
-      ? confined
-      : confined.flatMap((it) => removeActions(it, ['s3:PutObjectRetention']));
-  }
-
-  #confineToObjects(statement: JsonObject): readonly JsonObject[] {
-    const confined = confineToObjects(statement);
-    if (confined[0] !== statement)
-      this.problems.add('Dropped the actions on buckets from a resource that matches no bucket in MinIO.');
-    return confined;
-  }
-
-  /** An action that dht rejects either does not exist in dht, or cannot apply to the statement's resources. */
-  #removeRejected(statement: JsonObject): readonly JsonObject[] {
-    const { bucket } = this.#options;
-    const check = (candidate: JsonObject): string | null =>
-      findError(JSON.stringify({ Version: '2012-10-17', Statement: [candidate] }), bucket);
-    const element = 'NotAction' in statement ? 'NotAction' : 'Action';
-    const isAllowed = !isDeny(statement) && element === 'Action';
-    const names = toStrings(statement[element]);
-    const isAdmin = (name: string): boolean => isAllowed && ADMIN_ACTION.test(name);
-    if (!names.some(isAdmin) && check(statement) === null) return [statement];
-    const isInapplicable = (candidate: JsonObject): boolean => /not apply to|^No action/.test(check(candidate) ?? '');
-    const isRejected = (name: string): boolean =>
-      isAdmin(name) ||
-      /^Unknown action/.test(check({ ...ANY_STATEMENT, Action: name }) ?? '') ||
-      (element === 'Action' && isInapplicable({ ...withTests(statement, []), Action: name }));
-    const { kept = [], dropped = [] } = Object.groupBy(names, (name) => (isRejected(name) ? 'dropped' : 'kept'));
-    if (isAllowed && dropped.length > 0)
-      this.problems.add(`Dropped the unsupported actions ${dropped.toSorted().join(', ')}.`);
-    if (kept.length === 0 && names.length > 0 && element === 'Action') return [];
-    const { NotAction: _names, ...rest } = statement;
-    const named =
-      kept.length === 0 && names.length > 0 ? { ...rest, Action: 's3:*' } : { ...statement, [element]: kept };
-    if (isInapplicable(withTests(named, []))) return [];
-    const reduced = assumeAbsent(named, (test) => isInapplicable(withTests(named, [test])));
-    const error = reduced && check(reduced);
-    return reduced === null ? [] : error === null ? [reduced] : this.#reject(statement, error);
-  }
-
-  #reject(statement: JsonObject, reason: string): readonly JsonObject[] {
-    if (isDeny(statement)) this.error ??= reason;
-    else this.problems.add(`Dropped an Allow statement: ${reason}`);
-    return [];
-  }
+function applyStep(items: readonly Item[], step: (statement: Statement) => readonly Item[]): readonly Item[] {
+  return items.flatMap((item) => (isStatement(item) ? step(item) : item));
 }
 
-/** Returns null unless the text is an object with statements. */
-function parseDocument(
-  text: string,
-): { readonly header: JsonObject; readonly statements: readonly JsonObject[] } | null {
-  let document: unknown;
-  try {
-    document = JSON.parse(text);
-  } catch {
-    return null;
-  }
-  if (!isJsonObject(document) || !('Statement' in document)) return null;
-  const { Statement: value, ...header } = document;
-  const statements = [value ?? []].flat().map(omitEmptyLists);
-  return statements.every(isJsonObject) ? { header, statements } : null;
+function isStatement(item: Item): item is Statement {
+  return !('kind' in item);
 }
 
-/** A statement with an invalid effect may have been meant as a Deny. */
-function isDeny({ Effect }: JsonObject): boolean {
-  return Effect !== 'Allow';
+/** Spells out what MinIO reads in the statement, and drops it if it applies to no client there. */
+function normalize(original: Statement, { bucket }: TranslationOptions): readonly Item[] {
+  const statement = mapTexts(original, (text) => text.replace(LITERAL_VARIABLE, () => '${$}{'));
+  if (bucket === undefined) return [{ ...statement, principal: undefined }];
+  const { principal } = statement;
+  const names = toStrings(isJsonObject(principal) ? principal['AWS'] : principal) ?? [];
+  const forAnonymous = names.includes('*') ? [{ ...statement, principal: '*' }] : [];
+  return names.join() === '*' ? forAnonymous : [NAMED_PRINCIPALS, ...forAnonymous];
+}
+
+function translateTests(statement: Statement, { bucket, reduces }: TranslationOptions): readonly Item[] {
+  const isBucketPolicy = bucket !== undefined;
+  const translated = translateConditions(statement, isBucketPolicy);
+  const laxKey = translated && findLaxKey(translated, isBucketPolicy);
+  if (!reduces && !statement.isDeny)
+    return isBucketPolicy || translated === null || laxKey !== null ? [statement] : widen(statement, translated);
+  if (laxKey !== null) return [omit(statement, `The condition key "${laxKey}" has other values in dht.`)];
+  if (!statement.isDeny)
+    return translated === null ? [] : [{ ...translated, ...(!isBucketPolicy && { isMinio: true }) }];
+  const inMinio = translated === null ? [] : [translated, ...listNewTagDenials(translated)];
+  return translated === statement || reduces ? inMinio : [statement, ...inMinio];
+}
+
+/** An Allow gains MinIO's meaning only for the requests that meet its conditions both there and on AWS. */
+function widen(allow: Statement, translated: Statement): readonly Statement[] {
+  if (translated === allow) return [{ ...allow, isMinio: true }];
+  return [allow, { ...allow, tests: [...allow.tests, ...translated.tests], isMinio: true }];
+}
+
+/** Removes from an Allow what MinIO does not allow with it. */
+function narrow(statement: Statement, all: readonly Statement[], { bucket }: TranslationOptions): readonly Statement[] {
+  if (statement.isDeny) return [statement];
+  const confined = confineVersionActions(statement, all);
+  // MinIO never lets an anonymous client change a retention.
+  return bucket === undefined ? confined : confined.flatMap((it) => removeActions(it, ['s3:PutObjectRetention']));
+}
+
+function translateResources(statement: Statement, { reduces }: TranslationOptions): readonly Item[] {
+  const confined = statement.isDeny || statement.isMinio === true ? confineToObjects(statement) : [statement];
+  if (statement.isDeny || confined[0] === statement) return confined;
+  return [reduces ? UNMATCHED_BUCKETS : { ...statement, isMinio: false }, ...confined];
+}
+
+/** What dht rejects and cannot do without is found by the parser. */
+function removeRejected(original: Statement, bucket: string | undefined): readonly Item[] {
+  const { statement, droppedActions } = removeInapplicable(original, bucket);
+  const reason = `Dropped the unsupported actions ${droppedActions.toSorted().join(', ')}.`;
+  const isReported = droppedActions.length > 0 && !original.isDeny && !original.actions.isNegated;
+  const omissions = isReported ? [{ kind: 'part', reason } as const] : [];
+  if (statement === null) return omissions;
+  const error = findError(formatPolicy({ version: VERSION, statements: [statement] }), bucket);
+  return [...omissions, error === null ? statement : omit(statement, error)];
+}
+
+function omit({ isDeny }: Statement, reason: string): Omission {
+  return isDeny ? { kind: 'deny', reason } : { kind: 'allow', reason: `Dropped an Allow statement: ${reason}` };
 }
 
 function findError(text: string, bucket: string | undefined): string | null {

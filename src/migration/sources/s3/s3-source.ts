@@ -1,4 +1,5 @@
 /** Reads the source of an import over S3, and over MinIO's admin API if it has one. */
+import { ENFORCED_POLICY_HEADER } from '../../../common/domain/identity/written-policy.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import { listRemoteBuckets, type ListedVersion } from '../../../common/s3-client/listing.ts';
 import { ignoreStatus, isResponse, S3ClientError } from '../../../common/s3-client/s3-error.ts';
@@ -13,6 +14,9 @@ import type { ImportSource, KeyHistory, SourceBucket, SourceVersion } from '../.
 import { HiddenKeyFinder } from './hidden-keys.ts';
 import { createMinioExtension } from './minio-listing.ts';
 import { addressVersion, readS3Object, type S3Bucket } from './s3-object.ts';
+
+/** The text that a client wrote to dht can have another meaning in the destination. Its translation cannot. */
+const POLICY_HEADERS = { [ENFORCED_POLICY_HEADER]: 'true' };
 
 export interface S3SourceOptions {
   readonly clock: Clock;
@@ -48,7 +52,7 @@ export class S3Source implements ImportSource {
     const { headers } = await retry(server, () => endpoint.send('GET', { path: name, query: { 'max-keys': '1' } }));
     // A proxy may block MinIO's own routes, or replace this header. dht has those routes too.
     const isMinio = isMinioServer || headers.get('server') === 'MinIO';
-    const hasMinioAccessRules = isMinio && !(await retry(server, () => supportsPublicAccessBlock(endpoint, name)));
+    const hasMinioAccessRules = isMinio && (await retry(server, () => lacksPublicAccessBlock(endpoint, name)));
     const versioning = await fetchSetting(server, name, 'versioning');
     // Otherwise the listing would fall back to the current versions alone.
     if (versioning !== null && hasValue(versioning, 'Status', 'Enabled'))
@@ -72,7 +76,9 @@ export class S3Source implements ImportSource {
       isVersioned: bucket.isVersioned,
       hasMinioAccessRules,
       readSetting: async (setting) =>
-        known.has(setting) ? (known.get(setting) ?? null) : await fetchSetting(server, name, setting),
+        known.has(setting)
+          ? (known.get(setting) ?? null)
+          : await fetchSetting(server, name, setting, setting === 'policy' ? POLICY_HEADERS : {}),
       readQuota: async () => (isMinio ? await retry(server, () => readMinioQuota(endpoint, name)) : 0),
       listHistories: () => listKeys({ ...server, extension }, name, bucket),
       ...(isMinio && inspect && { reportHiddenKeys: (key: string) => finder.reportKeysBelow(key) }),
@@ -103,14 +109,14 @@ async function hasMinioRoutes(server: Server): Promise<boolean> {
   }
 }
 
-/** Tells dht from MinIO. */
-async function supportsPublicAccessBlock(endpoint: Endpoint, name: string): Promise<boolean> {
+/** Tells MinIO from dht. A denial proves nothing, and mistaking dht for MinIO would exempt users from a Deny. */
+async function lacksPublicAccessBlock(endpoint: Endpoint, name: string): Promise<boolean> {
   try {
     const { body } = await endpoint.send('GET', { path: name, query: { publicAccessBlock: '' } });
-    return parseXmlResponse(body)?.name === 'PublicAccessBlockConfiguration';
+    return parseXmlResponse(body)?.name === 'ListBucketResult';
   } catch (error) {
     if (!(error instanceof S3ClientError) || isTransient(error)) throw error;
-    return error.code === 'NoSuchPublicAccessBlockConfiguration';
+    return error.code === 'NotImplemented' || isResponse(error, 501);
   }
 }
 

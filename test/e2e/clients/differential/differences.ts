@@ -51,6 +51,15 @@ const hasInStatement = ({ request }: Comparison, pattern: RegExp, effect = 'Allo
     .some((statement) => statement.Effect === effect && pattern.test(JSON.stringify(statement)));
 const isForVersion = (comparison: Comparison): boolean =>
   hasVersionId(comparison) || comparison.request.headers?.['x-amz-copy-source']?.includes('versionId') === true;
+const hasPolicy = ({ request }: Comparison): boolean => request.policy !== undefined;
+/** Whether AWS authorizes the request with an action that MinIO does not check. */
+const needsSecondAction = (comparison: Comparison): boolean => {
+  const { operation, headers = {} } = comparison.request;
+  const hasTags = 'x-amz-tagging' in headers || /\/tagged/.test(headers['x-amz-copy-source'] ?? '');
+  return isForVersion(comparison) || hasTags || /^(?:ListObjectVersions|GetBucketAcl)$/.test(operation);
+};
+/** An element that can cover such an action without covering the one that MinIO checks. */
+const SECOND_ACTION = /"NotAction"|s3:[\w*]*(?:Version|Tagging|Acl)/;
 const isOnBucket = ({ request }: Comparison): boolean => request.caller === 'session' && request.key === undefined;
 const isWritten = ({ isConverted }: Comparison): boolean => isConverted !== true;
 const LOSS = { operations: /./, ours: /^403/, minio: /^20/ };
@@ -70,36 +79,34 @@ const equalIgnoring =
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   Access: [
     {
-      subject: 'Requests for versions or ACLs, copies of tagged objects, and uploads with tags, an ACL or a legal hold',
-      dht: 'Need [more permissions](identity-policies.md#policies-written-for-minio)',
-      minio: 'Need only one action',
+      subject: "Deleting by version ID, an object's ACL, and a bucket policy's requests for versions or tags",
+      dht: 'Need [their own actions](identity-policies.md#policies-written-for-minio)',
+      minio: 'Need only the plain action',
       tolerances: [
         // S3 User Guide, "Required permissions for Amazon S3 API operations"
+        { ...LOSS, operations: /^DeleteObject$/, when: (it) => hasPolicy(it) && hasVersionId(it) },
+        { ...LOSS, when: (it) => hasPolicy(it) && it.request.caller === 'anonymous' && needsSecondAction(it) },
         {
           ...LOSS,
-          when: (comparison) => {
-            const { operation, policy, headers = {} } = comparison.request;
-            const hasTags = 'x-amz-tagging' in headers || /\/tagged/.test(headers['x-amz-copy-source'] ?? '');
-            const needsMore =
-              isForVersion(comparison) || hasTags || /^(?:ListObjectVersions|GetBucketAcl)$/.test(operation);
-            return policy !== undefined && needsMore;
-          },
+          operations: /^(?:Get|Head|Copy)Object$/,
+          when: (it) => it.request.caller === 'anonymous' && hasInPolicy(it, /s3:GetObjectVersion"/),
         },
       ],
     },
     {
-      subject: '`s3:GetObjectVersion` and `s3:HeadBucket`',
-      dht: 'Do not stand in for `s3:GetObject` and `s3:ListBucket`',
-      minio: 'Also cover the current version, and HeadBucket',
-      tolerances: [
-        // S3 API Reference, GetObject and HeadBucket
-        {
-          ...LOSS,
-          operations: /^(?:Get|Head|Copy)Object$/,
-          when: (comparison) => hasInPolicy(comparison, /s3:GetObjectVersion"/),
-        },
-        { ...LOSS, operations: /^HeadBucket$/, when: (comparison) => hasInPolicy(comparison, /s3:\*.*"Deny"/) },
-      ],
+      subject:
+        'A Deny of an action that MinIO does not check for a request, such as `s3:PutObjectTagging` in an upload',
+      dht: 'Applies',
+      minio: 'Has no effect',
+      // As above.
+      tolerances: [{ ...LOSS, when: (it) => needsSecondAction(it) && hasInStatement(it, SECOND_ACTION, 'Deny') }],
+    },
+    {
+      subject: '`s3:HeadBucket`',
+      dht: 'Does not stand in for `s3:ListBucket`',
+      minio: 'Covers HeadBucket',
+      // S3 API Reference, HeadBucket
+      tolerances: [{ ...LOSS, operations: /^HeadBucket$/, when: (it) => hasInPolicy(it, /s3:\*.*"Deny"/) }],
     },
     {
       subject: 'Allowing only an action for versions',
@@ -112,7 +119,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: "An Allow of `BUCKET/*` in a user's, key's or session's policy",
-      dht: 'Covers only objects, [unless the policy is imported](identity-policies.md#policies-written-for-minio)',
+      dht: '[Never deletes the bucket or changes its access or protection](identity-policies.md#policies-written-for-minio)',
       minio: 'Covers every action on the bucket',
       // IAM User Guide, "Actions, resources, and condition keys for Amazon S3"
       tolerances: [
@@ -120,7 +127,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
           ...LOSS,
           when: (it) =>
             isOnBucket(it) &&
-            (isWritten(it) || /^PutBucket(?:Policy|Versioning)$/.test(it.request.operation)) &&
+            /^PutBucket(?:Policy|Versioning)$/.test(it.request.operation) &&
             (hasInStatement(it, /"Resource":[^\]]*\/\*"/) || hasInStatement(it, /"NotResource":[^\]]*\/\*"/, 'Deny')),
         },
       ],
@@ -187,14 +194,14 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: 'A bucket policy',
-      dht: 'Applies to everyone',
+      dht: 'Applies to everyone, unless it is imported',
       minio: 'Applies only to anonymous clients',
     },
     {
       subject: 'An upload with `x-amz-acl: public-read`',
       dht:
-        'Stays private, because new buckets have `IgnorePublicAcls`. `aws s3api delete-public-access-block` ' +
-        'publishes it, even afterward.',
+        'The ACL is ignored, because new buckets have `IgnorePublicAcls`. After `aws s3api delete-public-access-block`, ' +
+        'new uploads are public.',
       minio: 'The ACL is ignored',
     },
     {

@@ -445,15 +445,20 @@ describe('lost permissions', () => {
     ['a condition', VERSION_LOSS, [allow(DELETE, when('aws:Referer', 'a'))]],
     ['equal conditions', null, [DELETE, DELETE_VERSION].map((actions) => allow(actions, when('aws:Referer', 'a')))],
     ['a condition on versions', VERSION_LOSS, [allow(DELETE), allow(DELETE_VERSION, when('aws:Referer', 'a'))]],
-    ['listing', 'listing versions (needs s3:ListBucketVersions)', [allow(['s3:ListBucket'], on('photos/*'))]],
+    ['listing', null, [allow(['s3:ListBucket'], on('photos/*'))]],
+    [
+      'a Deny of listing versions',
+      'listing versions (denied s3:ListBucketVersions)',
+      [allow(['s3:ListBucket']), deny(['s3:ListBucketVersions'])],
+    ],
     [
       'uploading',
-      /^uploading or copying with tags [^;]*; copying a tagged object [^;]*; uploading with an ACL /,
+      /^uploading with an ACL that takes effect [^;]*; uploading a form with a retention [^;]*$/,
       [allow(['s3:PutObject', 's3:GetObject'])],
     ],
     [
       'copying between buckets',
-      'copying a tagged object (needs s3:GetObjectTagging and s3:GetObjectVersionTagging)',
+      null,
       [allow(['s3:GetObject'], on('photos/*')), allow(['s3:*'], on('copies/*')), allow(['s3:*'], on('copies'))],
     ],
     [
@@ -526,20 +531,5 @@ describe('lost permissions', () => {
     const user_mappings = { anna: { policy: 'consoleAdmin,private' }, bert: { policy: 'consoleAdmin,own' } };
     const losses = await findLosses({ policies, users: { ...ANNA, bert: ANNA.anna }, user_mappings });
     expect(losses).toEqual({ anna: expect.stringContaining('setting replication rules (denied s3:GetObject') });
-  });
-
-  test('the Deny of a bucket policy takes a permission from those who had it, except administrators', async () => {
-    const policy = JSON.stringify(
-      createPolicy(deny(['s3:DeleteObject'], { Principal: { AWS: ['*'] }, ...on('photos/keep/*') })),
-    );
-    const user_mappings = {
-      anna: { policy: 'readwrite' },
-      bert: { policy: 'readonly' },
-      carl: { policy: 'consoleAdmin' },
-    };
-    const source = { users: { ...ANNA, bert: ANNA.anna, carl: ANNA.anna }, user_mappings };
-    expect(await findLosses(source, { bucketPolicies: [{ bucket: 'photos', policy }] })).toEqual({
-      anna: 's3:DeleteObject where the policy of the bucket photos denies it',
-    });
   });
 });

@@ -31,7 +31,7 @@ const SECONDARY_CHECKS: Readonly<Record<string, Readonly<Record<string, string>>
   'authorization.ts': {
     [NO_LOSS]: 'GetObjectAttributes PutObject',
     'uploading or copying with tags': 'PutObjectTagging',
-    'uploading with an ACL where ACLs are enabled': 'PutObjectAcl',
+    'uploading with an ACL that takes effect': 'PutObjectAcl',
     'uploading with a legal hold': 'PutObjectLegalHold',
     'uploading a form with a retention': 'PutObjectRetention',
     'uploading with If-Match': 'GetObject',
@@ -39,7 +39,7 @@ const SECONDARY_CHECKS: Readonly<Record<string, Readonly<Record<string, string>>
     'reading by version ID': 'GetObjectVersion',
   },
   'bucket-replication.ts': { 'setting replication rules': 'ListBucket GetObject PutObject DeleteObject' },
-  'copy-object.ts': { 'copying a tagged object': 'GetObjectTagging GetObjectVersionTagging' },
+  'copy-object.ts': { [NO_LOSS]: 'GetObject', 'copying a tagged object': 'GetObjectTagging GetObjectVersionTagging' },
   'copy-source.ts': { [NO_LOSS]: 'GetObject', 'reading by version ID': 'GetObjectVersion' },
   'create-bucket.ts': {
     [NO_LOSS]: 'PutBucketVersioning PutBucketObjectLockConfiguration',

@@ -617,7 +617,7 @@ describe('a policy that is written for MinIO', () => {
       ),
     );
 
-  test('reads back as written, and its Allow is not widened', async () => {
+  test('reads back as written, and allows what it does in MinIO', async () => {
     await addUser(ANNA);
     await create(POLICY);
     await attach('own');
@@ -626,7 +626,7 @@ describe('a policy that is written for MinIO', () => {
     expect((await api.call('GET list-canned-policies')).result['own']).toEqual(POLICY);
     const { result } = await api.call('GET info-service-account?accessKey=robot');
     expect(JSON.parse(String(result['policy']))).toEqual(POLICY);
-    expect(await tryImplied()).toEqual([403, 403]);
+    expect([await tryImplied(), await tryImplied(ROBOT)].flat()).toEqual([200, 200, 200, 200]);
   });
 
   test('no longer reads back once another API or release has replaced it', async () => {
@@ -648,7 +648,19 @@ describe('a policy that is written for MinIO', () => {
     await create(POLICY);
     expect([await read(), await tryImplied()]).toEqual([POLICY, [200, 200]]);
     await create(READ_POLICY);
+    expect(await tryImplied()).toEqual([403, 200]);
+  });
+
+  test.each([
+    ['release 0.6.0', pairWithText(JSON.stringify(POLICY), JSON.stringify(POLICY))],
+    ["dht's own API", { document: JSON.stringify(POLICY) }],
+  ])("that %s has stored gains MinIO's meaning only when it is written again", async (_title, stored) => {
+    await addUser(ANNA);
+    await api.identities.policies.save({ name: 'own', ...stored });
+    await attach('own');
     expect(await tryImplied()).toEqual([403, 403]);
+    await create(POLICY);
+    expect(await tryImplied()).toEqual([200, 200]);
   });
 
   test('that an import has renamed is removed by its old name', async () => {

@@ -60,10 +60,11 @@ test.each([
   ['photos?', ['/photos']],
   ['photos/?*', ['/photos/a']],
   ['photos/a*', ['/photos/a']],
-])('an imported Allow, and any Deny, on %s covers %j', (resource, covered) => {
-  expect(listAllowed(ON_IMPORT, on('Allow', resource))).toEqual(covered);
-  for (const options of [ON_IMPORT, ON_SERVER])
+])('an Allow or Deny on %s covers %j', (resource, covered) => {
+  for (const options of [ON_IMPORT, ON_SERVER]) {
+    expect(listAllowed(options, on('Allow', resource))).toEqual(covered);
     expect(listAllowed(options, ALLOW_ALL, on('Deny', resource))).toEqual(PATHS.filter((it) => !covered.includes(it)));
+  }
 });
 
 test('an imported Allow of a pattern that matches only the name of a bucket does not cover it', () => {
@@ -145,10 +146,10 @@ describe("the actions that change a bucket's access or protection, or delete it"
 });
 
 describe('on a running server', () => {
-  test.each([ON_SERVER, BUCKET_SERVER])('an Allow stays as it is (%j)', (options) => {
+  test("a bucket policy's Allow stays as it is", () => {
     const Condition = { Null: { 'aws:Referer': 'false' } };
     const text = JSON.stringify({ Statement: [allow('s3:GetObject', { Condition }), allow('s3:*')] }, null, 2);
-    expect(translatePolicy(text, options).document).toBe(text);
+    expect(translatePolicy(text, BUCKET_SERVER).document).toBe(text);
   });
 
   test('a Deny still covers what it covers on AWS', () => {
@@ -259,9 +260,8 @@ describe('an import', () => {
     for (const options of [ON_IMPORT, BUCKET_IMPORT]) expect(isAllowed(options, statements, probe)).toBe(expected);
   });
 
-  test('lets only an identity policy read by version ID', () => {
-    const results = [ON_IMPORT, BUCKET_IMPORT].map((options) => isAllowed(options, [allow('s3:GetObject')], version));
-    expect(results).toEqual([true, false]);
+  test('lets no anonymous client read by version ID with s3:GetObject', () => {
+    expect(isAllowed(BUCKET_IMPORT, [allow('s3:GetObject')], version)).toBe(false);
   });
 
   test.each<[object[]]>([
@@ -273,22 +273,30 @@ describe('an import', () => {
     expect(isAllowed(BUCKET_IMPORT, statements, { principal: createAdminUser('anna') })).toBe(false);
   });
 
-  test('keeps a bucket policy that tests the caller from denying users', () => {
-    const text = toText(deny('s3:*', { Condition: { StringLike: { 'aws:username': '*' } } }));
-    const policy = parseStoredPolicy(translatePolicy(text, BUCKET_IMPORT).document ?? '', 'photos');
-    const request = { action: 's3:GetObject', bucket: 'photos', key: 'a', conditionValues: () => [] } as const;
-    const results = [ANONYMOUS, createAdminUser('anna')].map((principal) =>
-      evaluatePolicy(policy, { ...request, principal }),
-    );
-    expect(results).toEqual(['deny', 'none']);
-  });
+  test.each([{}, { Condition: { StringLike: { 'aws:username': '*' } } }])(
+    "binds only anonymous clients by a bucket policy's Deny with %j",
+    (elements) => {
+      const text = toText(deny('s3:*', elements));
+      const policy = parseStoredPolicy(translatePolicy(text, BUCKET_IMPORT).document ?? '', 'photos');
+      const request = { action: 's3:GetObject', bucket: 'photos', key: 'a', conditionValues: () => [] } as const;
+      const results = [ANONYMOUS, createAdminUser('anna')].map((principal) =>
+        evaluatePolicy(policy, { ...request, principal }),
+      );
+      expect(results).toEqual(['deny', 'none']);
+    },
+  );
 
   test('drops the Deny of a bucket policy for a user, who need not exist', () => {
     const text = toText(allow('s3:GetObject'), deny('s3:*', { Principal: { AWS: 'arn:aws:iam::1:user/gone' } }));
     expect(translatePolicy(text, BUCKET_IMPORT)).toMatchObject({
-      document: toText(allow('s3:GetObject')),
+      document: toText(allow('s3:GetObject', { Condition: { StringEquals: { 'aws:PrincipalType': 'Anonymous' } } })),
       problems: [expect.stringContaining('only to anonymous')],
     });
+  });
+
+  test('fails rather than drop a Deny that dht cannot enforce', () => {
+    const text = toText(allow('s3:*'), deny('s3:GetObject', { Condition: { StringEquals: { 'aws:groups': 'a' } } }));
+    expect(translatePolicy(text, ON_IMPORT)).toMatchObject({ document: null, error: expect.any(String) });
   });
 
   test('lets no anonymous client set a retention', () => {
