@@ -99,7 +99,14 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       dht: 'Applies',
       minio: 'Has no effect',
       // As above.
-      tolerances: [{ ...LOSS, when: (it) => needsSecondAction(it) && hasInStatement(it, SECOND_ACTION, 'Deny') }],
+      tolerances: [
+        { ...LOSS, when: (it) => needsSecondAction(it) && hasInStatement(it, SECOND_ACTION, 'Deny') },
+        {
+          ...LOSS,
+          operations: /^(?:Get|Head|Copy)Object$/,
+          when: (it) => hasInStatement(it, /"NotAction":[^\]]*s3:GetObjectVersion"/, 'Deny'),
+        },
+      ],
     },
     {
       subject: '`s3:HeadBucket`',
