@@ -1,6 +1,6 @@
 /** Writes volumes in MinIO's format, in memory or on disk. */
 import { hash } from 'node:crypto';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, utimesSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { encode, ExtData } from '@msgpack/msgpack';
 import {
@@ -11,6 +11,7 @@ import {
   type ReadOnlyFile,
   type ReadOnlyFiles,
 } from '../../src/common/ports/read-only-files.ts';
+import { QUIET_MS } from '../../src/migration/conversion/deletion/deletion-guard.ts';
 import { fromByteString, loadCodecs, toByteString } from '../../src/migration/sources/minio-volume/codecs.ts';
 import type { MinioVolume } from '../../src/migration/sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../../src/migration/sources/minio-volume/open-volume.ts';
@@ -20,6 +21,13 @@ const codecs = await loadCodecs();
 const BLOCK_BYTES = 2 ** 20;
 const MAX_INLINE_BYTES = 128 * 1024;
 const START_MS = Date.UTC(2025, 0, 1);
+const TRASH = '/.minio.sys/tmp/.trash';
+
+/** Leaves the trace of a run of MinIO that ended so long ago that dht does not wait for it. */
+export function markPastRun(drives: readonly string[]): void {
+  const time = new Date(Date.now() - 2 * QUIET_MS);
+  for (const drive of drives) utimesSync(`${drive}/.minio.sys/tmp`, time, time);
+}
 
 /** Directories exist while they hold something, or if they are listed explicitly. */
 export class MemoryFiles implements ReadOnlyFiles {
@@ -78,12 +86,14 @@ export class MemoryFiles implements ReadOnlyFiles {
     this.entries.set(file, bytes);
   }
 
-  /** Creates the files and directories on disk, at their paths. */
+  /** Creates the files and directories on disk, at their paths. A new drive looks as if MinIO had long stopped. */
   writeToDisk(): void {
+    const created = [...this.entries.keys()].filter((file) => file.endsWith(TRASH) && !existsSync(file));
     for (const [file, entry] of this.entries) {
       mkdirSync(entry === 'directory' ? file : path.dirname(file), { recursive: true });
       if (Buffer.isBuffer(entry)) writeFileSync(file, entry);
     }
+    markPastRun(created.map((file) => file.slice(0, -TRASH.length)));
   }
 
   #resolve(root: string, relative: string): string {
@@ -158,7 +168,7 @@ export class MinioVolumeBuilder {
       const xl = { version: '3', this: createUuid(drive), sets: [drives.map(createUuid)] };
       const format = { version: '1', format: drives.length === 1 ? 'xl-single' : 'xl', id: deploymentId, xl };
       files.entries.set(`${drive}/.minio.sys/format.json`, Buffer.from(JSON.stringify(format)));
-      files.entries.set(`${drive}/.minio.sys/tmp/.trash`, 'directory');
+      files.entries.set(drive + TRASH, 'directory');
     }
     this.putSystemFile('pool.bin', encodeBinaryFile({ v: 1, pls: pools.map((cl, id) => ({ id, cl, dec: null })) }));
   }

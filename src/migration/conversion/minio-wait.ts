@@ -1,7 +1,7 @@
 /** Keeps dht from serving beside a running MinIO, whose later writes it would lack. */
 import { sleep, type Clock } from '../../common/ports/clock.ts';
 import { MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
-import { canSeeAllProcesses, findMinioProcess } from '../../platform/runtime/conversion/minio-activity.ts';
+import { findMinioProcess } from '../../platform/runtime/conversion/minio-activity.ts';
 import { NodeReadOnlyFiles } from '../../platform/runtime/conversion/node-read-only-files.ts';
 import { QUIET_MS, readLastActivity } from './deletion/deletion-guard.ts';
 import type { MinioHost } from './minio-host.ts';
@@ -20,14 +20,13 @@ export interface MinioWatch extends Pick<MinioHost, 'log' | 'progress' | 'readTr
   readonly findProcess: () => number | null;
   /** Returns when MinIO last wrote data, and when it last began a shutdown. In Unix milliseconds, or 0 if never. */
   readonly readTimes: () => Promise<{ readonly activeMs: number; readonly shutdownMs: number }>;
-  readonly seesAllProcesses: boolean;
 }
 
 export function watchMinio(host: MinioHost): MinioWatch {
   const { clock, log, progress, files } = host;
   const listDrives = (): readonly string[] => files.directories.filter((directory) => !files.isStalled(directory));
   return {
-    ...{ clock, log, progress, seesAllProcesses: canSeeAllProcesses() },
+    ...{ clock, log, progress },
     readTraces: () => host.readTraces(),
     findProcess: () => findMinioProcess(listDrives()),
     readTimes: async () => ({
@@ -44,8 +43,8 @@ async function readLastShutdown(directories: readonly string[]): Promise<number>
 }
 
 /**
- * Resolves once no MinIO process is visible and, if one could be hidden, it has shut down or left the drives alone for
- * longer than an idle one does.
+ * Resolves once no MinIO process is visible, and the drives show that it has shut down or left them alone for longer
+ * than an idle one does.
  *
  * @param around - Runs the wait, if there is any.
  * @returns The traces of the stopped MinIO.
@@ -58,8 +57,7 @@ export async function waitForStoppedMinio(
   let traces = await watch.readTraces();
   let last = await readLastSign(watch);
   let seenAtMs = clock.monotonicNow() - Math.max(0, clock.wallNow() - last.timeMs);
-  const mayBeRunning = (): boolean =>
-    watch.findProcess() !== null || (!watch.seesAllProcesses && clock.monotonicNow() < seenAtMs + last.quietMs);
+  const mayBeRunning = (): boolean => watch.findProcess() !== null || clock.monotonicNow() < seenAtMs + last.quietMs;
   if (!mayBeRunning()) return traces;
   progress.begin('waiting');
   const detail =

@@ -20,6 +20,8 @@ const VARIABLES = {
   MINIO_NOTIFY_WEBHOOK_ENABLE: 'on',
   MINIO_NOTIFY_WEBHOOK_ENDPOINT: 'http://127.0.0.1:9/',
 };
+/** Includes the wait for an old release, which leaves no sign of its shutdown. */
+const START_TIMEOUT_MS = 120_000;
 
 test.each(CASES)(
   'MinIO $release on $count drives',
@@ -42,7 +44,7 @@ test.each(CASES)(
     const minioFiles = snapshotMinioFiles(drives);
 
     const server = startDht({ MINIO_KMS_AUTO_ENCRYPTION: 'on' });
-    await server.waitUntilReady();
+    await server.waitUntilReady(START_TIMEOUT_MS);
     const client = new RootClient(port);
     expect(normalize(await readServedBuckets(client))).toEqual(normalize(served));
     expect((await client.send('HEAD', 'plain/a')).headers['x-amz-server-side-encryption']).toBeUndefined();
@@ -61,7 +63,7 @@ test.each(CASES)(
     expect(snapshotMinioFiles(drives, 'inside')).toEqual(dhtFiles);
 
     const restarted = startDht();
-    await restarted.waitUntilReady();
+    await restarted.waitUntilReady(START_TIMEOUT_MS);
     {
       await using minio = await startMinio();
       await minio.send('DELETE', 'plain/described', { query: { tagging: '' } });
@@ -71,7 +73,7 @@ test.each(CASES)(
     expect(await refusing.program.exit).toBe(1);
     expect(refusing.program.stderr).toContain('has changed since the conversion (objects of plain)');
   },
-  300_000,
+  600_000,
 );
 
 async function expectApplicationKeys(server: ConvertingServer, port: number): Promise<void> {

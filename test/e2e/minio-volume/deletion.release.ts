@@ -5,6 +5,7 @@ import * as fs from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConvertingServer } from '../../support/converting-server.ts';
+import { markPastRun } from '../../support/minio-volume-builder.ts';
 import { directory, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { RealMinio } from './real-minio.ts';
@@ -33,6 +34,7 @@ test.each([
         stack.defer(() => void execFileSync('umount', ['--lazy', drive]));
       }
       const versions = await fill(drives, fraction);
+      markPastRun(drives);
       const port = await reservePortRange(3);
       const start = (): ConvertingServer => new ConvertingServer(port, drives, { DHT_MINIO_FILES: 'delete' });
       for (let attempt = 0; kills < KILLS && fs.existsSync(`${drives[0]}/.minio.sys`); attempt++, kills++) {

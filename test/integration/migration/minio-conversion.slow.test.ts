@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
 import { ConvertingServer, ROOT, snapshotMinioFiles } from '../../support/converting-server.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
-import { MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
+import { markPastRun, MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
 import { directory, Program, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 
@@ -58,7 +58,7 @@ const findPartFile = (key: string): string =>
 /** Writes the builder's files, and leaves the trace of a run of MinIO. */
 function runMinio(): void {
   builder.files.writeToDisk();
-  for (const drive of builder.drives) fs.mkdtempSync(path.join(drive, '.minio.sys/tmp/run'));
+  markPastRun(builder.drives);
 }
 
 /** Identifies the files of large objects, which a second copy would replace. */

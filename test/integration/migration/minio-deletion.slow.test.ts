@@ -15,7 +15,7 @@ import { NodeReadOnlyFiles } from '../../../src/platform/runtime/conversion/node
 import { ConvertingServer, ROOT, snapshotMinioFiles } from '../../support/converting-server.ts';
 import { FsVolumeBuilder } from '../../support/fs-volume-builder.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
-import { MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
+import { markPastRun, MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
 import { directory, Program, useTestDirectory } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 
@@ -79,7 +79,7 @@ function runMinio(key: string): void {
   const other = new MinioVolumeBuilder(builder.drives);
   other.putObject('photos', key, 'from MinIO', { modifiedMs: Date.UTC(2025, 6) });
   other.files.writeToDisk();
-  for (const drive of builder.drives) fs.mkdtempSync(path.join(drive, '.minio.sys/tmp/run'));
+  markPastRun(builder.drives);
 }
 
 test(
@@ -101,6 +101,18 @@ test(
     expect(await server.program.exit).toBe(1);
     expect(server.program.stderr).toContain('Keep .dht');
     expect(server.program.stderr).not.toMatch(/dht-old|back to MinIO/);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  'nothing is deleted after a recent write of MinIO, although no process of it is visible',
+  async () => {
+    createVolume(1, false);
+    fs.mkdirSync(path.join(directory, 'd0/.minio.sys/tmp/upload'));
+    const server = start(DELETE);
+    await server.waitFor(() => Promise.resolve(server.program.stderr.includes('Stop MinIO')));
+    expect(list('photos')).toEqual(['a', 'z']);
   },
   TIMEOUT_MS,
 );

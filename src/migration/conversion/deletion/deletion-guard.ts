@@ -1,6 +1,6 @@
 /** Keeps deletions away from a MinIO that is running. */
 import { sleep } from '../../../common/ports/clock.ts';
-import { canSeeAllProcesses, findMinioProcess } from '../../../platform/runtime/conversion/minio-activity.ts';
+import { findMinioProcess } from '../../../platform/runtime/conversion/minio-activity.ts';
 import { NodeReadOnlyFiles } from '../../../platform/runtime/conversion/node-read-only-files.ts';
 import { findLatestStaging } from '../../sources/minio-volume/activity-trace.ts';
 import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
@@ -28,7 +28,7 @@ export async function requireStoppedMinio(
   };
   const pid = findMinioProcess(directories);
   if (pid !== null) rejectConversion(`MinIO is running on this volume, as process ${pid}. Stop it, and start again`);
-  if (traces.length > 0 && !canSeeAllProcesses()) {
+  if (traces.length > 0) {
     const changedMs = await readLastActivity(directories);
     const waitMs = Math.min(QUIET_MS, changedMs + QUIET_MS - clock.wallNow());
     if (waitMs > 0) onWait(`waiting ${Math.ceil(waitMs / 1000)} s to be sure that MinIO has stopped`);

@@ -2,7 +2,6 @@
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { formatDuration } from '../../../common/domain/formatting/duration-text.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
-import { canSeeAllProcesses } from '../../../platform/runtime/conversion/minio-activity.ts';
 import { NodeRandom } from '../../../platform/runtime/secrets/node-random.ts';
 import { VolumeRefusalError } from '../../sources/minio-volume/volume-refusal.ts';
 import { ChangeCheck } from '../change-check.ts';
@@ -128,9 +127,9 @@ function describeOutage({ plan }: Survey, { startMs, setupMs, copyMs }: Rehearsa
   const [runs, scans] = plan === null ? [1, 2] : [2, 6];
   const [metadataMs, fixedMs] = [scans * scanMs, runs * setupMs + startMs];
   const format = (ms: number): string => formatDuration(ms / 1000);
-  const wait = canSeeAllProcesses() ? '' : `, after up to ${QUIET_MS / 1000} s to be sure that MinIO has stopped`;
+  const wait = `after up to ${QUIET_MS / 1000} s to be sure that MinIO has stopped`;
   return (
-    `Expected outage: about ${format(metadataMs + copyMs + fixedMs)}${wait}\n` +
+    `Expected outage: about ${format(metadataMs + copyMs + fixedMs)}, ${wait}\n` +
     `  ${format(metadataMs)} for metadata, ${format(copyMs)} for objects, ` +
     `${format(fixedMs)} for users, settings and startup`
   );

@@ -3,17 +3,11 @@ import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
 import { lstat, opendir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { attempt } from '../attempt.ts';
-import { detectProcessManager } from '../process/process-manager.ts';
 
-/** The processes of other containers are not visible, and only Linux has /proc. */
-export function canSeeAllProcesses(): boolean {
-  const kind = detectProcessManager()?.kind;
-  // Not every container runtime leaves a mark, but this process is the first only in a PID namespace of its own.
-  const isIsolated = kind === 'container' || kind === 'kubernetes' || process.pid === 1;
-  return process.platform === 'linux' && !isIsolated;
-}
-
-/** Returns the ID of a visible `minio server` or `minio gateway nas` process on one of the directories, or null. */
+/**
+ * Returns the ID of a visible `minio server` or `minio gateway nas` process on one of the directories, or null. Null
+ * proves nothing: MinIO may run as another user, in another container or on another host.
+ */
 export function findMinioProcess(directories: readonly string[]): number | null {
   const identify = (path: string): string | undefined => {
     const status = attempt(() => statSync(path, { bigint: true }));

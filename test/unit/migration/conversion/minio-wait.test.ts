@@ -28,7 +28,7 @@ async function wait({ writes, shutdown, visibleUntil, skew = 0 }: Minio): Promis
   const findLatest = (times: readonly number[]): number =>
     Math.max(0, ...times.filter((time) => time <= result.seconds).map((time) => START_MS + (time + skew) * 1000));
   const watch: MinioWatch = {
-    ...{ clock, progress: new Progress(clock), seesAllProcesses: visibleUntil !== undefined },
+    ...{ clock, progress: new Progress(clock) },
     log: { warn: (...args: unknown[]) => void (result.logged += JSON.stringify(args)) } as unknown as Log,
     findProcess: () => (result.seconds < (visibleUntil ?? 0) ? 7 : null),
     readTraces: () => Promise.resolve([String(findLatest(writes))]),
@@ -40,8 +40,9 @@ async function wait({ writes, shutdown, visibleUntil, skew = 0 }: Minio): Promis
 
 test.each<[string, Minio, number]>([
   ['has long been stopped', { writes: [-3600] }, 0],
-  ['has visibly just stopped', { writes: [-1], visibleUntil: 0 }, 0],
-  ['is visible for a while', { writes: [-1, 3], visibleUntil: 9 }, 9],
+  ['has just written, but is not among the visible processes', { writes: [-1] }, 69],
+  ['is visible, and leaves no trace', { writes: [-3600], visibleUntil: 9 }, 9],
+  ['is visible, until it is killed', { writes: [-1, 3], visibleUntil: 9 }, 73],
   ['is hidden and idle, until it is killed', { writes: [-50, 10, 70, 130] }, 200],
   ['is hidden, until it shuts down', { writes: [-50, 10], shutdown: 20 }, 25],
   ['has been started again after a shutdown', { writes: [-10], shutdown: -20 }, 60],
