@@ -8,6 +8,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${DIRECTORY}/replicator.ts`, TESTS, [
     ['deletes are always replicated', 'replicatesDeletes && (await', '(await'],
     ['a foreign object is deleted', '|| !isOwnCopy(copy, bucket)', ''],
+    ['a backfill replaces newer writes', 'if (isBackfill &&', 'if (false &&'],
+    ['a backfill revives a deleted key', 'return deletion.deletedMs >= version.modifiedMs;', 'return false;'],
     ['a discard rolls the copy back', 'if (isRollback &&', 'if (false &&'],
     ['an ambiguous key is deleted', 'isAmbiguousKey(key) ? null :', ''],
     ['the copy of a lost object is deleted', 'if (this.#isAhead(copy, bucket, revision))', 'if (false)'],

@@ -197,7 +197,7 @@ export const RestoreReplicatedObject = defineOperation({
 export const ResumeBucketReplication = defineOperation({
   name: 'ResumeBucketReplication',
   route: 'POST /v1/buckets/:bucket/replication/resume',
-  summary: 'Put the rules that an import or a snapshot restore has held into effect',
+  summary: 'Put the rules that an import, a conversion or a snapshot restore has held into effect',
   ...ADMIN_WRITE,
   effects: ['s3:PutReplicationConfiguration', 's3:ListBucket', 's3:GetObject'],
   errors: NOT_REPLICATED,

@@ -120,8 +120,8 @@ export interface BucketSettings {
   /** Absent or null if the bucket is not replicated. */
   readonly replication?: ReplicationConfig | null;
   /**
-   * `held` after an import, or after a change of `replication` during a hold. `resumed` after any resume. A recovery
-   * holds replication without setting it, so call `isHeld` or `wasRestored`.
+   * `held` after an import or a conversion, or after a change of `replication` during a hold. `resumed` once a hold
+   * has ended. A recovery holds replication without setting it, so call `isHeld` or `wasRestored`.
    */
   readonly replicationHold?: 'held' | 'resumed';
   /** The cluster's recovery epoch when replication was last configured or resumed. Absent means 0. */
@@ -167,8 +167,8 @@ export function isHeld(bucket: BucketSettings, recoveryEpoch: number): boolean {
 }
 
 /**
- * Whether the bucket has been through an import, a recovery or a snapshot restore. After the last two, the result is
- * false until the resume, so check `isHeld` first.
+ * Whether the bucket has been through an import, a conversion, a recovery or a snapshot restore. After the last two,
+ * the result is false until the resume, so check `isHeld` first.
  */
 export function wasRestored(bucket: BucketSettings): boolean {
   return bucket.replicationHold !== undefined;

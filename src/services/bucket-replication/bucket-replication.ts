@@ -54,7 +54,7 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
   readonly isSingleNode: () => boolean;
   /**
    * Set for a cluster that may yet be discarded, as in a conversion from MinIO. It only reads from the targets, and
-   * leaves the backfills to its next start. No object may be written to a replicated bucket meanwhile.
+   * holds the replication that it configures. No object may be written to a replicated bucket meanwhile.
    */
   readonly isPassive?: boolean | undefined;
 }
@@ -220,7 +220,7 @@ export class BucketReplication {
   }
 
   /**
-   * Ends the hold that follows an import, a recovery or a snapshot restore. Idempotent.
+   * Ends the hold that follows an import, a conversion, a recovery or a snapshot restore. Idempotent.
    *
    * @throws DhtError DHT_ERR_NOT_FOUND, or ModelError as `configure` does.
    */
@@ -273,8 +273,12 @@ export class BucketReplication {
   /** Stores a derived hold, which the new settings would otherwise end. */
   #reconfigure(bucket: Bucket, config: ReplicationConfig | null): Partial<BucketSettings> {
     const { buckets } = this.#deps.store;
+    const settings = { ...toSettings(bucket, config), recoveryEpoch: buckets.getRecoveryEpoch() };
+    // The converted volume may be a copy, whose original still uses the target.
+    if (this.#deps.isPassive === true)
+      return { ...settings, replicationHold: config !== null && hasEnabledRule(config) ? 'held' : 'resumed' };
     const hold = buckets.isReplicationHeld(bucket) && ({ replicationHold: 'held' } as const);
-    return { ...toSettings(bucket, config), ...hold, recoveryEpoch: buckets.getRecoveryEpoch() };
+    return { ...settings, ...hold };
   }
 
   async #checkConfig(bucket: Bucket, config: ReplicationConfig): Promise<void> {

@@ -5,11 +5,17 @@ import { getBallotWallMs, parseBallot } from '../../common/domain/registers/ball
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 import { hasDotSegment } from '../../common/domain/http/url-path.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
+import { unquote } from '../../common/s3-client/listing.ts';
 import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { encodeComponent, isSignableHeader } from '../../common/s3-client/signing.ts';
 import { wasRestored, type Bucket } from '../../model/buckets/bucket.ts';
 import type { ManagedKey } from '../../model/encryption/object-cipher.ts';
-import type { ObjectMetadata, ObjectVersion, Tags } from '../../model/records/object-version.ts';
+import {
+  getImportOrigin,
+  type ObjectMetadata,
+  type ObjectVersion,
+  type Tags,
+} from '../../model/records/object-version.ts';
 import { parseSeq, toSeq } from '../../model/records/seq.ts';
 import { isGapReportKey } from './gap-report.ts';
 
@@ -35,6 +41,7 @@ const COPIED_HEADERS = [
   'content-language',
   'expires',
 ] as const;
+const CONTENT_HEADERS: readonly string[] = ['content-type', ...COPIED_HEADERS];
 
 type TargetHeaders = HttpResponse['headers'];
 
@@ -97,6 +104,30 @@ export function isAheadOfSource(copy: TargetHeaders, bucket: Bucket, revision: s
   const writtenMs = getBallotWallMs(written);
   // A time in the future comes from a wrong clock, and must not block the key until then.
   return writtenMs > getBallotWallMs(ballot) + marginMs && writtenMs <= nowMs + MAX_HLC_SKEW_MS;
+}
+
+/**
+ * Whether the object at the target is outside this bucket's history, so that only its time tells its order. An imported
+ * version has the revision of its import, which `isAheadOfSource` cannot compare with another cluster's writes.
+ */
+export function isForeign(object: TargetHeaders, bucket: Bucket, version: ObjectVersion): boolean {
+  return getImportOrigin(version) === null ? !isCopy(object) : !isOwnCopy(object, bucket);
+}
+
+/** Whether a foreign object may have been written after the version, and has anything that its copy would lack. */
+export function mayBeNewer(object: TargetHeaders, bucket: Bucket, version: ObjectVersion): boolean {
+  // Last-Modified is rounded down to seconds.
+  const leadSeconds = Date.parse(object.get('last-modified') ?? '') / 1000 - Math.floor(version.modifiedMs / 1000);
+  if (leadSeconds < 0) return false;
+  if (unquote(object.get('etag') ?? '') !== version.content.etag) return true;
+  // MinIO's replicas keep the time and the ETag of their source.
+  if (leadSeconds === 0) return false;
+  const copy = buildCopyHeaders(bucket, version);
+  const isMetadata = (name: string): boolean =>
+    name.startsWith(META_PREFIX) ? !RESERVED_HEADERS.includes(name) : CONTENT_HEADERS.includes(name);
+  return (
+    object.has('x-amz-tagging-count') || [...object].some(([name, value]) => isMetadata(name) && copy[name] !== value)
+  );
 }
 
 /**

@@ -20,7 +20,7 @@ import { isKeyUnavailable } from '../../model/encryption/key-service-client.ts';
 import { DeliveryEvidence, isItemFailure, ItemError } from '../../model/jobs/item-error.ts';
 import type { Jobs } from '../../model/jobs/jobs.ts';
 import type { FoundMetadata, FoundObject, ObjectReader } from '../../model/objects/object-reader.ts';
-import type { ObjectVersion } from '../../model/records/object-version.ts';
+import { getImportOrigin, type ObjectVersion } from '../../model/records/object-version.ts';
 import { BusyError } from './lease.ts';
 import {
   buildCopyHeaders,
@@ -30,10 +30,12 @@ import {
   isAheadOfSource,
   isCopyOfLaterVersion,
   isCurrentCopy,
+  isForeign,
   isOwnCopy,
+  mayBeNewer,
 } from './object-copy.ts';
 import type { ReplicationMetrics } from './replication-metrics.ts';
-import { isThrottling, type TargetClient } from './target-client.ts';
+import { isThrottling, type KeyState, type TargetClient } from './target-client.ts';
 import type { Targets } from './targets.ts';
 import type { TargetTransfers } from './transfer.ts';
 
@@ -223,8 +225,12 @@ export class Replicator {
     const { transfers, metrics, reportHiddenKeys } = this.#deps;
     const obstacle = findObstacle(key, version);
     if (obstacle !== null) return this.#skip(bucket, obstacle);
-    const copy = await client.headObject(key);
+    const state = await client.inspectKey(key);
+    const copy = state.object;
     if (copy !== null && isCurrentCopy(copy, bucket, version)) return false;
+    const isBackfill = version.modifiedMs < bucket.replication.configuredMs;
+    if (isBackfill && (await hasNewerWrite(client, bucket, { key, version }, state)))
+      return this.#skip(bucket, 'the target has a newer object or delete marker');
     if (copy !== null && this.#isAhead(copy, bucket, revision)) return await this.#keepCopy(bucket, key, version);
     const isRollback = copy !== null && isCopyOfLaterVersion(copy, bucket, version);
     if (isRollback && (await this.#deps.reader.isAfterDiscard(authorizeRead(bucket, key))))
@@ -273,6 +279,23 @@ export class Replicator {
   }
 }
 
+/** Whether another writer may have replaced or deleted the key at the target after this version was written. */
+async function hasNewerWrite(
+  client: TargetClient,
+  bucket: Bucket,
+  { key, version }: { readonly key: string; readonly version: ObjectVersion },
+  { object, hasDeleteMarker }: KeyState,
+): Promise<boolean> {
+  if (object !== null) return isForeign(object, bucket, version) && mayBeNewer(object, bucket, version);
+  if (!hasDeleteMarker) return false;
+  const deletion = await client.describeDeletion(key);
+  // The server that an imported version came from may have replicated a later delete.
+  if (deletion === null) return getImportOrigin(version) !== null;
+  // A deleted copy is damage to the backup, which the comparison repairs.
+  if (deletion.object !== null && !isForeign(deletion.object, bucket, version)) return false;
+  return deletion.deletedMs >= version.modifiedMs;
+}
+
 export function isReplicated(bucket: Bucket | null): bucket is ReplicatedBucket {
   return (bucket?.replication ?? null) !== null;
 }
@@ -284,7 +307,7 @@ export function hasEnabledRule({ rules }: ReplicationConfig): boolean {
 export function createHeldError({ name }: Bucket): DhtError {
   return new DhtError(
     'DHT_ERR_NOT_FOUND',
-    `The replication of ${name} is held. Unless this is a rehearsal, copy back what was lost, ` +
+    `The replication of ${name} is held. Unless this is a rehearsal or a trial, copy back anything lost, ` +
       `and then run "dht replication resume ${name}".`,
   );
 }

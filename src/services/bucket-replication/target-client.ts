@@ -4,7 +4,7 @@ import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
-import { MAX_EMPTY_PAGES } from '../../common/s3-client/listing.ts';
+import { listVersionPages, MAX_EMPTY_PAGES } from '../../common/s3-client/listing.ts';
 import { S3Client, type S3ClientDeps } from '../../common/s3-client/s3-client.ts';
 import { ignoreCode, ignoreStatus, isResponse, S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { AccessKey } from '../../common/s3-client/signing.ts';
@@ -16,6 +16,12 @@ export interface TargetConnection {
   readonly endpoint: string;
   readonly region: string;
   readonly key: AccessKey;
+}
+
+export interface KeyState {
+  /** The headers of the current object, or null if there is none. */
+  readonly object: HttpResponse['headers'] | null;
+  readonly hasDeleteMarker: boolean;
 }
 
 /** A listing's position. It travels in the cursor, because each page may be requested through another node. */
@@ -83,7 +89,40 @@ export class TargetClient extends S3Client {
 
   /** Returns the object's headers, or null if it does not exist or if the target rejects its key as invalid. */
   async headObject(key: string): Promise<HttpResponse['headers'] | null> {
-    return (await this.send('HEAD', { path: key }).catch(ignoreStatus(404, 400)))?.headers ?? null;
+    return (await this.inspectKey(key)).object;
+  }
+
+  /** Like `headObject`, but also tells whether the key's current version is a delete marker. */
+  async inspectKey(key: string): Promise<KeyState> {
+    try {
+      return { object: (await this.send('HEAD', { path: key })).headers, hasDeleteMarker: false };
+    } catch (error) {
+      if (isResponse(error, 404, 400)) return { object: null, hasDeleteMarker: error.isDeleteMarker };
+      throw error;
+    }
+  }
+
+  /**
+   * Describes the delete marker that is the key's current version.
+   *
+   * @returns Its time in Unix milliseconds, and the headers of the newest object below it, if any. Null if the target
+   *   does not disclose them.
+   */
+  async describeDeletion(
+    key: string,
+  ): Promise<{ readonly deletedMs: number; readonly object: KeyState['object'] } | null> {
+    const filter = { prefix: key, 'max-keys': String(LOOKUP_PAGE_SIZE) };
+    try {
+      const page = await listVersionPages({ client: this, bucket: '', filter }).next();
+      const versions = page.done === true ? [] : page.value.filter((version) => version.key === key);
+      const marker = versions.find(({ isLatest }) => isLatest);
+      if (marker === undefined) return null;
+      const versionId = versions.find(({ isMarker }) => !isMarker)?.versionId;
+      const response = versionId === undefined ? null : await this.send('HEAD', { path: key, query: { versionId } });
+      return { deletedMs: marker.modifiedMs, object: response?.headers ?? null };
+    } catch (error) {
+      return ignoreStatus(403, 501)(error);
+    }
   }
 
   /** Whether the key has an object or a delete marker. A key that the target rejects or forbids has neither. */

@@ -23,7 +23,7 @@ const RULES = {
 };
 const WEBHOOK = { MINIO_NOTIFY_WEBHOOK_ENABLE: 'on', MINIO_NOTIFY_WEBHOOK_ENDPOINT: 'http://127.0.0.1:9/' };
 
-test('a lost rule needs acceptance and stays in the status, and replication starts only when dht serves', async () => {
+test('a lost rule needs acceptance and stays in the status, and replication is held until it is resumed', async () => {
   const [port, remote] = [await reservePortRange(3), await S3Gateway.start()];
   try {
     await remote.send('PUT', '/copy');
@@ -31,7 +31,7 @@ test('a lost rule needs acceptance and stays in the status, and replication star
     const targets = [{ arn: 'remote', endpoint: remote.host, targetbucket: 'copy', credentials }];
     const builder = new MinioVolumeBuilder([path.join(directory, 'd0')]);
     builder.putBucket('photos', { ...RULES, BucketTargetsConfigJSON: JSON.stringify({ Targets: targets }) });
-    builder.putObject('photos', 'a', 'data');
+    for (const key of ['a', 'b']) builder.putObject('photos', key, 'data');
     builder.putUser('anna', 'anna-secret', ['consoleAdmin']);
     builder.files.writeToDisk();
 
@@ -44,9 +44,15 @@ test('a lost rule needs acceptance and stays in the status, and replication star
     await server.waitUntilReady();
     expect(await server.read('/photos?notification=')).toContain('arn:minio:sqs::_:webhook');
     await server.send('PUT /photos/new');
-    await server.waitFor(async () => (await remote.send('HEAD', '/copy/new')).status === 200);
-    expect(JSON.stringify(await server.readStatus())).toContain("MinIO's lifecycle rules");
     const connection = { DHT_URL: `http://127.0.0.1:${port}`, DHT_TOKEN: 'anna:anna-secret' };
+    expect(JSON.stringify(await server.readStatus())).toMatch(/is held \(photos\).*dht replication resume/);
+    expect((await remote.send('GET', '/copy')).text).not.toContain('<Key>');
+    await remote.send('PUT', '/copy/a', { body: 'newer' });
+    expect(await new Program(['replication', 'resume', 'photos'], connection).exit).toBe(0);
+    for (const key of ['new', 'b'])
+      await server.waitFor(async () => (await remote.send('HEAD', `/copy/${key}`)).status === 200);
+    expect((await remote.send('GET', '/copy/a')).text).toBe('newer');
+    expect(JSON.stringify(await server.readStatus())).toContain("MinIO's lifecycle rules");
     expect(await new Program(['minio-rules', 'dismiss'], connection).exit).toBe(0);
     expect(JSON.stringify(await server.readStatus())).not.toContain("MinIO's lifecycle rules");
     expect(blocked.program.stderr + server.program.stderr).not.toContain(ROOT_KEY.secret);

@@ -13,9 +13,11 @@ import type { ReplicatedBucket } from '../../../src/services/bucket-replication/
 import { readVerification } from '../../../src/services/bucket-replication/resync.ts';
 import { planDeleteVersion } from '../../../src/model/transaction/plans.ts';
 import { Transactions } from '../../../src/model/transaction/transaction.ts';
+import { MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
 import { createTestObjectStore } from '../../support/object-model-factory.ts';
 import { putWithoutBucket } from '../../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../../support/s3-gateway.ts';
+import { importBuiltVolume } from '../../support/volume-importer.ts';
 
 type Interceptor = (request: HttpRequest, forward: () => Promise<HttpResponse>) => Promise<HttpResponse>;
 
@@ -743,6 +745,82 @@ describe('comparison', () => {
     expect(await verify()).toEqual(['outdated a', 'not-deleted b']);
     await runDailyComparison();
     expect([await readCopy('a'), await readCopy('b')]).toEqual(['new', null]);
+  });
+});
+
+describe('a backfill to a target that has another writer', () => {
+  const VERSIONING = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
+  const OLD_MS = Date.UTC(2025, 0) + 500;
+  const OTHER_CLUSTER = { 'x-amz-meta-dht-source': '0b-00-00' };
+  const DENY_VERSIONS: Interceptor = async (request, forward) =>
+    request.url.includes('versions') ? { status: 403, headers: new Map(), body: Buffer.alloc(0) } : await forward();
+  const write = (body: string, headers = {}): Promise<S3Response> =>
+    target.send('PUT', '/copy/key', { body, headers: { 'content-type': 'application/octet-stream', ...headers } });
+  const remove = (): Promise<S3Response> => target.send('DELETE', '/copy/key');
+  const writeAndRemove = (headers = {}): Promise<S3Response> => write('theirs', headers).then(remove);
+  const backfill = async (): Promise<void> => {
+    await configure();
+    await deliver();
+  };
+  const importObject = async (
+    gateway: S3Gateway,
+    data: string,
+    modifiedMs: number,
+    isDeleted = false,
+  ): Promise<void> => {
+    const [builder, bucket] = [new MinioVolumeBuilder(), gateway === source ? 'data' : 'copy'];
+    builder.putBucket(bucket, { VersioningConfigXML: VERSIONING });
+    builder.putObject(bucket, 'key', data, { modifiedMs, versionId: 'new' });
+    if (isDeleted) builder.putDeleteMarker(bucket, 'key', { modifiedMs: modifiedMs + 1 });
+    expect((await importBuiltVolume(gateway, builder)).uncarried).toEqual([]);
+  };
+  const putOld = (): Promise<void> => put('key', 'ours');
+  const importOld = (): Promise<void> => importObject(source, 'ours', OLD_MS);
+
+  beforeEach(() => target.send('PUT', '/copy?versioning', { body: VERSIONING }));
+
+  test.each<[string, () => Promise<void>, () => Promise<unknown>, string]>([
+    ['object', putOld, () => write('theirs'), 'outdated'],
+    ['change of metadata', importOld, () => write('ours', { 'x-amz-meta-color': 'red' }), 'outdated'],
+    ['delete marker', putOld, writeAndRemove, 'missing'],
+    ['copy of another cluster, for an imported object', importOld, () => write('theirs', OTHER_CLUSTER), 'outdated'],
+    ['delete of another cluster, for an imported object', importOld, () => writeAndRemove(OTHER_CLUSTER), 'missing'],
+    [
+      'delete marker of unknown age, for an imported object',
+      importOld,
+      () => writeAndRemove().then(() => (intercept = DENY_VERSIONS)),
+      'missing',
+    ],
+  ])('keeps a newer %s until the next write', async (_name, create, change, difference) => {
+    await create();
+    await change();
+    const before = await readCopy('key');
+    await backfill();
+    expect([await readCopy('key'), await verify()]).toEqual([before, [`${difference} key`]]);
+    source.registers.nowMs = Date.now() + 1000;
+    await put('key', 'later');
+    await deliver();
+    expect(await readCopy('key')).toBe('later');
+  });
+
+  test('keeps another object from the same second', async () => {
+    await importOld();
+    await importObject(target, 'theirs', OLD_MS + 1);
+    await backfill();
+    expect(await readCopy('key')).toBe('theirs');
+  });
+
+  test.each<[string, () => Promise<unknown>]>([
+    ['an older object', () => importObject(target, 'theirs', OLD_MS - 1000)],
+    ['an older delete marker', () => importObject(target, 'theirs', OLD_MS - 2, true)],
+    ["MinIO's replica of the same version", () => importObject(target, 'ours', OLD_MS)],
+    ['a newer object that is identical', () => write('ours')],
+    ['its own deleted copy', () => backfill().then(remove)],
+  ])('replaces %s', async (_name, change) => {
+    await importOld();
+    await change();
+    await backfill();
+    expect([await readCopy('key'), await verify()]).toEqual(['ours', []]);
   });
 });
 

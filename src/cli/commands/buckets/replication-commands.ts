@@ -123,7 +123,7 @@ async function verifyBucket(context: CommandContext, bucket: string, deep: boole
   const failures = listed.map(({ key, kind }) => ({ name: key, message: kind, code: null }));
   if (!isHeld) throw new CommandFailure(EXIT.ERROR, summarize(), null, false, failures);
   const hold =
-    'replication is held; unless this is a rehearsal, copy back what was lost, and then run ' +
+    'replication is held; unless this is a rehearsal or a trial, copy back anything lost, and then run ' +
     `"dht replication resume ${bucket}"`;
   throw new CommandFailure(EXIT.ABSENT, `${summarize()}; ${hold}`, null, false, failures);
 }

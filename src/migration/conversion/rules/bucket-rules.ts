@@ -19,7 +19,8 @@ type RuleKind = (typeof LOST_RULE_KINDS)[number];
 type Selection = RuleSelection & { readonly target?: RemoteTarget | null };
 
 const REPLICATION_NOTE =
-  'dht copies only current versions, asynchronously and without a bandwidth limit. If the rule includes existing ' +
+  'it is held, together with the lifecycle rules of the bucket, until you run "dht replication resume BUCKET". dht ' +
+  'copies only current versions, asynchronously and without a bandwidth limit. If the rule includes existing ' +
   'objects, it uploads each once more; otherwise it skips what MinIO had not replicated yet. If it includes deletes, ' +
   'dht also replicates lifecycle expirations, but keeps the copies that MinIO wrote';
 
