@@ -44,6 +44,7 @@ import {
 } from './preflight/preflight.ts';
 import { surveyVolume, type Survey as VolumeSurvey } from './preflight/survey.ts';
 import { withPrivateCluster } from './private-cluster.ts';
+import { DELETE_COMMAND } from './state-files.ts';
 import * as list from './uncarried-list.ts';
 import { VolumeImport, type VolumeImportDeps } from './volume-import.ts';
 
@@ -315,7 +316,10 @@ class CopyAttempt {
     if (deletion !== null) {
       this.state = await deletion.finish();
       const { freed, failure } = deletion;
-      log.info("Deleted MinIO's files", { keys: freed.keys, size: formatBytes(freed.bytes), failure });
+      log.info("Deleted MinIO's files", { keys: freed.keys, size: formatBytes(freed.bytes) });
+      const keys = this.state.deletion?.journal.length ?? 0;
+      const advice = `correct their permissions or their drive, and run "${DELETE_COMMAND}"`;
+      if (keys > 0) log.warn("Cannot delete some of MinIO's files", { keys, detail: failure, advice });
     }
     return await this.#finish();
   }

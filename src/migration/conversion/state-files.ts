@@ -166,8 +166,11 @@ export function createMinioFilesReader(
 ): () => Promise<RingJson['minioFiles']> {
   const read = cacheDuringStandby(dataDirectory, isStandby, async () => {
     const state = await readState(new NodeLocalFiles(), dataDirectory);
-    if (state === null || state === 'corrupt' || state.minioBytes === 0) return undefined;
-    return { bytes: state.minioBytes, ...(state.minioBytes > state.keptBytes && { command: DELETE_COMMAND }) };
+    if (state === null || state === 'corrupt') return undefined;
+    const { minioBytes: bytes, keptBytes, deletion } = state;
+    if (deletion !== null && (deletion.isRemovingSystem || (bytes > 0 && deletion.journal.length > 0)))
+      return { bytes, command: DELETE_COMMAND, isDeletionIncomplete: true };
+    return bytes === 0 ? undefined : { bytes, ...(bytes > keptBytes && { command: DELETE_COMMAND }) };
   });
   // Each read of a hung drive would occupy a thread.
   const readOnce = coalesce(clock, read);

@@ -43,7 +43,7 @@ export function addToTally(tally: Tally, key: MinioKey): Tally {
 
 /**
  * @param visit - Receives each key, and can slow the scan down.
- * @param state - The keys of its journal are skipped.
+ * @param state - The keys of its journal count only toward `minioBytes`.
  * @param checkpoints - They stand in for their keys, which `visit` and `minioBytes` then omit.
  */
 export async function scanVolume(
@@ -62,9 +62,9 @@ export async function scanVolume(
   for (const bucket of (await volume.listBuckets()).buckets) {
     let tally: Tally = starts.get(bucket.name) ?? EMPTY_TALLY;
     for await (const entry of volume.walk(bucket.name, tally.after === null ? {} : { after: tally.after })) {
+      for (const { allocatedBytes } of entry.files) minioBytes += allocatedBytes;
       if (isJournaled(bucket.name, entry)) continue;
       tally = addToTally(tally, entry);
-      for (const { allocatedBytes } of entry.files) minioBytes += allocatedBytes;
       await visit(entry, bucket.name);
     }
     const { keys, hasVersionIds, hasLocks } = tally;

@@ -320,6 +320,13 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
 
 function formatMinioFiles(files: RingJson['minioFiles']): string[] {
   if (files === undefined) return [];
+  if (files.isDeletionIncomplete === true) {
+    const rest = files.bytes === 0 ? '.minio.sys, which holds secret keys' : formatBytes(files.bytes);
+    return [
+      `The deletion of MinIO's files on this host is incomplete, and has left ${rest}. Unless it is still running, ` +
+        `check that the server's user may delete them, and run "${files.command ?? ''}".`,
+    ];
+  }
   const advice =
     files.command === undefined
       ? 'They were kept because dht may lack their data.'

@@ -770,6 +770,10 @@ export const ringSchema = z.object({
     .object({
       bytes: int,
       command: string.optional().describe('The command that deletes them, unless it has kept them all.'),
+      isDeletionIncomplete: z
+        .boolean()
+        .optional()
+        .describe('Whether a deletion is running, was interrupted or has failed.'),
     })
     .optional()
     .describe("What MinIO's files still take on the responding host after a conversion. Only GetCluster returns it."),

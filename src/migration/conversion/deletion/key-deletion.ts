@@ -32,9 +32,8 @@ export interface KeyDeletionDeps {
 }
 
 interface BatchEntry extends JournalEntry {
-  /** What the key adds to the fingerprint, and to `minioBytes`. */
+  /** What the key adds to the fingerprint. */
   readonly item: unknown;
-  readonly bytes: number;
 }
 
 /** The removal of one key. */
@@ -157,7 +156,9 @@ export class KeyDeletion {
       const looksDamaged = (rest?.problem ?? null) !== null && this.#state.phase !== 'converted';
       removal.hasFailed = looksDamaged || (rest?.files.length ?? 0) > 0;
       if (removal.copies.length > 0) this.freed.keys++;
-      for (const { allocatedBytes } of removal.copies) this.freed.bytes += allocatedBytes;
+      const bytes = removal.copies.reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0);
+      this.freed.bytes += bytes;
+      this.#state = { ...this.#state, minioBytes: Math.max(0, this.#state.minioBytes - bytes) };
     });
     return unchanged.filter(({ hasFailed }) => hasFailed).map(({ entry }) => entry);
   }
@@ -227,7 +228,6 @@ function toEntry(bucket: string, key: MinioKey): BatchEntry {
     key: key.key,
     copies: [...new Set(key.files.map(({ digest }) => digest))],
     item: toFingerprintItem(key),
-    bytes: key.files.reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0),
   };
 }
 
@@ -237,7 +237,5 @@ function subtractBatch(state: ConversionState, batch: readonly BatchEntry[]): Co
     ...bucket,
     keys: (byBucket.get(bucket.name) ?? []).reduce((sum, { item }) => addToSum(sum, item, -1n), bucket.keys),
   }));
-  const bytes = batch.reduce((sum, entry) => sum + entry.bytes, 0);
-  const minioBytes = Math.max(0, state.minioBytes - bytes);
-  return { ...state, fingerprint: { ...state.fingerprint, buckets }, minioBytes };
+  return { ...state, fingerprint: { ...state.fingerprint, buckets } };
 }

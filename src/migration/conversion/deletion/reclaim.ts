@@ -54,7 +54,8 @@ export async function reclaim(deps: ReclaimDeps, state: ConversionState, isDryRu
   const tally = await visitKeys({ deps, state: deletion?.state ?? state, uncarried, deletion });
   const latest = (await deletion?.finish()) ?? state;
   const stuck = deletion === null ? [] : (latest.deletion?.journal ?? []);
-  for (const { bucket, key } of stuck) tally.keep('undeletable', `${bucket}/${key}`, []);
+  for (const { bucket, key } of stuck)
+    tally.keep('undeletable', `${bucket}/${key}`, (await deps.volume.readKey(bucket, key))?.files ?? []);
   const reasons = await listSystemReasons(deps, { state: latest, uncarried, tally });
   if (mayLackKeys(deps, state)) reasons.push('the cluster was salvaged or is unknown, and may lack users or settings');
   const failure = deletion?.failure ?? null;

@@ -99,6 +99,17 @@ const listing = (entry: Partial<UncarriedEntry>): Partial<ReclaimDeps> => ({
   readUncarried: () => [{ kind: 'rejected', reason: '', ...entry }],
 });
 
+async function readStatus(state: ConversionState): Promise<RingJson['minioFiles']> {
+  const root = fs.mkdtempSync(`${tmpdir()}/dht-status-`);
+  try {
+    fs.mkdirSync(`${root}/.dht`);
+    await new StateFiles([root], new NodeClock()).write(state);
+    return await createMinioFilesReader(`${root}/.dht`, new NodeClock())();
+  } finally {
+    fs.rmSync(root, { recursive: true });
+  }
+}
+
 describe('the command', () => {
   test('a dry run predicts the result, and changes nothing', async () => {
     const { drives, run } = await convert();
@@ -164,19 +175,28 @@ describe('the command', () => {
 
   test('the status stops advising it once only files that it keeps are left', async () => {
     const { drives, run } = await convert();
-    const root = fs.mkdtempSync(`${tmpdir()}/dht-status-`);
-    const readStatus = async (): Promise<RingJson['minioFiles']> => {
-      await new StateFiles([root], new NodeClock()).write(drives.state);
-      return await createMinioFilesReader(`${root}/.dht`, new NodeClock())();
-    };
-    try {
-      fs.mkdirSync(`${root}/.dht`);
-      expect(await readStatus()).toHaveProperty('command');
-      const { kept } = await run(listing({ bucket: 'bucket', key: 'b' }));
-      expect(await readStatus()).toEqual({ bytes: kept[0]?.bytes });
-    } finally {
-      fs.rmSync(root, { recursive: true });
-    }
+    expect(await readStatus(drives.state)).toHaveProperty('command');
+    const { kept } = await run(listing({ bucket: 'bucket', key: 'b' }));
+    expect(await readStatus(drives.state)).toEqual({ bytes: kept[0]?.bytes });
+  });
+
+  test('the report, the status and a later scan count the files that cannot be deleted', async () => {
+    const { drives, volume, run } = await convert();
+    const bytes = drives.state.minioBytes;
+    for (const path of drives.listFiles()) drives.immutable.add(path);
+    expect(await run()).toMatchObject({ deleted: { bytes: 0 }, kept: [{ reason: 'undeletable', keys: 2, bytes }] });
+    expect(await readStatus(drives.state)).toMatchObject({ bytes, isDeletionIncomplete: true });
+    expect((await scanVolume(volume, undefined, () => undefined, drives.state)).minioBytes).toBe(bytes);
+  });
+
+  test('the status reports a .minio.sys that cannot be deleted', async () => {
+    const { drives, run } = await convert();
+    drives.immutable.add('/d0/.minio.sys/format.json');
+    await expect(run()).rejects.toThrow('EPERM');
+    expect(await readStatus(drives.state)).toMatchObject({ isDeletionIncomplete: true });
+    drives.immutable.clear();
+    await run();
+    expect(await readStatus(drives.state)).toBeUndefined();
   });
 
   test('a key on a minority of the drives stays', async () => {
