@@ -27,11 +27,12 @@ export interface MinioFilesRequest {
  * - `not-converted`: a version is in the accepted list.
  * - `unverified`: dht lacks a version or has another, and it is not certain that a client has deleted or changed it.
  *   For a plain file of the file system mode, that certainty is not enough.
+ * - `foreign`: in file system mode, nothing shows that MinIO has written the file.
  * - `damaged`: no xl.meta of the key says which versions it has.
  * - `unreadable`: dht has a version of the key, but reading it has failed.
  * - `undeletable`: the key is converted, but some of its files are unreadable or cannot be deleted.
  */
-export type KeptReason = 'not-converted' | 'unverified' | 'damaged' | 'unreadable' | 'undeletable';
+export type KeptReason = 'not-converted' | 'unverified' | 'foreign' | 'damaged' | 'unreadable' | 'undeletable';
 
 export interface MinioFilesReport {
   readonly isDryRun: boolean;

@@ -29,6 +29,7 @@ import { createState, selectState, type ConversionState, type UncarriedSummary }
 import { CopyTracker, sumCheckpoints } from './copy-tracker.ts';
 import { readLastActivity, requireStoppedMinio } from './deletion/deletion-guard.ts';
 import { KeyDeletion } from './deletion/key-deletion.ts';
+import { checkNoNestedVolume } from './deletion/nested-volume.ts';
 import { indexUncarried, listSystemReasons, markKept } from './deletion/reclaim.ts';
 import { markSystemRemoval } from './deletion/system-removal.ts';
 import { computeHexDigest, isSameFingerprint } from './fingerprint.ts';
@@ -79,6 +80,7 @@ export async function convertVolume(
   const hasDeleted = previous !== null && previous.deletion !== null;
   const resumed = previous && (await surveyRemainder(host, volume, previous, traces));
   const survey = { ...(resumed ?? (await surveyVolume(host, volume, previous))), traces, hasDeleted };
+  checkNoNestedVolume(survey.nestedVolume);
   if (previous === null) await requireSpace(setup, survey);
   const lock = await lockDrives(host, previous);
   // If the lock's handle were garbage collected, an internal error would take the place of a refusal.

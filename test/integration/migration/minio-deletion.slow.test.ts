@@ -118,6 +118,18 @@ test(
 );
 
 test(
+  "the setting is refused if a bucket holds another MinIO's volume",
+  async () => {
+    createVolume(1, false);
+    new MinioVolumeBuilder([path.join(directory, 'd0/staging')]).files.writeToDisk();
+    const refused = start(DELETE);
+    expect(await refused.program.exit).toBe(1);
+    expect(refused.program.stderr).toContain('d0/staging is the volume of another MinIO');
+  },
+  TIMEOUT_MS,
+);
+
+test(
   'a volume in file system mode keeps its users, and its files go only with the command',
   async () => {
     const volume = new FsVolumeBuilder(path.join(directory, 'd0'));

@@ -329,7 +329,7 @@ function formatMinioFiles(files: RingJson['minioFiles']): string[] {
   }
   const advice =
     files.command === undefined
-      ? 'They were kept because dht may lack their data.'
+      ? 'They were kept because dht may lack their data, or another program may own them.'
       : `If you will not go back to MinIO, run "${files.command}".`;
   return [`MinIO's files still take ${formatBytes(files.bytes)} on this host. ${advice}`];
 }

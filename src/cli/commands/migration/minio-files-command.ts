@@ -20,6 +20,7 @@ import { printNotice, printResult } from '../output.ts';
 const REASONS: Readonly<Record<KeptReason, string>> = {
   'not-converted': 'with versions that were not converted',
   unverified: 'that are missing or different in dht, and may be the only copy',
+  foreign: 'that are converted, but that another program may have written',
   damaged: 'whose metadata is damaged',
   unreadable: 'whose copy in dht cannot be read',
   undeletable: 'that are converted, but have files that cannot be read or deleted',

@@ -13,6 +13,7 @@ import { getConvertedUntil } from '../run-evidence.ts';
 import type { UncarriedEntry } from '../uncarried-list.ts';
 import { createJournalFilter, toFingerprintItem } from '../volume-scan.ts';
 import { KeyDeletion, type KeyDeletionDeps } from './key-deletion.ts';
+import { checkNoNestedVolume, findNestedVolume } from './nested-volume.ts';
 import { countRemainingFiles, markSystemRemoval, removeSystemFiles } from './system-removal.ts';
 
 const MAX_EXAMPLES = 10;
@@ -165,6 +166,7 @@ async function surveyBuckets({ deps, state }: Pass): Promise<readonly BucketSurv
     let [sum, maxCopies] = [EMPTY_SUM, 0];
     for await (const key of deps.volume.walk(name)) {
       deps.onProgress('checking', ++count);
+      checkNoNestedVolume(await findNestedVolume(deps.files, name, key));
       if (!isJournaled(name, key)) sum = addToSum(sum, toFingerprintItem(key));
       maxCopies = Math.max(maxCopies, key.files.length);
     }
@@ -200,6 +202,7 @@ async function visitKeys(pass: Pass): Promise<Tally> {
 async function findReasonToKeep(pass: Pass, bucket: BucketSurvey, key: MinioKey): Promise<KeptReason | null> {
   if (pass.uncarried?.has(bucket.name, key.key) === true) return 'not-converted';
   if (key.versions.length === 0) return 'damaged';
+  if (key.isForeign === true) return 'foreign';
   const comparison = await pass.deps.compare(bucket.name, key);
   if (comparison === 'unreadable') return 'unreadable';
   if (comparison === 'stored' || (comparison === 'superseded' && (await wasConverted(pass, bucket, key)))) return null;
@@ -241,7 +244,7 @@ export async function listSystemReasons(
     reasons.push(`buckets, settings or identities were not converted (${uncarried.otherCount})`);
   if (state.hasDiverged) reasons.push('MinIO may have changed users or settings since the conversion');
   if ((tally?.listKept().length ?? 0) > 0) reasons.push('the files of some keys are kept');
-  const { count, example } = await countRemainingFiles(files, drives);
+  const { count, example } = await countRemainingFiles(files, drives, state.fingerprint.format);
   const others = count - (tally?.namedFiles ?? 0);
   const kind = tally === undefined ? 'files' : 'files that no converted key names';
   if (others > 0) reasons.push(`${kind} are kept (${others}, such as ${example ?? ''})`);

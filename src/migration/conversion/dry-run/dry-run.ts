@@ -8,6 +8,7 @@ import { ChangeCheck } from '../change-check.ts';
 import { decideStart, isListAccepted } from '../conversion-rules.ts';
 import type { ConversionState } from '../conversion-state.ts';
 import { QUIET_MS } from '../deletion/deletion-guard.ts';
+import { checkNoNestedVolume } from '../deletion/nested-volume.ts';
 import type { MinioHost } from '../minio-host.ts';
 import { listFileSystems } from '../preflight/capacity-check.ts';
 import * as preflight from '../preflight/preflight.ts';
@@ -80,6 +81,7 @@ async function examine(host: MinioHost, deps: DryRunDeps, previous: ConversionSt
     () => preflight.checkSingleHost(setup),
     () => previous === null && preflight.checkWholeVolume(volume, setup.options.volumes.length),
     () => preflight.checkDrives(setup, previous === null, true),
+    () => checkNoNestedVolume(survey.nestedVolume),
     () => !isResumed && preflight.requireSpace(setup, survey),
   );
   await print('');

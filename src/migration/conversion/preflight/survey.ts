@@ -2,6 +2,7 @@
 import type { MinioKey, MinioVolume } from '../../sources/minio-volume/minio-volume.ts';
 import type { Checkpoint, ConversionState } from '../conversion-state.ts';
 import { sumCheckpoints } from '../copy-tracker.ts';
+import { findNestedVolume } from '../deletion/nested-volume.ts';
 import type { MinioHost } from '../minio-host.ts';
 import { DELETE_COMMAND } from '../state-files.ts';
 import type { UncarriedEntry } from '../uncarried-list.ts';
@@ -22,6 +23,8 @@ export interface Survey extends VolumeScan, SpaceNeeds {
   readonly differences: readonly string[];
   /** The volume does not name it, and its service accounts are carried only if this is right. */
   readonly rootUser: string;
+  /** The directory of another MinIO's volume within a bucket. Null unless files are to be deleted. */
+  readonly nestedVolume: string | null;
   /** Yields the versions of these buckets that `checkKey` has found fault with. */
   readonly listFailedVersions: (buckets: ReadonlySet<string>) => AsyncIterable<UncarriedEntry>;
 }
@@ -56,9 +59,12 @@ export async function surveyVolume(
   };
   for (const { bucket, failedKeys } of checkpoints)
     for (const key of failedKeys) await check(bucket, await volume.readKey(bucket, key));
+  const { files } = host.createDeletionDeps();
+  let nestedVolume = null as string | null;
   const visit = async (entry: MinioKey, bucket: string): Promise<void> => {
     const { versions } = entry;
     plan?.addKey(entry);
+    if (deletes) nestedVolume ??= await findNestedVolume(files, bucket, entry);
     const readable = versions.filter(({ problem }) => problem === null);
     demand.addKey(readable.map(({ parts }) => parts.map(({ size }) => size)));
     total.versions += versions.length;
@@ -82,6 +88,7 @@ export async function surveyVolume(
     plan,
     total,
     rootUser,
+    nestedVolume,
     listFailedVersions,
   };
 }

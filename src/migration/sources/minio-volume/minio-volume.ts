@@ -106,6 +106,8 @@ export interface MinioKey {
   readonly digest: string;
   /** One entry for each drive whose xl.meta of this key is valid. */
   readonly files: readonly KeyFiles[];
+  /** Set for a plain file that has no fs.json. MinIO serves it, but another program may have written it. */
+  readonly isForeign?: true;
 }
 
 /** The existing files that one xl.meta names. Paths are relative to the drive. */

@@ -139,6 +139,7 @@ function presentKey(file: ObjectFile, key: string, metadata: Metadata): MinioKey
     digest,
     // The system that owns such an entry may still need it.
     files: key.split('/').some(isWellKnownSystemEntry) ? [] : [describeFiles(file, digest)],
+    ...(metadata.meta === undefined && { isForeign: true }),
   };
 }
 

@@ -23,6 +23,7 @@ beforeEach(async () => {
   builder = new FsVolumeBuilder();
   gateway = await S3Gateway.start();
   fs.linkSync(builder.putObject('dir/stale', 'data', { etag: 'a'.repeat(32) }), `${builder.root}/bkt/dir/hard-link`);
+  builder.putObject('dir/hard-link', 'data');
   builder.write('bkt/dir/deep/folder/', '');
   builder.write('.minio.sys/backend-encrypted', 'encrypted');
   for (const key of ['a', 'b']) fs.utimesSync(builder.putObject(key, 'data'), 1, 1);
@@ -117,12 +118,18 @@ test('a file is kept if such an edit follows its first comparison', async () => 
   expect(listBucket()).toEqual(['b']);
 });
 
-test('system entries are converted but kept, and the deletion needs no .minio.sys', async () => {
+test('a file without an fs.json is converted but kept, because another program may own it', async () => {
+  builder.write('bkt/shared.txt', 'data');
+  await convert();
+  expect(await run()).toMatchObject({ kept: [{ reason: 'foreign', examples: ['bkt/shared.txt'] }], system: 'kept' });
+  expect([(await gateway.send('GET', '/bkt/shared.txt')).text, listBucket()]).toEqual(['data', ['shared.txt']]);
+});
+
+test('system entries are converted but kept', async () => {
   builder.write('bkt/.DS_Store', 'data');
   builder.write('bkt/.stfolder/', '');
   await convert();
-  fs.rmSync(`${builder.root}/.minio.sys`, { recursive: true });
-  expect(await run()).toMatchObject({ deleted: { keys: 5 }, system: 'absent' });
+  expect(await run()).toMatchObject({ deleted: { keys: 5 } });
   expect([(await gateway.send('GET', '/bkt/.DS_Store')).text, listBucket()]).toEqual([
     'data',
     ['.DS_Store', '.stfolder'],

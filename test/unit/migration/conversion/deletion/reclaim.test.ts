@@ -24,6 +24,7 @@ import { createMinioFilesReader, StateFiles } from '../../../../../src/migration
 import {
   isRemovingSystem,
   markSystemRemoval,
+  removeSystemFiles,
 } from '../../../../../src/migration/conversion/deletion/system-removal.ts';
 import {
   describeRefusal,
@@ -156,14 +157,39 @@ describe('the command', () => {
     expect([listKeys(), drives.entries.has('/d0/.minio.sys/format.json')]).toEqual([keys, true]);
   });
 
-  test.each(['/d0/bucket/a/notes.txt', '/d0/_other/file', '/d0/.minio.sys/notes.txt'])(
-    '%s stays, and is named',
-    async (path) => {
-      const { drives, run } = await convert((builder) => builder.files.entries.set(path, Buffer.of(1)));
-      expect((await run()).systemReasons).toEqual([expect.stringContaining(`(1, such as ${path})`)]);
-      expect(drives.entries.has(path)).toBe(true);
-    },
-  );
+  test.each([
+    '/d0/bucket/a/notes.txt',
+    '/d0/_other/file',
+    '/d0/.minio.sys/notes.txt',
+    '/d0/.minio.sys/.env',
+    '/d0/.minio.sys/config/iam.tar.gz',
+    '/d0/.minio.sys/config.old/config.json/xl.meta',
+  ])('%s stays, and is named', async (path) => {
+    const { drives, run } = await convert((builder) => builder.files.entries.set(path, Buffer.of(1)));
+    expect((await run()).systemReasons).toEqual([expect.stringContaining(`(1, such as ${path})`)]);
+    expect(drives.entries.has(path)).toBe(true);
+  });
+
+  test('a file that is added to .minio.sys after the decision to remove it stays', async () => {
+    const { deps, drives } = await convert();
+    drives.add('/d0/.minio.sys/backup/notes.txt', Buffer.of(1));
+    await removeSystemFiles(deps, markSystemRemoval(drives.state));
+    expect(drives.listFiles().filter((path) => path.includes('.minio.sys'))).toEqual([
+      '/d0/.minio.sys/backup/notes.txt',
+    ]);
+  });
+
+  test.each(['/d0/bucket', '/d0/bucket/old/data'])("refuses if %s is another MinIO's volume", async (root) => {
+    const { drives, run } = await convert(({ files }) => new MinioVolumeBuilder([root], { files }));
+    const files = drives.listFiles();
+    await expect(run()).rejects.toThrow(`${root} is the volume of another MinIO`);
+    expect(drives.listFiles()).toEqual(files);
+  });
+
+  test('deletes the objects that a client has uploaded from a .minio.sys', async () => {
+    const { run } = await convert((builder) => builder.putObject('bucket', '.minio.sys/format.json', '{}'));
+    expect(await run()).toMatchObject({ deleted: { keys: 3 }, system: 'deleted' });
+  });
 
   test('the report names a key that cannot be read back, and a later run deletes it', async () => {
     const { drives, run } = await convert();
