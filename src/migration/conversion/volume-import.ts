@@ -30,7 +30,7 @@ const STALE_ETAG = 'its file no longer matches its ETag, so it is converted as M
 const CONCURRENCY = 16;
 /** Several drives take seconds to confirm a bucket setting, but do little meanwhile. */
 const SETTINGS_CONCURRENCY = 64;
-/** Without one of these, a bucket would protect its objects less than in MinIO, or lose its public access. */
+/** Without one of these, a bucket would be less protected than in MinIO, or lose its public access. */
 const BLOCKING_SETTINGS = [
   'policy',
   'publicAccessBlock',
@@ -38,6 +38,7 @@ const BLOCKING_SETTINGS = [
   'object-lock',
   'versioning',
   'encryption',
+  'quota',
 ];
 const EXPIRY = /^It expired at (\S+)\.$/;
 const CLOCK_ADVICE = "It was valid when MinIO stopped; if this host's clock is ahead, correct it and start again";

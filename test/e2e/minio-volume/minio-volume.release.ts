@@ -78,8 +78,8 @@ describe.each(CASES)('MinIO $release on $layout', ({ release, count, pools, vari
 
   test('only changed settings are reported', async () => {
     expect((await volume.readConfiguration({}, FIXTURE_KMS_KEY)).settings).toEqual([
-      { name: 'api cors_allow_origin', restrictsAccess: true },
-      { name: 'compression', restrictsAccess: false },
+      { name: 'api cors_allow_origin', isProtection: true },
+      { name: 'compression', isProtection: false },
     ]);
   });
 

@@ -105,10 +105,10 @@ async function readFindings(
     ...(problem === null ? [] : [{ ...problem, setting: 'mc admin config' }]),
   ];
   const differences: string[] = [];
-  for (const { name, restrictsAccess } of settings) {
+  for (const { name, isProtection } of settings) {
     const setting = `mc admin config ${name}`;
-    if (restrictsAccess)
-      findings.push({ kind: 'setting', setting, reason: 'it restricts access, and has no effect in dht' });
+    if (isProtection)
+      findings.push({ kind: 'setting', setting, reason: 'it has no effect in dht, so its protection would end' });
     else differences.push(`${setting}: stored settings have no effect in dht`);
   }
   const uploads = await volume.countIncompleteUploads();

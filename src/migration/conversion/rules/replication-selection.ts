@@ -20,6 +20,7 @@ const SITE_RULE_PREFIX = 'site-repl-';
 const UNKNOWN_TARGET = 'its remote target is missing, or needs the MINIO_KMS_SECRET_KEY that MinIO had';
 const LOST_LOCKS =
   'it is kept, but without retentions and legal holds: only a default retention at the destination locks new copies';
+const LOST_SYNC = 'it is kept, but is no longer synchronous: dht acknowledges a write before it is replicated';
 
 export interface ReplicationSelection extends RuleSelection {
   /** The destination of `document`. */
@@ -54,10 +55,15 @@ export function selectReplicationRules(
   const rules = [...root.children.filter(({ name }) => name === 'Rule').entries()];
   // A disabled rule must not decide the destination.
   for (const [index, rule] of rules.toSorted(([, a], [, b]) => Number(isEnabled(b)) - Number(isEnabled(a)))) {
-    const reason = add(rule) ?? (hasLock ? LOST_LOCKS : null);
+    const reason = add(rule) ?? findLostProtection(chosen, hasLock);
     if (reason !== null) problems.push({ rule: nameRule(rule, index), reason, isLost: isEnabled(rule) });
   }
   return { document: chosen && formatDocument(ROOT, kept), target: chosen, problems };
+}
+
+function findLostProtection(target: RemoteTarget | null, hasLock: boolean): string | null {
+  const reasons = [...(hasLock ? [LOST_LOCKS] : []), ...(target?.isSynchronous === true ? [LOST_SYNC] : [])];
+  return reasons.length === 0 ? null : reasons.join('; ');
 }
 
 /** Buckets with the same endpoint and access key share a target in dht. */

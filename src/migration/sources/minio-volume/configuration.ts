@@ -43,11 +43,15 @@ const MAIN_KEYS: ReadonlyMap<string, string> = new Map([
 ]);
 /** These have no effect unless `enable` is on. */
 const SWITCHED = /^(?:(?:notify|audit|logger|lambda)_|compression$|callhome$)/;
-/**
- * Without these, dht would admit a request that MinIO refuses. With LDAP or etcd, the users on the drives are not the
- * ones that MinIO uses.
- */
-const RESTRICTING = /^(?:api (?:root_access|cors_allow_origin)$|policy_|etcd|identity_(?!openid|tls))/;
+/** Each matches "SUBSYSTEM" or "SUBSYSTEM KEY" of settings whose protection would end with the conversion. */
+const PROTECTIONS = [
+  // dht would admit a request that MinIO refuses.
+  /^(?:api (?:root_access|cors_allow_origin|object_max_versions)$|policy_)/,
+  // The users on the drives are not the ones that MinIO uses.
+  /^(?:etcd|identity_(?!openid|tls))/,
+  // Audit trails, encryption, the console's security headers, and parity.
+  /^(?:audit_|logger_|kms_|browser |storage_class standard$)/,
+];
 /** These do not affect who can sign in with OpenID, or with which policies. */
 const HARMLESS_OPENID_KEYS = /^(?:display_name|redirect_uri|redirect_uri_dynamic|client_secret)$/;
 
@@ -59,6 +63,7 @@ const legacySchema = z.object({
   version: z.string(),
   worm: z.unknown().optional(),
   policy: z.object({ opa: z.object({ url: z.string().nullish() }) }).optional(),
+  kms: z.object({ vault: z.object({ endpoint: z.string() }) }).optional(),
   ldapserverconfig: z.object({ serverAddr: z.string() }).optional(),
 });
 
@@ -87,10 +92,11 @@ function listLegacySettings(legacy: z.infer<typeof legacySchema>): MinioConfigur
   const isSet = {
     worm: legacy.worm === 'on' || legacy.worm === true,
     policy_opa: (legacy.policy?.opa.url ?? '') !== '',
+    kms_vault: (legacy.kms?.vault.endpoint ?? '') !== '',
     identity_ldap: (legacy.ldapserverconfig?.serverAddr ?? '') !== '',
   };
-  const restricting = Object.entries(isSet).flatMap(([name, value]) => (value ? { name, restrictsAccess: true } : []));
-  return [...restricting, { name: 'of a release before 2019-11', restrictsAccess: false }];
+  const protections = Object.entries(isSet).flatMap(([name, value]) => (value ? { name, isProtection: true } : []));
+  return [...protections, { name: 'of a release before 2019-11', isProtection: false }];
 }
 
 function classifyTarget(
@@ -114,12 +120,18 @@ function classifyTarget(
   if (subsystem === 'identity_openid' && readVariable('config_url') !== '')
     return changed
       .filter((key) => key !== 'enable')
-      .map((key) => ({ name: `${label} ${key}`, restrictsAccess: !HARMLESS_OPENID_KEYS.test(key) }));
+      .map((key) => ({ name: `${label} ${key}`, isProtection: !HARMLESS_OPENID_KEYS.test(key) }));
   if (mainKey !== undefined)
-    return changed.includes(mainKey) ? [{ name: label, restrictsAccess: RESTRICTING.test(subsystem) }] : [];
+    return changed.includes(mainKey) ? [{ name: label, isProtection: isProtection(subsystem) }] : [];
   if (SWITCHED.test(subsystem))
-    return changed.length > 0 && readVariable('enable') === '' ? [{ name: label, restrictsAccess: false }] : [];
-  return changed.map((key) => ({ name: `${label} ${key}`, restrictsAccess: RESTRICTING.test(`${subsystem} ${key}`) }));
+    return changed.length > 0 && readVariable('enable') === ''
+      ? [{ name: label, isProtection: isProtection(subsystem) }]
+      : [];
+  return changed.map((key) => ({ name: `${label} ${key}`, isProtection: isProtection(`${subsystem} ${key}`) }));
+}
+
+function isProtection(setting: string): boolean {
+  return PROTECTIONS.some((pattern) => pattern.test(setting));
 }
 
 function isDefault(subsystem: string, key: string, value: string): boolean {

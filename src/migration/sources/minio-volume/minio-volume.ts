@@ -93,6 +93,8 @@ export interface RemoteTarget {
   readonly bucket: string;
   readonly accessKey: string;
   readonly secretKey: string;
+  /** Whether MinIO replicates a write before it acknowledges it. */
+  readonly isSynchronous: boolean;
 }
 
 export interface MinioKey {
@@ -188,7 +190,7 @@ export interface MinioIdentities {
 
 export interface MinioConfiguration {
   /** The settings of `mc admin config` that differ from the defaults, such as "api root_access", without values. */
-  readonly settings: readonly { readonly name: string; readonly restrictsAccess: boolean }[];
+  readonly settings: readonly { readonly name: string; readonly isProtection: boolean }[];
   /** If set, the settings are unknown. */
   readonly problem: VolumeProblem | null;
 }

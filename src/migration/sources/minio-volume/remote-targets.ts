@@ -16,6 +16,7 @@ const targetSchema = z.object({
   secure: z.boolean().default(false),
   region: z.string().default(''),
   targetbucket: z.string(),
+  replicationSync: z.boolean().default(false),
   credentials: z.object({ accessKey: z.string(), secretKey: z.string() }),
 });
 const fileSchema = z.object({ Targets: z.array(z.unknown()) });
@@ -28,11 +29,12 @@ export function decodeRemoteTargets({ name, targetFile }: MinioBucket, kmsKey: B
   const entries = fileSchema.safeParse(plaintext && parseJson(plaintext)).data?.Targets ?? [];
   return entries
     .flatMap((entry) => targetSchema.safeParse(entry).data ?? [])
-    .map(({ arn, endpoint, secure, region, targetbucket, credentials }) => ({
+    .map(({ arn, endpoint, secure, region, targetbucket, replicationSync, credentials }) => ({
       arn,
       endpoint: `${secure ? 'https' : 'http'}://${endpoint}`,
       region: region || 'us-east-1',
       bucket: targetbucket,
+      isSynchronous: replicationSync,
       ...credentials,
     }));
 }

@@ -125,6 +125,7 @@ describe('replication rules', () => {
     rules: readonly (readonly string[])[],
     secretKey = ROOT_KEY.secret,
     documents: Record<string, string> = {},
+    replicationSync = false,
   ): ReturnType<typeof convert> {
     const credentials = { accessKey: ROOT_KEY.id, secretKey };
     const targets = ['first', 'second'].map((arn) => ({
@@ -132,6 +133,7 @@ describe('replication rules', () => {
       endpoint: remote.host,
       targetbucket: 'copy',
       credentials,
+      replicationSync,
     }));
     const xml = rules.map(
       ([id, arn, content = ''], i) =>
@@ -171,6 +173,12 @@ describe('replication rules', () => {
     expect(lost).toEqual(['replication rule plain']);
     expect((await readBucket()).replication).toMatchObject({ rules: [{ id: 'plain' }] });
     expect(await listWarnings()).toEqual([expect.stringContaining('replication rules')]);
+  });
+
+  test('need acceptance if they were synchronous', async () => {
+    expect((await convertRules([['plain', 'first']], ROOT_KEY.secret, {}, true)).lost).toEqual([
+      'replication rule plain',
+    ]);
   });
 
   test('are lost if the remote target rejects its key', async () => {

@@ -611,14 +611,21 @@ test.each<[string, Record<string, string>, Record<string, string>, Record<string
     { 'identity_openid role_policy': true },
   ],
   ['notify_webhook', { enable: 'on', endpoint: 'http://hook' }, {}, { notify_webhook: false }],
+  ['audit_webhook', { enable: 'on', endpoint: 'http://siem' }, {}, { audit_webhook: true }],
+  ['audit_kafka', { enable: 'off', brokers: 'kafka' }, {}, {}],
+  ['logger_webhook', { enable: 'on', endpoint: 'http://logs' }, {}, { logger_webhook: true }],
+  ['kms_kes', { endpoint: 'https://kes' }, {}, { 'kms_kes endpoint': true }],
+  ['browser', { hsts_seconds: '60' }, {}, { 'browser hsts_seconds': true }],
+  ['storage_class', { standard: 'EC:4' }, {}, { 'storage_class standard': true }],
+  ['storage_class', { standard: 'EC:4' }, { MINIO_STORAGE_CLASS_STANDARD: 'EC:4' }, {}],
 ])(
-  'the stored setting %s %j with the variables %j restricts access: %j',
+  'the stored setting %s %j with the variables %j is a protection: %j',
   async (subsystem, values, variables, expected) => {
     const builder = createVolume();
     const pairs = Object.entries(values).map(([key, value]) => ({ key, value }));
     builder.putSystemFile('config/config.json', { [subsystem]: { _: pairs } });
     const { settings } = await (await builder.open()).readConfiguration(variables);
-    expect(Object.fromEntries(settings.map(({ name, restrictsAccess }) => [name, restrictsAccess]))).toEqual(expected);
+    expect(Object.fromEntries(settings.map(({ name, isProtection }) => [name, isProtection]))).toEqual(expected);
   },
 );
 

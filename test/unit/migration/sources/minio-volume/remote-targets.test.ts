@@ -31,6 +31,7 @@ test('encrypted remote targets are read only with the KMS key that MinIO had', (
       endpoint: 'http://127.0.0.1:54067',
       region: 'us-east-1',
       bucket: 'invoices',
+      isSynchronous: false,
       accessKey: 'root',
       secretKey: 'root-secret-0123456789abcdef',
     },

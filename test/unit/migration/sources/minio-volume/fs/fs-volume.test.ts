@@ -154,10 +154,7 @@ describe('a volume', () => {
     const configuration = { version: '33', worm: 'on', policy: { opa: { url: null } }, notify: {} };
     builder.write('.minio.sys/config/config.json', JSON.stringify(configuration));
     const { settings, problem } = await (await builder.open()).readConfiguration({});
-    expect([problem, settings.filter(({ restrictsAccess }) => restrictsAccess)]).toMatchObject([
-      null,
-      [{ name: 'worm' }],
-    ]);
+    expect([problem, settings.filter(({ isProtection }) => isProtection)]).toMatchObject([null, [{ name: 'worm' }]]);
   });
 
   test('is refused beside another drive of MinIO, but not beside an empty one', async () => {
@@ -215,8 +212,8 @@ describe('a volume', () => {
       for (let run = 0; run < 2; run++) {
         const { uncarried, differences } = await importBuiltVolume(gateway, builder);
         const stale = differences.filter((text) => text.includes('ETag')).map((text) => text.split(':')[0]);
-        expect([uncarried, stale.map(String).sort()]).toEqual([[], ['bkt/parts-stale', 'bkt/stale']]);
-        expect(differences).toContainEqual(expect.stringContaining('FIFO'));
+        expect(stale.map(String).sort()).toEqual(['bkt/parts-stale', 'bkt/stale']);
+        expect(uncarried).toMatchObject([{ setting: 'quota', reason: expect.stringContaining('FIFO') }]);
       }
       for (const [key, [etag, type, count]] of Object.entries(expected)) {
         const { headers } = await gateway.send('HEAD', `/bkt/${key}?partNumber=1`);
