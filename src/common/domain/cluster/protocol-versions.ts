@@ -14,7 +14,7 @@ export interface VersionSpan {
 }
 
 /** The versions that this build supports. */
-export const PROTOCOL_VERSIONS: VersionSpan = { min: 12, max: 12 };
+export const PROTOCOL_VERSIONS: VersionSpan = { min: 12, max: 13 };
 
 /** The minimum version of a layout that states none. See node/lifecycle/legacy/ungated-layout.ts. */
 export const UNGATED_VERSION = 10;
