@@ -111,7 +111,6 @@ export const MUTANTS: readonly Mutant[] = [
       ['deleting a user deletes the keys of a new one', '(key.userId ?? key.user) !== currentId', 'true'],
       ['deleting a user deletes the index entries of a new one', 'if (currentId !== null) return;', ''],
       ["a stale index entry exposes another user's key", 'key.user === user', 'true'],
-      ['a deleted key stays cached', 'this.#cache.invalidate(KEY_PREFIX + key.id); if (isDeleted)', 'if (isDeleted)'],
     ],
   ),
   ...createMutants(
@@ -149,11 +148,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/documents/documents.test.ts'],
     [
       ['a conditional delete is unconditional', 'isMet && state.record', 'state.record'],
-      [
-        'an update overwrites a concurrent one',
-        "{ kind: 'version', versions: [document.version] }",
-        "{ kind: 'none' }",
-      ],
+      ['an update overwrites a concurrent one', 'newValue, ifUnchanged(document)', "newValue, { kind: 'none' }"],
     ],
   ),
 ];

@@ -157,7 +157,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     [
       'a change of versioning does not wait for stale caches',
-      'await this.update(target, change); await this.#waitForCacheExpiry();',
+      'await this.update(target, change); await this.#waitForAllNodes(getTargetName(target));',
       'await this.update(target, change);',
     ],
   ]),

@@ -199,7 +199,11 @@ export class Collection<T extends NamedRecord> {
     if (references) rejectIfInUse(`The ${kind} ${name} ${references.problem}`, await this.findReferences(name));
     if (dryRun || !this.#isName(name)) return true;
     if (staysDeleted) {
-      if ((await this.read(name)) === null) return condition.kind !== 'version';
+      if ((await this.read(name)) === null) {
+        // An earlier or concurrent request may have deleted the record, and not have reached every node.
+        await documents.invalidate(this.#prefix + name);
+        return condition.kind !== 'version';
+      }
       // Written first, so that an import that finds no record cannot miss the revocation.
       await documents.write(toRevocation(kind, name), {}, { kind: 'absent' }, { freesSpace: true });
     }

@@ -1,10 +1,11 @@
 /**
- * A stale-while-revalidate cache for JSON metadata documents that every request needs, such as bucket settings. A local
- * change invalidates its entry immediately; a change made through another node is visible within `maxAgeMs`.
+ * A stale-while-revalidate cache for JSON metadata documents that every request needs, such as bucket settings. A change
+ * through any node invalidates the entry. If the invalidation is lost, the change is visible within `maxAgeMs`.
  */
 import { LRUCache } from 'lru-cache';
 import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
+import { MAX_CACHE_AGE_MS } from '../common/ports/cache-invalidation.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { Document, Documents } from './documents.ts';
 
@@ -21,8 +22,7 @@ export interface DocumentCacheOptions {
   readonly maxConcurrentMisses?: number;
 }
 
-/** A change is visible on every node within five seconds. */
-export const SETTINGS_CACHE: DocumentCacheOptions = { freshMs: 2_000, maxAgeMs: 5_000, maxEntries: 10_000 };
+export const SETTINGS_CACHE: DocumentCacheOptions = { freshMs: 2_000, maxAgeMs: MAX_CACHE_AGE_MS, maxEntries: 10_000 };
 
 /** For documents whose names come from clients, which can send arbitrary ones. */
 export const THROTTLED_SETTINGS_CACHE: DocumentCacheOptions = { ...SETTINGS_CACHE, maxConcurrentMisses: 16 };
@@ -71,6 +71,7 @@ export class DocumentCache<T> {
     this.#parse = parse;
     this.#options = options;
     this.#entries = new LRUCache({ max: options.maxEntries, maxSize: MAX_CACHED_BYTES });
+    documents.subscribe(({ name }) => this.invalidate(name));
   }
 
   /**
@@ -80,6 +81,7 @@ export class DocumentCache<T> {
    * @throws DhtError, as a rejection, if the read fails.
    */
   get(name: string): T | Promise<T | null> {
+    if (!this.#documents.mayCache()) return this.#readThrottled(name).then((document) => this.#toValue(document));
     const entry = this.#entries.get(name);
     const readAt = entry?.readAt ?? null;
     const ageMs = readAt === null ? Infinity : elapsedMs(readAt, this.#clock.monotonicNow());
@@ -91,6 +93,12 @@ export class DocumentCache<T> {
   /** Returns the value of the last read without reading again. It may be of any age, or invalidated. */
   getLastKnown(name: string): T | undefined {
     return this.#entries.peek(name)?.value;
+  }
+
+  /** Whether `value` is what the last read returned, and has not been invalidated. It may be of any age. */
+  isCurrent(name: string, value: T): boolean {
+    const entry = this.#entries.peek(name);
+    return entry?.value === value && entry.readAt !== null;
   }
 
   invalidate(name: string): void {
@@ -110,7 +118,7 @@ export class DocumentCache<T> {
     const isThrottled = this.#options.maxConcurrentMisses !== undefined && !this.#entries.has(name);
     const read = (isThrottled ? this.#readThrottled(name) : this.#documents.read(name)).then(
       (document) => {
-        const value = document === null ? (this.#options.absentValue ?? null) : this.#parse(document);
+        const value = this.#toValue(document);
         // Invalidated or superseded during the read, so the result may predate the change.
         if (this.#pendingReads.get(name)?.result !== read) return value;
         this.#pendingReads.delete(name);
@@ -125,6 +133,10 @@ export class DocumentCache<T> {
     );
     this.#pendingReads.set(name, { result: read, readAt });
     return read;
+  }
+
+  #toValue(document: Document | null): T | null {
+    return document === null ? (this.#options.absentValue ?? null) : this.#parse(document);
   }
 
   /**

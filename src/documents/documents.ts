@@ -16,6 +16,8 @@ import {
   type UpdateRequest,
 } from '../common/domain/registers/register-update.ts';
 import { throwIfDisconnected, type IsClientWaiting } from '../common/domain/registers/object-operation.ts';
+import type { CachePeers, Invalidation, InvalidationHandler } from '../common/ports/cache-invalidation.ts';
+import { isAnnounced } from './reserved-names.ts';
 
 export interface Document {
   readonly value: unknown;
@@ -78,12 +80,24 @@ export const DOCUMENT_RECORD: RegisterWrite = {
 const MAX_UPDATE_ATTEMPTS = 16;
 const READ_CONCURRENCY = 16;
 
-/** Every method throws DhtError if no quorum is available. */
+/** The node confirms the invalidation once the result has resolved, and does not if it rejects with a DhtError. */
+type InvalidationListener = (invalidation: Invalidation) => Promise<void> | void;
+
+const NO_PEERS: CachePeers = { broadcast: () => Promise.resolve(false), isOutsideLayout: () => false };
+
+/**
+ * A change returns after it has invalidated the caches of all reachable nodes. Every method that accesses a document
+ * throws DhtError if no quorum is available.
+ */
 export class Documents {
   readonly #registers: DocumentRegisters;
+  readonly #peers: CachePeers;
+  readonly #listeners: InvalidationListener[] = [];
 
-  constructor(registers: DocumentRegisters) {
+  /** @param peers - By default, the caches of other nodes only expire. */
+  constructor(registers: DocumentRegisters, peers = NO_PEERS) {
     this.#registers = registers;
+    this.#peers = peers;
   }
 
   /** Returns the document, or null if it does not exist. */
@@ -99,20 +113,8 @@ export class Documents {
   }
 
   /** Writes the document. Returns false, without writing, if the condition fails. */
-  async write(
-    name: string,
-    value: unknown,
-    condition: DocumentCondition,
-    { isHidden = false, freesSpace = condition.kind === 'version' }: DocumentWriteOptions = {},
-  ): Promise<boolean> {
-    const bytes = Buffer.from(JSON.stringify(value));
-    if (bytes.length > MAX_INLINE_BODY_BYTES)
-      throw new DhtError('DHT_ERR_TOO_LARGE', `The settings exceed ${MAX_INLINE_BODY_BYTES} bytes.`);
-    const staged = await this.#registers.stage(name, bytes);
-    if (staged.kind !== 'staged') throw new DhtError(staged.code, staged.detail);
-    const record = { ...DOCUMENT_RECORD, isHidden };
-    const change = (state: RegisterState): RegisterChange => (isConditionMet(condition, state) ? record : KEEP);
-    return await this.#update({ name, change, body: staged.body, freesSpace, replacesLost: condition.kind === 'none' });
+  write(name: string, value: unknown, condition: DocumentCondition, options?: DocumentWriteOptions): Promise<boolean> {
+    return this.#invalidateAfter(name, this.#write(name, value, condition, options));
   }
 
   /**
@@ -122,17 +124,19 @@ export class Documents {
    * @returns The resulting value, or null if the document does not exist.
    */
   update<T>(name: string, change: (document: Document) => T | null): Promise<unknown> {
-    return this.#registers.serialize(name, async (onConflict) => {
+    const update = this.#registers.serialize(name, async (onConflict) => {
       for (let i = 0; i < MAX_UPDATE_ATTEMPTS; i++) {
         const document = await this.read(name);
         if (document === null) return null;
         const newValue = change(document);
         if (newValue === null) return document.value;
-        if (await this.write(name, newValue, { kind: 'version', versions: [document.version] })) return newValue;
+        if (await this.#write(name, newValue, ifUnchanged(document))) return newValue;
         await onConflict();
       }
       throw new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent updates to the same settings.');
     });
+    // Outside `serialize`, so that a slow member does not hold up the queued updates.
+    return this.#invalidateAfter(name, update);
   }
 
   /** Deletes the document. Returns false if the condition fails. */
@@ -142,8 +146,39 @@ export class Documents {
       isMet = isConditionMet(condition, state);
       return isMet && state.record?.kind === 'object' ? { kind: 'delete' } : KEEP;
     };
-    return (await this.#update({ name, change, freesSpace: true, replacesLost: condition.kind === 'none' })) || isMet;
+    const removal = this.#update({ name, change, freesSpace: true, replacesLost: condition.kind === 'none' });
+    return (await this.#invalidateAfter(name, removal)) || isMet;
   }
+
+  /** Registers a cache for the lifetime of this object. */
+  subscribe(listener: InvalidationListener): void {
+    this.#listeners.push(listener);
+  }
+
+  /** False while no invalidation reaches this node. */
+  mayCache(): boolean {
+    return !this.#peers.isOutsideLayout();
+  }
+
+  /** Drops the document from the caches of all reachable nodes. Returns whether every node confirmed. Never rejects. */
+  async invalidate(name: string, { drainsWrites = false } = {}): Promise<boolean> {
+    const invalidation = { name, drainsWrites };
+    const confirmations = await Promise.all([
+      this.invalidateLocally(invalidation),
+      isAnnounced(name) && this.#peers.broadcast(invalidation),
+    ]);
+    return confirmations.every(Boolean);
+  }
+
+  readonly invalidateLocally: InvalidationHandler = async (invalidation) => {
+    try {
+      await Promise.all(this.#listeners.map(async (listener) => await listener(invalidation)));
+      return true;
+    } catch (error) {
+      if (error instanceof DhtError) return false;
+      throw error;
+    }
+  };
 
   /** Lists the names that start with `prefix`, in order and with the prefix removed. */
   async listNames(
@@ -205,6 +240,35 @@ export class Documents {
       return document === null ? pMapSkip : parse(document);
     };
     return pMap(names, read, { concurrency: READ_CONCURRENCY });
+  }
+
+  async #write(
+    name: string,
+    value: unknown,
+    condition: DocumentCondition,
+    { isHidden = false, freesSpace = condition.kind === 'version' }: DocumentWriteOptions = {},
+  ): Promise<boolean> {
+    const bytes = Buffer.from(JSON.stringify(value));
+    if (bytes.length > MAX_INLINE_BODY_BYTES)
+      throw new DhtError('DHT_ERR_TOO_LARGE', `The settings exceed ${MAX_INLINE_BODY_BYTES} bytes.`);
+    const staged = await this.#registers.stage(name, bytes);
+    if (staged.kind !== 'staged') throw new DhtError(staged.code, staged.detail);
+    const record = { ...DOCUMENT_RECORD, isHidden };
+    const change = (state: RegisterState): RegisterChange => (isConditionMet(condition, state) ? record : KEEP);
+    return await this.#update({ name, change, body: staged.body, freesSpace, replacesLost: condition.kind === 'none' });
+  }
+
+  /** Also if nothing was written: the caller may be repeating a change that has not reached every node. */
+  async #invalidateAfter<T>(name: string, change: Promise<T>): Promise<T> {
+    try {
+      const result = await change;
+      await this.invalidate(name);
+      return result;
+    } catch (error) {
+      // The change may have taken effect. It is not acknowledged, so the caller need not wait for the other nodes.
+      void this.invalidate(name);
+      throw error;
+    }
   }
 
   async #update(request: Omit<UpdateRequest, 'opId'>): Promise<boolean> {

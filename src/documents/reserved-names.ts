@@ -69,6 +69,25 @@ export const FORMER_MASTER_KEY_PREFIX = `${SYSTEM_PREFIX}former-master-key/`;
 export const RESTORE_PREFIX = `${SYSTEM_PREFIX}restore/`;
 export const REVOKED_PREFIX = `${SYSTEM_PREFIX}revoked/`;
 
+/** Records that are written often or by every member, and that no node needs to learn of at once. */
+const UNANNOUNCED_PREFIXES = [
+  USER_KEY_PREFIX,
+  RESYNC_PREFIX,
+  REPLICATION_LEASE_PREFIX,
+  RESTORE_PREFIX,
+  REVOKED_PREFIX,
+  DECLARATION_PREFIX,
+  ROOT_KEY_PREFIX,
+  SECRET_STATE_PREFIX,
+  KEYRING_NAME,
+  MASTER_KEY_IDS_NAME,
+];
+
+/** Whether a change of the record invalidates the caches of other nodes. */
+export function isAnnounced(name: string): boolean {
+  return !UNANNOUNCED_PREFIXES.some((prefix) => name.startsWith(prefix));
+}
+
 export function toCollectionPrefix(kind: string): string {
   return `${SYSTEM_PREFIX}${kind}/`;
 }

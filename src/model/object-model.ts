@@ -11,6 +11,7 @@ import { Buckets, type BucketsDeps } from './buckets/buckets.ts';
 import { KeyNames } from './buckets/key-names.ts';
 import { Quotas } from './buckets/quotas.ts';
 import { Documents } from '../documents/documents.ts';
+import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
 import type { Ciphers } from './encryption/object-cipher.ts';
 import { Jobs, type JobsEnvironment, type JobsOptions } from './jobs/jobs.ts';
 import { Authorizer } from './objects/authorizer.ts';
@@ -27,6 +28,8 @@ import { Uploads } from './uploads/uploads.ts';
 
 export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'bucketDefaults'> {
   readonly registers: Registers;
+  /** Shared with the node's other services. By default, changes invalidate no cache outside this model. */
+  readonly documents?: Documents;
   readonly ciphers: Ciphers;
   readonly clock: Clock;
   readonly clusterTime: ClusterTime;
@@ -69,7 +72,7 @@ export class ObjectModel {
     const deps = { ...nodeDeps, clock };
     this.clusterTime = deps.clusterTime;
     const { isSingleNode = () => true, getRecoveryEpoch = () => 0 } = deps;
-    const documents = new Documents(deps.registers);
+    const documents = deps.documents ?? new Documents(deps.registers);
     const buckets = new Buckets({
       ...deps,
       documents,
@@ -87,6 +90,9 @@ export class ObjectModel {
       bodyInRowGate: deps.versionGate && new BodyInRowGate(deps.versionGate, clock),
       checkBacklog: (bucket) => this.jobs.checkBacklog(bucket),
     });
+    documents.subscribe(({ name, drainsWrites }) =>
+      drainsWrites ? transactions.drain(name.slice(BUCKET_PREFIX.length)) : undefined,
+    );
     const uploadData = new UploadData(deps);
     const services = { ...deps, documents, buckets, keyNames, quotas, transactions, uploadData };
     this.scope = deps.scope;

@@ -20,6 +20,7 @@ import { History } from '../simulation/harness/history.ts';
 import { SimCluster } from '../simulation/harness/sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../simulation/harness/sim-network.ts';
 import type { ByteNetwork } from '../../src/common/ports/byte-network.ts';
+import type { InvalidationHandler } from '../../src/common/ports/cache-invalidation.ts';
 import type { Disk } from '../../src/common/ports/disk.ts';
 import type { RingOptions } from '../../src/node/lifecycle/node-options.ts';
 import type { Meter } from '../../src/common/ports/meter.ts';
@@ -49,6 +50,8 @@ export class Scenario {
   readonly locations = new Map<string, { readonly zone: string | null; readonly machine: string }>();
   /** The drive and the weight by node name. A change takes effect when the node next starts. */
   readonly drives = new Map<string, DriveOptions>();
+  /** The handlers for the caches above the nodes, by node name. */
+  readonly invalidationHandlers = new Map<string, InvalidationHandler>();
   /** Puts all nodes under one supervisor. A change takes effect when a node next starts. */
   siblingDrives: SiblingDrives | undefined;
   /** Creates the metrics registry each time a node starts. */
@@ -83,6 +86,7 @@ export class Scenario {
       getVersions: (name) => ({ min: this.protocolMin, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
       getDriveOptions: (name) => this.drives.get(name),
       getSiblingDrives: () => this.siblingDrives,
+      getInvalidationHandler: (name) => this.invalidationHandlers.get(name),
       getLocation: (name) => this.locations.get(name),
       rules,
     });

@@ -179,7 +179,10 @@ function createServiceContext(settings: NodeSettings, deps: GatewayServicesDeps)
   const { rootAccessKey, rootSecretKey } = settings;
   const rootKey =
     rootAccessKey === null || rootSecretKey === null ? null : { id: rootAccessKey, secret: rootSecretKey };
-  const documents = new Documents(registers);
+  const documents = new Documents(registers, {
+    broadcast: async (invalidation) => (await startedNode()?.cachePeers.broadcast(invalidation)) ?? false,
+    isOutsideLayout: () => startedNode()?.cachePeers.isOutsideLayout() ?? false,
+  });
   const localReplica = createLazyReplica(node, startedNode);
   const isSingleNode = (): boolean => node()?.isSingleNode ?? false;
   return {
@@ -269,6 +272,7 @@ function createObjectServices(
     {
       clusterTime,
       registers,
+      documents: context.documents,
       scope,
       clock,
       random: random.fork('objects'),

@@ -498,6 +498,7 @@ function createNodeDeps(context: ServingContext, network: NodeNetwork, refuse: P
     readChanges: (feed: string, cursor: number) =>
       services.tracer.feed.read(feed, cursor) ?? services.store.changeFeed.read(feed, cursor),
     isDownloading: (name: string, uploadId: string) => services.store.uploadData.leases.isLeased(name, uploadId),
+    invalidateCaches: services.store.documents.invalidateLocally,
     controlDrive: supervisor?.controlDrive,
     siblingDrives: supervisor?.siblingDrives,
     decoderWorkers: services.decoderWorkers,

@@ -155,7 +155,8 @@ export class AccessKeyStore {
 
   async delete(id: string): Promise<void> {
     const key = await this.read(id);
-    if (key === null) this.#cache.invalidate(KEY_PREFIX + id);
+    // An earlier or concurrent request may have deleted the key, and not have reached every node.
+    if (key === null) await this.#deps.documents.invalidate(KEY_PREFIX + id);
     else await this.#delete(key, { kind: 'none' }, true);
   }
 

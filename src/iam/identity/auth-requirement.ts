@@ -81,6 +81,7 @@ export class AuthRequirement {
   constructor(deps: AuthRequirementDeps) {
     this.#deps = deps;
     this.#legacyToken = new LegacyToken(deps, QUORUM_WAIT_MS);
+    deps.documents.subscribe(({ name }) => (name === AUTH_REQUIRED_NAME ? this.#applyChange() : undefined));
   }
 
   /** Null until the record has been read, from the cluster or from this node's saved copy. */
@@ -258,6 +259,13 @@ export class AuthRequirement {
     this.#readAt = readAt;
   }
 
+  /** Does not share a pending read, which may predate the change. Such a read cannot undo a revocation. */
+  async #applyChange(): Promise<void> {
+    const document = await this.#deps.documents.read(AUTH_REQUIRED_NAME);
+    await this.restore();
+    if (document !== null) this.#apply(document.value as AuthRecord);
+  }
+
   /** Returns the record, after creating it or adding a salt if necessary. */
   async #createRecord(): Promise<AuthRecord & { readonly salt: string }> {
     const { documents, random } = this.#deps;
@@ -269,7 +277,11 @@ export class AuthRequirement {
   }
 
   async #update(change: (record: AuthRecord) => AuthRecord | null): Promise<AuthRecord> {
-    return (await this.#deps.documents.update(AUTH_REQUIRED_NAME, ({ value }) => change(value as AuthRecord))) ?? {};
+    const { documents } = this.#deps;
+    // Every node passes here at each start, and an update makes all nodes read the record even if it changes nothing.
+    const stored = (await documents.read(AUTH_REQUIRED_NAME))?.value as AuthRecord | undefined;
+    if (stored !== undefined && change(stored) === null) return stored;
+    return (await documents.update(AUTH_REQUIRED_NAME, ({ value }) => change(value as AuthRecord))) ?? {};
   }
 
   #apply(record: AuthRecord): void {

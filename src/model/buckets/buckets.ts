@@ -41,6 +41,7 @@ import { MinioConversion } from './minio-conversion.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
 import { throwIfDisconnected } from '../../common/domain/registers/object-operation.ts';
 import { Coalescer } from '../../common/pacing/coalescer.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
 
 interface BucketListOptions {
@@ -91,7 +92,7 @@ export class Buckets {
     );
   }
 
-  /** Returns the cached bucket, which may be a few seconds stale, or null. */
+  /** Returns the cached bucket or null. It is a few seconds stale if this node has missed an invalidation. */
   find(name: string): Promise<Bucket | null> {
     return Promise.resolve(isBucketName(name) ? this.#cache.get(BUCKET_PREFIX + name) : null);
   }
@@ -110,6 +111,14 @@ export class Buckets {
   /** Returns the settings that this node last read, however outdated. They must authorize nothing. */
   findLastKnown(name: string): Bucket | undefined {
     return this.#cache.getLastKnown(BUCKET_PREFIX + name);
+  }
+
+  /** Returns newer settings of the same bucket, or `bucket` itself. Null if no change is known since it was read. */
+  revalidate(bucket: Bucket): Promise<Bucket> | null {
+    if (isBuiltIn(bucket) || this.#cache.isCurrent(BUCKET_PREFIX + bucket.name, bucket)) return null;
+    return this.find(bucket.name).then((latest) =>
+      latest?.id === bucket.id && latest.generation > bucket.generation ? latest : bucket,
+    );
   }
 
   /** Like `find`. @throws ModelError NoSuchBucket. */
@@ -282,10 +291,10 @@ export class Buckets {
     }
   }
 
-  /** Like `update`, but returns only after the previous settings have expired from every node's cache. */
+  /** Like `update`, but returns only once no node uses the previous settings, even if one is unreachable. */
   async updateOnAllNodes(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings>): Promise<void> {
     await this.update(target, change);
-    await this.#waitForCacheExpiry();
+    await this.#waitForAllNodes(getTargetName(target));
   }
 
   /**
@@ -386,7 +395,7 @@ export class Buckets {
     const previous = (deleted?.value ?? null) as Extract<BucketRecord, { state: 'deleted' }> | null;
     // Other nodes may still cache the deleted bucket, and would answer for this one as if it were empty.
     if (previous !== null && clock.wallNow() - previous.deletedMs < RECENT_DELETION_MS)
-      await this.#waitForCacheExpiry();
+      await this.#waitForAllNodes(name);
     const { leadingSlash = 'literal' } = settings;
     const naming = leadingSlash === 'dropped' ? await planDroppingBucket(this.#deps, name) : { leadingSlash };
     const createdMs = clock.wallNow();
@@ -433,14 +442,15 @@ export class Buckets {
     return false;
   }
 
-  async #waitForCacheExpiry(): Promise<void> {
-    if (!this.#deps.isSingleNode()) await this.#sleep(SETTINGS_CACHE.maxAgeMs);
-  }
-
-  #sleep(delayMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#deps.clock.after(delayMs, resolve);
-    });
+  /** Resolves once every node has confirmed that it uses no earlier record of the bucket, or its cache has expired. */
+  async #waitForAllNodes(name: string): Promise<void> {
+    const { documents, clock, isSingleNode } = this.#deps;
+    if (isSingleNode()) return;
+    const sleeper = new Sleeper(clock);
+    const expiry = sleeper.wait(SETTINGS_CACHE.maxAgeMs);
+    const confirmation = documents.invalidate(BUCKET_PREFIX + name, { drainsWrites: true });
+    if ((await Promise.race([confirmation, expiry])) !== true) await expiry;
+    sleeper.stop();
   }
 }
 

@@ -128,7 +128,7 @@ export class Rewinds {
 
   /**
    * Starts a rewind. Each commit stamps its head with the generation of the bucket's settings, so raising that on every
-   * node marks all later writes, whatever the clocks show. With several nodes this takes five seconds.
+   * node marks all later writes, whatever the clocks show. While a node is unreachable, this takes five seconds.
    *
    * @throws ModelError OperationAborted unless versioning is enabled.
    */

@@ -54,7 +54,7 @@ import { readWriteTime } from './write-time.ts';
 
 export interface TransactionDeps {
   readonly registers: Registers;
-  readonly buckets: Pick<Buckets, 'findUncached' | 'confirmExists' | 'getIdState'>;
+  readonly buckets: Pick<Buckets, 'findUncached' | 'revalidate' | 'confirmExists' | 'getIdState'>;
   readonly ciphers: Ciphers;
   readonly clusterTime: ClusterTime;
   /** Throws DhtError DHT_ERR_OVERLOADED if the bucket's outbox backlog is over its limit. */
@@ -120,6 +120,8 @@ type Decision = { readonly change: Change | null; readonly error?: Error };
 
 export class Transactions {
   readonly #deps: TransactionDeps;
+  /** The transactions in flight, each with the name of its bucket. */
+  readonly #running = new Map<Promise<unknown>, string>();
 
   constructor(deps: TransactionDeps) {
     this.#deps = deps;
@@ -133,7 +135,16 @@ export class Transactions {
    *   open that the change was committed.
    */
   run(request: TransactionRequest): Promise<Commit | null> {
-    return new Transaction(this.#deps, request).run();
+    const result = new Transaction(this.#deps, request).run();
+    const untrack = (): boolean => this.#running.delete(result);
+    this.#running.set(result, request.bucket.name);
+    result.then(untrack, untrack);
+    return result;
+  }
+
+  /** Resolves when the transactions that are now in flight in the bucket have ended. Never rejects. */
+  async drain(bucketName: string): Promise<void> {
+    await Promise.allSettled([...this.#running].flatMap(([result, name]) => (name === bucketName ? [result] : [])));
   }
 
   /**
@@ -228,6 +239,9 @@ class Transaction {
   async run(): Promise<Commit | null> {
     const { name, bucket, body = null, freesSpace = false, obeysBacklogLimit = !freesSpace } = this.#request;
     try {
+      // A drain has missed this request if it came after the request had looked up its bucket.
+      const revalidation = this.#deps.buckets.revalidate(bucket);
+      if (revalidation !== null) this.#bucket = await revalidation;
       const sample = this.#deps.clusterTime.waitForSample();
       if (sample !== null) await sample;
       if (bucket.subscriptions.length > 0 && obeysBacklogLimit) await this.#deps.checkBacklog(bucket);

@@ -62,6 +62,7 @@ import { DriveNames } from '../status/drive-names.ts';
 import { fetchChanges } from '../status/events/changes.ts';
 import type { ChangeFetcher, FeedMember } from '../../common/domain/targets/change-feed.ts';
 import type { LostItems } from '../../common/domain/status/lost-items.ts';
+import type { CachePeers } from '../../common/ports/cache-invalidation.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { DownloadProbe } from '../../common/ports/download-probe.ts';
 import { fetchUnusedSpace } from '../status/capacity/unused-space.ts';
@@ -289,6 +290,10 @@ export class DhtNode implements NodeService {
 
   get clusterTime(): ClusterTime {
     return this.#components.clockMonitor;
+  }
+
+  get cachePeers(): CachePeers {
+    return this.#components.cacheInvalidator;
   }
 
   get versionGate(): NodeVersionGate {
@@ -662,6 +667,7 @@ export class DhtNode implements NodeService {
       members: layout.members.length,
       voters: layout.voters.length,
     });
+    this.#components.cacheInvalidator.onLayout(layout);
     this.#components.conflicts.onLayout(layout);
     this.#components.server.rejectForeignPeers();
     this.#components.repair.onLayout(layout);

@@ -4,6 +4,7 @@
  */
 import type { NodeActivity } from '../../common/domain/status/activity.ts';
 import type { ChangeReader } from '../../common/domain/targets/change-feed.ts';
+import type { InvalidationHandler } from '../../common/ports/cache-invalidation.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import type { DriveControl } from '../../common/domain/drives/drive-control.ts';
@@ -25,6 +26,7 @@ import { ShardSweeper } from '../../kv/replication/shard-sweeper.ts';
 import { Replication } from '../../kv/replication/replication.ts';
 import type { CapacityReply, PeersReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
+import { CacheInvalidator } from './cache-invalidator.ts';
 import { ClockMonitor } from './monitoring/clock-monitor.ts';
 import { DriveAgent } from './administration/drive-agent.ts';
 import type { NodeTuning } from './node-tuning.ts';
@@ -42,6 +44,7 @@ export interface NodeCoreDeps extends Omit<RingMemberDeps, 'prepareJoin'> {
   readonly getActivity?: () => NodeActivity;
   readonly readChanges?: ChangeReader;
   readonly isDownloading?: DownloadCheck;
+  readonly invalidateCaches?: InvalidationHandler | undefined;
   readonly controlDrive?: DriveControl | undefined;
   readonly siblingDrives?: SiblingDrives | undefined;
   readonly decoderWorkers?: DecoderWorkers | undefined;
@@ -64,6 +67,7 @@ export interface NodeCoreOptions extends RingMemberOptions {
 export interface NodeCore {
   readonly member: RingMember;
   readonly clockMonitor: ClockMonitor;
+  readonly cacheInvalidator: CacheInvalidator;
   readonly transfers: Transfers;
   readonly replication: Replication;
   readonly repair: Repair;
@@ -131,8 +135,13 @@ export function buildCore(
   );
   const scope = new TaskScope(clock, log);
   new ShardSweeper({ ...sharedDeps, coordinator, scope, isRestoring }, tuning.shardSweeper).start();
+  const cacheInvalidator = new CacheInvalidator(
+    { ...sharedDeps, sleeper: transfers.sleeper, invalidateCaches: deps.invalidateCaches },
+    store.layout(),
+  );
   const router = new RequestRouter({
     clockMonitor,
+    cacheInvalidator,
     member,
     getActivity: deps.getActivity,
     readChanges: deps.readChanges,
@@ -152,5 +161,5 @@ export function buildCore(
   const halt = (): void => {
     for (const component of [transfers.sleeper, scope, clockMonitor, repair, member, replication]) component.stop();
   };
-  return { member, clockMonitor, transfers, replication, repair, lostItems, router, halt };
+  return { member, clockMonitor, cacheInvalidator, transfers, replication, repair, lostItems, router, halt };
 }

@@ -4,6 +4,7 @@
  */
 import type { NodeActivity } from '../../common/domain/status/activity.ts';
 import type { ChangeReader } from '../../common/domain/targets/change-feed.ts';
+import type { InvalidationHandler } from '../../common/ports/cache-invalidation.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import type { WeightPolicy } from '../../common/domain/cluster/topology.ts';
@@ -48,6 +49,7 @@ export interface NodeDeps {
   readonly listDriveFaults?: (() => readonly DriveFault[]) | undefined;
   readonly readChanges?: ChangeReader;
   readonly isDownloading?: DownloadCheck;
+  readonly invalidateCaches?: InvalidationHandler | undefined;
   /** Absent if the node has no drive supervisor. */
   readonly controlDrive?: DriveControl | undefined;
   /** Absent if the node has no drive supervisor. */

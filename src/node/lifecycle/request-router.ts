@@ -30,6 +30,7 @@ import type { Repair } from '../../kv/repair/repair.ts';
 import type { SystemRecordService } from '../../kv/repair/system/system-records.ts';
 import { createRestorePendingError } from '../../kv/repair/system/system-source.ts';
 import type { Replication, ReplicationRequest } from '../../kv/replication/replication.ts';
+import type { CacheInvalidator } from './cache-invalidator.ts';
 import type { ClockMonitor } from './monitoring/clock-monitor.ts';
 import type { MemberDrives } from './monitoring/member-drives.ts';
 import type { DriveAgent } from './administration/drive-agent.ts';
@@ -48,6 +49,7 @@ export interface HealthService {
 
 export interface RequestRouterDeps {
   readonly clockMonitor: ClockMonitor;
+  readonly cacheInvalidator: CacheInvalidator;
   readonly member: RingMember;
   readonly replication: Replication;
   readonly repair: Repair;
@@ -201,6 +203,8 @@ export class RequestRouter implements RequestHandler {
         return Promise.resolve(this.#deps.isDownloading?.(request.name, request.uploadId) ?? false).then(
           (isLeased) => ({ kind: 'download-lease-reply', isLeased }),
         );
+      case 'invalidate':
+        return this.#deps.cacheInvalidator.handle(request);
       case 'peers':
         return this.#deps.listPeers(from);
       case 'dial-back':

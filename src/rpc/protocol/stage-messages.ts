@@ -1,4 +1,5 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
+import { CACHE_INVALIDATION_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import { MAX_CODE_WIDTH } from '../../common/domain/bodies/erasure-code.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { bodyDigest } from '../../common/encoding/body-digest.ts';
@@ -129,6 +130,19 @@ export const STAGE_MESSAGES = defineMessages({
     fields: { name: field.name, uploadId: field.name },
   },
   'download-lease-reply': { type: 0xd9, fields: { isLeased: field.bool } },
+  /** Drops a system record from the member's caches. See `Invalidation`. */
+  invalidate: {
+    type: 0xda,
+    minVersion: CACHE_INVALIDATION_VERSION,
+    channel: 'data',
+    replies: ['invalidate-reply'],
+    fields: { name: field.name, drainsWrites: field.bool },
+  },
+  'invalidate-reply': {
+    type: 0xdb,
+    minVersion: CACHE_INVALIDATION_VERSION,
+    fields: { epoch: field.u64, isConfirmed: field.bool },
+  },
   'unused-space': { type: 0xe8, channel: 'data', replies: ['unused-space-reply'], fields: {} },
   'unused-space-reply': {
     type: 0xe9,

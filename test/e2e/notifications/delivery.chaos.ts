@@ -19,7 +19,7 @@ const RULE: QueueConfiguration = {
 
 async function createBucket(client: S3Client): Promise<void> {
   const Bucket = BUCKET;
-  // Object Lock implies versioning, and saves the five seconds of PutBucketVersioning.
+  // Object Lock implies versioning.
   await client.send(new CreateBucketCommand({ Bucket, ObjectLockEnabledForBucket: true }));
   const NotificationConfiguration = { QueueConfigurations: [RULE] };
   await client.send(new PutBucketNotificationConfigurationCommand({ Bucket, NotificationConfiguration }));

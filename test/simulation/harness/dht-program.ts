@@ -5,6 +5,7 @@ import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import type { NodeOptions, RingOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { VersionSpan } from '../../../src/common/domain/cluster/protocol-versions.ts';
+import type { InvalidationHandler } from '../../../src/common/ports/cache-invalidation.ts';
 import type { SiblingDrives } from '../../../src/common/ports/sibling-drives.ts';
 import type { StartInstance } from './sim-node.ts';
 import { createObjectService } from '../../support/conditional-writes.ts';
@@ -24,6 +25,8 @@ export interface DhtInstanceOptions {
   readonly getDriveOptions?: (name: string) => DriveOptions | undefined;
   /** Returns the drives whose files a starting process may read. The default is none. */
   readonly getSiblingDrives?: () => SiblingDrives | undefined;
+  /** Returns the handler for the caches above the named node. By default, a node confirms no invalidation. */
+  readonly getInvalidationHandler?: (name: string) => InvalidationHandler | undefined;
   /** Only a label, because the simulated network has no TLS. The default is `plaintext`. */
   readonly transport?: NodeOptions['transport'];
   /** Protocol rule flags. All are enabled, except in tests that inject a bug by disabling one. */
@@ -39,6 +42,8 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
         authorizeBootstrap: null,
         rules: options.rules,
         siblingDrives: options.getSiblingDrives?.(),
+        invalidateCaches: async (invalidation) =>
+          (await options.getInvalidationHandler?.(`${nodeConfig.host}:${nodeConfig.port}`)?.(invalidation)) ?? false,
       },
       {
         address: { host: nodeConfig.host, port: nodeConfig.port },

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { runS3Cluster } from '../harness/s3/s3-cluster-run.ts';
-import { runS3Simulation } from '../harness/s3/s3-run.ts';
+import { runS3Simulation, runS3SimulationWithInvalidations } from '../harness/s3/s3-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 import { scaled } from '../../support/long-run.ts';
 
@@ -36,6 +36,10 @@ test('the object model matches the reference model, delivers every change and le
     'latest-state deliveries',
   ])
     expect(totals.get(name)).toBeGreaterThan(0);
+}, 300_000);
+
+test('the S3 invariants hold if cache invalidations replace the waits', async () => {
+  expect((await runSeeds(runS3SimulationWithInvalidations, SEEDS)).failures).toEqual([]);
 }, 300_000);
 
 test('the S3 invariants hold on full nodes under crashes, partitions and membership changes', async () => {

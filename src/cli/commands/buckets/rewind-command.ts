@@ -21,7 +21,7 @@ interface RewindFlags {
 type Counts = Record<RewindOutcome, number>;
 
 const PROGRESS_INTERVAL_MS = 5_000;
-/** The start and each page can take five seconds in a healthy cluster. */
+/** Each page can take five seconds, and so can the start while a node is unreachable. */
 const SLOW_RESPONSE_MS = 15_000;
 const UNIT_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const EXPLANATIONS: Partial<Record<RewindOutcome, string>> = {

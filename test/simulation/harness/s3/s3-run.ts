@@ -2,9 +2,10 @@
  * Runs the S3 workload on several object models that share in-memory registers. Requests interleave at every register
  * operation, which can stall, fail, lose its reply or take effect late, and processes crash at any step.
  */
+import type { CachePeers, Invalidation } from '../../../../src/common/ports/cache-invalidation.ts';
 import { MemoryReplica } from '../../../support/memory-replica.ts';
 import { ProcessGate } from '../process-gate.ts';
-import { between, pick } from '../sim-random.ts';
+import { between, chance, pick } from '../sim-random.ts';
 import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
 import { FaultyRegisters, MAX_CLOCK_LAG_MS, NO_FAULTS } from './faulty-registers.ts';
 import { countEvents, runFinalChecks } from './final-checks.ts';
@@ -13,6 +14,8 @@ import { S3Workload } from './s3-workload.ts';
 
 const NODES = 4;
 const MAX_CRASHES = 8;
+const INVALIDATION_LOSS_RATE = 0.03;
+const INVALIDATION_TIMEOUT_MS = 2_000;
 /** Longer than any pause, so that work that no client waits for has ended. */
 const SETTLE_MS = 60_000;
 
@@ -20,7 +23,17 @@ interface Process extends Endpoint {
   readonly kill: () => void;
 }
 
-export async function runS3Simulation(source: SeedOrCase): Promise<ComponentReport> {
+/** The caches of other processes only expire. */
+export function runS3Simulation(source: SeedOrCase): Promise<ComponentReport> {
+  return simulate(source, false);
+}
+
+/** A change of the bucket invalidates the caches of other processes, except for a few lost messages. */
+export function runS3SimulationWithInvalidations(source: SeedOrCase): Promise<ComponentReport> {
+  return simulate(source, true);
+}
+
+async function simulate(source: SeedOrCase, invalidatesCaches: boolean): Promise<ComponentReport> {
   const sim = new ComponentSimulation(source, { durationMsMax: 3_600_000, eventsMax: 500_000 });
   const random = sim.forkTiming('faults');
   let processes: Process[] = [];
@@ -30,6 +43,18 @@ export async function runS3Simulation(source: SeedOrCase): Promise<ComponentRepo
   const registers = new FaultyRegisters(sim.clock, random, (name, version) => {
     workload.history.markChosen(name, version);
   });
+  const network = sim.random.fork('invalidations');
+  const deliver = async ({ model, exited }: Process, invalidation: Invalidation): Promise<boolean> => {
+    await sim.clock.sleep(between(network, 0, 20));
+    if (chance(network, INVALIDATION_LOSS_RATE)) return false;
+    const timeout = Promise.race([exited, sim.clock.sleep(INVALIDATION_TIMEOUT_MS)]).then(() => false);
+    return await Promise.race([model.documents.invalidateLocally(invalidation), timeout]);
+  };
+  const cachePeers: CachePeers = {
+    broadcast: async (invalidation) =>
+      (await Promise.all(processes.map((process) => deliver(process, invalidation)))).every(Boolean),
+    isOutsideLayout: () => false,
+  };
   const startProcess = (): Process => {
     const gate = new ProcessGate(sim.clock);
     const { promise: exited, resolve } = Promise.withResolvers<void>();
@@ -39,7 +64,8 @@ export async function runS3Simulation(source: SeedOrCase): Promise<ComponentRepo
       gate.kill();
       resolve();
     };
-    return { ...workload.createEndpoint({ registers: connection, localReplica, gate, exited }), kill };
+    const parts = { registers: connection, localReplica, gate, exited, ...(invalidatesCaches && { cachePeers }) };
+    return { ...workload.createEndpoint(parts), kill };
   };
   const crashPeriodically = async (maxPauseMs: number | null): Promise<void> => {
     while (maxPauseMs !== null && !isWorkloadDone && crashes < MAX_CRASHES) {

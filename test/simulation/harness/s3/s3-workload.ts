@@ -5,6 +5,8 @@
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import type { Registers } from '../../../../src/common/domain/registers/register-update.ts';
+import type { CachePeers } from '../../../../src/common/ports/cache-invalidation.ts';
+import { Documents } from '../../../../src/documents/documents.ts';
 import type { LocalReplica } from '../../../../src/common/ports/local-replica.ts';
 import { trustLocalClock, type ClusterTime } from '../../../../src/common/ports/cluster-time.ts';
 import type { Subscription } from '../../../../src/model/buckets/bucket.ts';
@@ -28,6 +30,8 @@ import { createBody, describeError, S3Client, toNewObject, type Endpoint } from 
 export interface NodeParts {
   readonly registers: Registers;
   readonly localReplica: LocalReplica;
+  /** By default, the caches of other processes only expire. */
+  readonly cachePeers?: CachePeers | undefined;
   readonly gate: ProcessGate;
   readonly exited: Promise<void>;
   /** The error of a full node's clock, and the time that its cluster confirms. */
@@ -100,7 +104,7 @@ export class S3Workload {
   }
 
   /** Builds the object model of one process. */
-  createEndpoint({ registers: unobserved, localReplica, gate, exited, time }: NodeParts): Endpoint {
+  createEndpoint({ registers: unobserved, localReplica, cachePeers, gate, exited, time }: NodeParts): Endpoint {
     const registers = this.history.observe(unobserved);
     const random = this.#sim.random.fork(`model ${++this.#nodeCount}`);
     const clock = new ProcessClock(this.#sim.clock, gate, time?.skew ?? this.#skew);
@@ -116,6 +120,7 @@ export class S3Workload {
         ...ports,
         scope,
         registers,
+        documents: new Documents(registers, cachePeers),
         localReplica,
         ciphers,
         log,

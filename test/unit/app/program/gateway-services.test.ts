@@ -22,7 +22,8 @@ function createNode(isSingleNode = false): DhtNode {
   const clusterTime = trustLocalClock(new ManualClock());
   const getMemberNames = () => (isSingleNode ? null : { self: 'a', all: ['a', 'b'] });
   const localReplica = new MemoryReplica(objects);
-  return { objects, localReplica, isSingleNode, getMemberNames, clusterTime } as unknown as DhtNode;
+  const cachePeers = { broadcast: () => Promise.resolve(true), isOutsideLayout: () => false };
+  return { objects, localReplica, cachePeers, isSingleNode, getMemberNames, clusterTime } as unknown as DhtNode;
 }
 
 function createServices(node: DhtNode, secret: string, deps: Partial<GatewayServicesDeps>): GatewayServices {

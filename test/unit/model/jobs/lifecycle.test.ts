@@ -433,6 +433,15 @@ describe('a scan', () => {
     const fixture = await setUp(EXPIRE, 'off');
     await fixture.put('data');
     configureAfterNomination(fixture, { versioning: 'enabled' });
+    expect(await scanAfter(fixture, 2)).toEqual(['marker', 'data']);
+  });
+
+  test('does not destroy an object if versioning is enabled during its transaction', async () => {
+    const fixture = await setUp(EXPIRE, 'off');
+    await fixture.put('data');
+    // Keeps the plan out of the Paxos round, so that it reads the rules after the head.
+    jest.spyOn(fixture.node.buckets, 'findLatest').mockResolvedValueOnce(null);
+    fixture.runBefore(isObjectRead, () => fixture.configure({ versioning: 'enabled' }));
     expect(await scanAfter(fixture, 2)).toEqual(['data']);
     expect(await scanAfter(fixture, 0)).toEqual(['marker', 'data']);
   });

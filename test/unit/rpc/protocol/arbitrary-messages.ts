@@ -538,6 +538,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     body: fc.array(fc.record({ bodyId, key, isStored: fc.boolean() })),
   }),
   'download-lease': fc.record({ kind: literal('download-lease'), name, uploadId: name }),
+  invalidate: fc.record({ kind: literal('invalidate'), name, drainsWrites: fc.boolean() }),
+  'invalidate-reply': fc.record({ kind: literal('invalidate-reply'), epoch: u64, isConfirmed: fc.boolean() }),
   'download-lease-reply': fc.record({ kind: literal('download-lease-reply'), isLeased: fc.boolean() }),
   'drive-control': fc.record({
     kind: literal('drive-control'),

@@ -76,6 +76,8 @@ describe('message codec', () => {
   test('ignores header fields appended by a newer version', () => {
     fc.assert(
       fc.property(anyMessage, fc.uint8Array({ minLength: 1, maxLength: 20 }), (message, extra) => {
+        // A report may omit its trailing fields, which a version that appends more would have to send.
+        fc.pre(message.kind !== 'report-reply');
         const { metadata, body, chunks, type } = parseFrame(encode(message));
         const longer = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), metadata, extra]);
         writeFrameHeader(longer, [body, ...chunks], type, ENVELOPE);
