@@ -179,7 +179,7 @@ export class Collection<T extends NamedRecord> {
     if (await this.#writeIfAbsent(stored)) return true;
     const existing = await documents.read(this.#prefix + record.name);
     if (existing === null || !this.isPlaceholder(existing.value as T)) return false;
-    return await this.#write(record.name, (key) => documents.write(key, stored, ifUnchanged(existing)));
+    return await documents.write(this.#prefix + record.name, stored, ifUnchanged(existing));
   }
 
   /** @see CollectionDefinition.isPlaceholder */
@@ -207,7 +207,7 @@ export class Collection<T extends NamedRecord> {
       // Written first, so that an import that finds no record cannot miss the revocation.
       await documents.write(toRevocation(kind, name), {}, { kind: 'absent' }, { freesSpace: true });
     }
-    return await this.#write(name, (key) => documents.remove(key, condition));
+    return await documents.remove(this.#prefix + name, condition);
   }
 
   /** Whether a record of this name has ever been deleted. Always false without `staysDeleted`. */
@@ -256,7 +256,7 @@ export class Collection<T extends NamedRecord> {
 
   async #update(name: string, change: (record: T) => T): Promise<T | null> {
     const apply = ({ value }: Document): T => change(value as T);
-    return (await this.#write(name, (key) => this.#deps.documents.update(key, apply))) as T | null;
+    return (await this.#deps.documents.update(this.#prefix + name, apply)) as T | null;
   }
 
   async #insert(record: T): Promise<T | null> {
@@ -269,12 +269,7 @@ export class Collection<T extends NamedRecord> {
   }
 
   #writeIfAbsent(record: T): Promise<boolean> {
-    return this.#write(record.name, (key) => this.#deps.documents.write(key, record, { kind: 'absent' }));
-  }
-
-  /** Invalidates the cache even after a failure, whose outcome may be unknown. */
-  #write<Result>(name: string, write: (key: string) => Promise<Result>): Promise<Result> {
-    return write(this.#prefix + name).finally(() => this.#cache.invalidate(this.#prefix + name));
+    return this.#deps.documents.write(this.#prefix + record.name, record, { kind: 'absent' });
   }
 
   #throwNotFound(name: string): never {

@@ -140,17 +140,12 @@ export class AccessKeyStore {
       const key = parseKey(document);
       return key.secret === previousSecret ? { ...key, secret } : null;
     });
-    this.#cache.invalidate(KEY_PREFIX + id);
   }
 
   /** Returns null if the key does not exist. `change` may be called several times. */
   async update(id: string, change: (key: StoredKey) => StoredKey): Promise<StoredKey | null> {
-    try {
-      const apply = (document: Document): StoredKey => change(parseKey(document));
-      return (await this.#deps.documents.update(KEY_PREFIX + id, apply)) as StoredKey | null;
-    } finally {
-      this.#cache.invalidate(KEY_PREFIX + id);
-    }
+    const apply = (document: Document): StoredKey => change(parseKey(document));
+    return (await this.#deps.documents.update(KEY_PREFIX + id, apply)) as StoredKey | null;
   }
 
   async delete(id: string): Promise<void> {
@@ -209,7 +204,6 @@ export class AccessKeyStore {
     if (key.federated === undefined)
       await documents.write(toKeyRevocation(key.id), {}, { kind: 'absent' }, { freesSpace: true });
     const isDeleted = await documents.remove(KEY_PREFIX + key.id, condition);
-    this.#cache.invalidate(KEY_PREFIX + key.id);
     if (isDeleted) await documents.remove(toEntryName(key), { kind: 'none' });
     return isDeleted;
   }
@@ -224,7 +218,6 @@ export class AccessKeyStore {
       await this.#deps.documents.update(KEY_PREFIX + id, change).catch((error: unknown) => {
         this.#deps.log.debug('Failed to record access key use', { detail: String(error) });
       });
-      this.#cache.invalidate(KEY_PREFIX + id);
       this.#unrecordedUses.delete(id);
     }
   }
@@ -233,9 +226,7 @@ export class AccessKeyStore {
     const { documents } = this.#deps;
     await storeAuthRequirement(documents);
     await documents.write(toEntryName(key), {}, { kind: 'none' }, { freesSpace });
-    const isWritten = await documents.write(KEY_PREFIX + key.id, key, { kind }, { freesSpace });
-    this.#cache.invalidate(KEY_PREFIX + key.id);
-    return isWritten;
+    return await documents.write(KEY_PREFIX + key.id, key, { kind }, { freesSpace });
   }
 
   /** Returns "ID/TIME" for each entry. */

@@ -294,7 +294,6 @@ export class Identities {
     this.#federatedNames.invalidate(USER_ID_PREFIX + id);
     if ((await this.getDisplayName(id)) === name) return;
     await this.#deps.documents.write(USER_ID_PREFIX + id, { name }, { kind: 'none' });
-    this.#federatedNames.invalidate(USER_ID_PREFIX + id);
   }
 
   /**
@@ -311,17 +310,13 @@ export class Identities {
     await this.groups.requireAll(fields.groups ?? []);
     const update = (): Promise<unknown> =>
       this.#deps.documents.update(USER_PREFIX + name, ({ value }) => mergeRecord('user', value as StoredUser, fields));
-    try {
-      // The second update applies if another request has just created the user, whose ID must not be replaced.
-      const value =
-        mode === 'create'
-          ? await this.#insertUser(fields)
-          : ((await update()) ?? (await this.#insertUser(fields)) ?? (await update()));
-      if (value === null) throw new DhtError('DHT_ERR_CONFLICT', `User ${name} already exists.`);
-      return parseUserRecord({ value });
-    } finally {
-      this.#users.invalidate(USER_PREFIX + name);
-    }
+    // The second update applies if another request has just created the user, whose ID must not be replaced.
+    const value =
+      mode === 'create'
+        ? await this.#insertUser(fields)
+        : ((await update()) ?? (await this.#insertUser(fields)) ?? (await update()));
+    if (value === null) throw new DhtError('DHT_ERR_CONFLICT', `User ${name} already exists.`);
+    return parseUserRecord({ value });
   }
 
   /**
@@ -365,13 +360,9 @@ export class Identities {
   }
 
   async #updateRecord(name: string, apply: (document: Document) => object): Promise<UserRecord> {
-    try {
-      const value = USER_NAME.test(name) ? await this.#deps.documents.update(USER_PREFIX + name, apply) : null;
-      if (value === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${name} does not exist.`);
-      return parseUserRecord({ value });
-    } finally {
-      this.#users.invalidate(USER_PREFIX + name);
-    }
+    const value = USER_NAME.test(name) ? await this.#deps.documents.update(USER_PREFIX + name, apply) : null;
+    if (value === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${name} does not exist.`);
+    return parseUserRecord({ value });
   }
 
   /** Whether a built-in principal has this name. */
@@ -413,7 +404,6 @@ export class Identities {
       await documents.write(toUserRevocation(getUserId(deleted)), {}, { kind: 'absent' }, { freesSpace: true });
     // Delete the user before the keys, because that invalidates all of the user's keys at once.
     if (!(await documents.remove(USER_PREFIX + name, condition))) return false;
-    this.#users.invalidate(USER_PREFIX + name);
     await this.#keys.deleteByUser(name, async () => {
       const user = await this.readUser(name);
       return user && getUserId(user);

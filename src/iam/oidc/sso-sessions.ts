@@ -96,11 +96,7 @@ export class SsoSessions {
    */
   async update(identity: WebIdentity, change: (record: SubjectRecord) => SubjectRecord | null): Promise<boolean> {
     const name = toRecordName(identity);
-    try {
-      return (await this.#deps.documents.update(name, ({ value }) => change(value as SubjectRecord))) !== null;
-    } finally {
-      this.#cache.invalidate(name);
-    }
+    return (await this.#deps.documents.update(name, ({ value }) => change(value as SubjectRecord))) !== null;
   }
 
   /**

@@ -277,18 +277,14 @@ export class Buckets {
    */
   async update(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings> | null): Promise<void> {
     const name = getTargetName(target);
-    try {
-      const changed = await this.#deps.documents.update(BUCKET_PREFIX + name, (document) => {
-        const bucket = parseBucket(document);
-        if (bucket === null || (typeof target !== 'string' && bucket.id !== target.id))
-          throw createNoSuchBucketError(name);
-        const settings = change(bucket);
-        return settings === null ? null : { ...(document.value as object), ...settings };
-      });
-      if (changed === null) throw createNoSuchBucketError(name);
-    } finally {
-      this.#cache.invalidate(BUCKET_PREFIX + name);
-    }
+    const changed = await this.#deps.documents.update(BUCKET_PREFIX + name, (document) => {
+      const bucket = parseBucket(document);
+      if (bucket === null || (typeof target !== 'string' && bucket.id !== target.id))
+        throw createNoSuchBucketError(name);
+      const settings = change(bucket);
+      return settings === null ? null : { ...(document.value as object), ...settings };
+    });
+    if (changed === null) throw createNoSuchBucketError(name);
   }
 
   /** Like `update`, but returns only once no node uses the previous settings, even if one is unreachable. */
@@ -347,9 +343,7 @@ export class Buckets {
       deletedMs: clock.wallNow(),
     };
     const unchanged = { kind: 'version', versions: [closing.version] } as const;
-    const isDeleted = await documents
-      .write(BUCKET_PREFIX + name, deleted, unchanged, { isHidden: true })
-      .finally(() => this.#cache.invalidate(BUCKET_PREFIX + name));
+    const isDeleted = await documents.write(BUCKET_PREFIX + name, deleted, unchanged, { isHidden: true });
     if (!isDeleted) throw createConcurrentChangeError();
   }
 
@@ -385,7 +379,6 @@ export class Buckets {
     const record = await this.#deps.documents.update(BUCKET_PREFIX + name, ({ value }) =>
       (value as BucketRecord).state === 'closing' ? { ...(value as object), state: 'open' } : null,
     );
-    this.#cache.invalidate(BUCKET_PREFIX + name);
     return record as BucketRecord | null;
   }
 

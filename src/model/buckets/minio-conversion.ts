@@ -33,7 +33,6 @@ export class MinioConversion {
   async record(lostRules: LostMinioRulesJson): Promise<void> {
     const value: StoredConversion = { lostRules };
     await this.#documents.write(MINIO_CONVERSION_NAME, value, { kind: 'none' });
-    this.#cache.invalidate(MINIO_CONVERSION_NAME);
   }
 
   /** Returns those that have not been dismissed. */

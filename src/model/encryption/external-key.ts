@@ -89,9 +89,7 @@ export class ExternalKey {
       if (parseRecord(document).fingerprint === record.fingerprint) return { ...record, isEnabled };
       throw new DhtError('DHT_ERR_CONFLICT', `KMS key ${record.name} has been replaced.`);
     };
-    await this.#deps.documents
-      .update(EXTERNAL_KMS_KEY_NAME, change)
-      .finally(() => this.#cache.invalidate(EXTERNAL_KMS_KEY_NAME));
+    await this.#deps.documents.update(EXTERNAL_KMS_KEY_NAME, change);
     return { ...record, isEnabled };
   }
 

@@ -306,9 +306,7 @@ export class KmsKeys {
   async #update(id: string, change: (key: StoredKmsKey) => StoredKmsKey | null): Promise<StoredKmsKey> {
     const documentName = toDocumentName(id);
     const update = (): Promise<unknown> =>
-      this.#deps.documents
-        .update(documentName, (document) => change(parseKey(document)))
-        .finally(() => this.#cache.invalidate(documentName));
+      this.#deps.documents.update(documentName, (document) => change(parseKey(document)));
     // Creating a key needs the key service, but disabling an existing one must not.
     const key = (await update()) ?? ((await this.#createIfDefault(id)) ? await update() : null);
     if (key === null) throw new DhtError('DHT_ERR_NOT_FOUND', `KMS key ${id} does not exist.`);

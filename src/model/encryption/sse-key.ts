@@ -110,7 +110,6 @@ export class SseKey {
   async adoptService(): Promise<void> {
     if (this.serviceId === null) return;
     await this.#deps.documents.write(SSE_KEY_NAME, EMPTY_SSE_KEY, { kind: 'absent' }, { freesSpace: true });
-    this.#cache.invalidate(SSE_KEY_NAME);
   }
 
   /** Returns the key for new data, or null if the cluster has no SSE key. */
@@ -278,9 +277,7 @@ export class SseKey {
       throw new DhtError('DHT_ERR_CONFLICT', `Too many versions of the SSE key (limit ${MAX_VERSIONS}).`);
     // Other nodes use the master key until their cache expires.
     const value = document === null ? { ...record, movedMs: clock.wallNow() + SETTINGS_CACHE.maxAgeMs } : record;
-    return await documents
-      .write(SSE_KEY_NAME, value, document === null ? { kind: 'absent' } : ifUnchanged(document))
-      .finally(() => this.#cache.invalidate(SSE_KEY_NAME));
+    return await documents.write(SSE_KEY_NAME, value, document === null ? { kind: 'absent' } : ifUnchanged(document));
   }
 
   async #wrap(
