@@ -47,6 +47,9 @@ cluster:
   code: ""
   # -- Weight with which a node joins: a number, or `auto` for the usable GiB of its volume. Empty follows the cluster.
   weight: ""
+  # -- S3 defaults of a new cluster: `minio` or `aws`. Empty means `minio`. For an existing cluster, run
+  # `dht topology profile` first. See docs/reference/s3-profiles.md.
+  s3Profile: ""
   # -- Tokens (virtual nodes) per node on the hash ring.
   tokens: 16
   # -- Candidate positions evaluated per token. The one that gives the best balance is used.
@@ -140,6 +143,8 @@ gateway:
   # -- Base domain for virtual-hosted-style S3 requests. With s3.example.org, photos.s3.example.org addresses the bucket
   # photos.
   s3Domain: ""
+  # -- Origins whose scripts may use STS, and the buckets that have no CORS configuration. `*` allows all.
+  corsOrigins: []
   service:
     # -- Type of the client Service.
     type: ClusterIP

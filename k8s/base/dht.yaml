@@ -478,6 +478,8 @@ spec:
               value: "dht,dht-console,dht-headless,*.dht-headless,dht.dht,dht-console.dht,dht-headless.dht,*.dht-headless.dht,dht.dht.svc,dht-console.dht.svc,dht-headless.dht.svc,*.dht-headless.dht.svc,dht.dht.svc.cluster.local,dht-console.dht.svc.cluster.local,dht-headless.dht.svc.cluster.local,*.dht-headless.dht.svc.cluster.local"
             - name: DHT_DECLARATION_FILE
               value: "/etc/dht/declaration/declaration.json"
+            - name: DHT_CORS_ORIGINS
+              value: "none"
             - name: DHT_ADMIN_LISTEN
               value: "::"
             - name: DHT_ADMIN_PORT

@@ -5,6 +5,7 @@ const SERVER = 'src/compat/minio/server';
 const PLAN_TESTS = ['test/unit/compat/minio/server/server-plan.test.ts'];
 const TOKEN_TESTS = ['test/integration/auth/prometheus-token.test.ts'];
 const STALE_TESTS = ['test/unit/model/jobs/stale-uploads.test.ts'];
+const PROFILE_TESTS = ['test/simulation/cluster/membership/s3-profile.test.ts'];
 const ROUTE_TESTS = ['test/unit/compat/minio/minio-routes.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -38,10 +39,21 @@ export const MUTANTS: readonly Mutant[] = [
     ['a new abort rule is ignored', 'listAbortPrefixes(bucket.lifecycle)', '[]'],
   ]),
   ...createMutants('src/model/uploads/upload-activity.ts', STALE_TESTS, [
-    ['a part in flight renews nothing', 'if (expiryMs !== null)', 'if (false)'],
+    ['a part in flight renews nothing', 'this.#renewAll().then(getIntervalMs)', 'getIntervalMs()'],
     ['a request starts without a renewal', 'await this.#renewIfDue(active);', ''],
     ['a part is acknowledged without a renewal', 'work(() => this.#renewIfDue(active))', 'work(async () => {})'],
   ]),
+  ...createMutants('src/cluster/membership/bootstrap.ts', PROFILE_TESTS, [
+    ['an older initial node is sent a profile', 'Math.min(versionMax, ...versions)', 'versionMax'],
+  ]),
+  ...createMutants('src/cluster/layout/layout-update.ts', PROFILE_TESTS, [
+    ['a profile precedes its version', 'getMinVersion(layout) >= S3_PROFILE_VERSION', 'true'],
+  ]),
+  ...createMutants(
+    'src/model/buckets/s3-defaults.ts',
+    ['test/unit/app/program/node-s3-defaults.test.ts'],
+    [['an open cluster allows every origin', "requiresAuthentication ? ['*'] : []", "['*']"]],
+  ),
   ...createMutants(`${SERVER}/storage-class.ts`, PLAN_TESTS, [
     ['does not warn of the loss of a host', 'machines.length === 1 ||', 'true ||'],
   ]),

@@ -9,12 +9,14 @@ import type { CertificateSettings } from '../common/domain/settings/certificate-
 import { PROTOCOL_VERSIONS } from '../common/domain/cluster/protocol-versions.ts';
 import { MAX_KEY_BITS, MIN_KEY_BITS } from '../common/domain/cluster/ring-position.ts';
 import { MAX_REPLICATION_FACTOR } from '../common/domain/cluster/topology.ts';
+import { DEFAULT_S3_PROFILE, S3_PROFILES } from '../common/domain/cluster/s3-profile.ts';
 import {
   ACCESS_KEY,
   ADDRESS,
   BOOLEAN,
   BUCKET_NAMES,
   CODE,
+  CORS_ORIGINS,
   DIRECTORIES,
   FILE,
   HOST,
@@ -279,6 +281,21 @@ export const settingsSchema = z.object({
     help: 'How long a node uses a key that Vault has unwrapped. After that, encrypted objects need Vault again.',
   }),
   buckets: setting(BUCKET_NAMES, [], { help: 'Buckets to create at startup if they do not exist.' }),
+  s3Profile: setting(defineEnum('PROFILE', S3_PROFILES), DEFAULT_S3_PROFILE, {
+    help:
+      'S3 defaults of the cluster; see docs/reference/s3-profiles.md. Applies only at bootstrap; change it later ' +
+      'with "dht topology profile".',
+  }),
+  corsOrigins: setting(CORS_ORIGINS, null, {
+    help: 'Origins whose scripts may use STS, and the buckets that have no CORS configuration.',
+    defaultText: '* with the S3 profile minio and authentication, otherwise none',
+  }),
+  staleUploadExpiry: setting(seconds(0, 31_536_000), null, {
+    help:
+      'Time after which an idle multipart upload is aborted, unless a lifecycle rule covers it. 0 keeps such ' +
+      'uploads. Use the same value on all nodes.',
+    defaultText: 'one day with the S3 profile minio, otherwise 0',
+  }),
   s3Domain: setting(HOSTS, [], {
     help:
       'Base domains for virtual-hosted-style requests. With s3.example.org, the bucket photos is served at ' +

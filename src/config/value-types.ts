@@ -168,6 +168,14 @@ export const HOST_PATTERNS = list(
   matching('HOST', /^(?:\*|(?:\*\.)?\w[\w.-]{0,252})$/, 'a host name without a port, "*.example.org" or "*"'),
 );
 
+export const CORS_ORIGINS = list(
+  matching(
+    'ORIGIN',
+    /^(?:none|\*|(?!.*\*.*\*)[\w*+.-]+:\/\/[^\s/?]+)$/,
+    'SCHEME://HOST[:PORT] with at most one "*", or "*" or "none"',
+  ),
+);
+
 export const IP_RANGES = list({
   // A range is well-formed if and only if it contains its own base address.
   schema: z.string().refine((range) => isInRange(range.split('/')[0] ?? '', range)),

@@ -10,6 +10,7 @@ import type { VersionGate } from '../common/ports/version-gate.ts';
 import { Buckets, type BucketsDeps } from './buckets/buckets.ts';
 import { KeyNames } from './buckets/key-names.ts';
 import { Quotas } from './buckets/quotas.ts';
+import { AWS_DEFAULTS, type S3Defaults } from './buckets/s3-defaults.ts';
 import { Documents } from '../documents/documents.ts';
 import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
 import type { Ciphers } from './encryption/object-cipher.ts';
@@ -26,7 +27,7 @@ import { UploadActivity } from './uploads/upload-activity.ts';
 import { UploadData } from './uploads/upload-data.ts';
 import { Uploads } from './uploads/uploads.ts';
 
-export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'bucketDefaults'> {
+export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'migratesLeadingSlash'> {
   readonly registers: Registers;
   /** Shared with the node's other services. By default, changes invalidate no cache outside this model. */
   readonly documents?: Documents;
@@ -43,12 +44,16 @@ export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'buc
   readonly getRecoveryEpoch?: () => number;
   /** If absent, every stored format is enabled. */
   readonly versionGate?: VersionGate;
+  /** If absent, those of the profile `aws` apply. */
+  readonly getS3Defaults?: () => S3Defaults;
 }
 
 export class ObjectModel {
   /** Owns the background tasks of the model and of the services on top of it. */
   readonly scope: TaskScope;
   readonly clusterTime: ClusterTime;
+  /** Call it for each use, because the cluster's S3 profile can change. */
+  readonly getS3Defaults: () => S3Defaults;
   readonly documents: Documents;
   readonly ciphers: Ciphers;
   readonly buckets: Buckets;
@@ -69,7 +74,8 @@ export class ObjectModel {
   constructor(nodeDeps: ObjectModelDeps, options: JobsOptions) {
     // Nothing in the model may be dated by a clock that the cluster contradicts.
     const clock = replaceWallTime(nodeDeps.clock, () => nodeDeps.clusterTime.getTimestamp());
-    const deps = { ...nodeDeps, clock };
+    this.getS3Defaults = nodeDeps.getS3Defaults ?? (() => AWS_DEFAULTS);
+    const deps = { ...nodeDeps, clock, getS3Defaults: this.getS3Defaults };
     this.clusterTime = deps.clusterTime;
     const { isSingleNode = () => true, getRecoveryEpoch = () => 0 } = deps;
     const documents = deps.documents ?? new Documents(deps.registers);
@@ -107,7 +113,7 @@ export class ObjectModel {
     this.reader = new ObjectReader(services);
     this.listings = new Listings(services);
     this.rewinds = new Rewinds({ ...services, objects: this.objects, listings: this.listings });
-    this.uploadActivity = new UploadActivity(services, options.staleUploadMs);
+    this.uploadActivity = new UploadActivity(services);
     this.uploads = new Uploads({ ...services, uploadActivity: this.uploadActivity });
     this.authorizer = new Authorizer({ buckets, clock: deps.clock, keyNames, reader: this.reader });
     this.jobs = new Jobs({ ...services, uploads: this.uploads }, options);

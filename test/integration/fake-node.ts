@@ -220,6 +220,7 @@ export class FakeNode implements NodeService {
       safety: 'Healthy.',
       isSettled: true,
       isWeightedBySize: false,
+      s3Profile: 'minio',
       usableCapacity: null,
       lostItems: this.lostItems.length,
       isRemovable: false,
@@ -320,6 +321,10 @@ export class FakeNode implements NodeService {
     const { name: _, ...preview } = await this.previewChange({ kind: 'add', name: '' });
     const outcome = dryRun === true ? 'previewed' : 'applied';
     return { ...preview, outcome, epoch: 2, replicationFactor, members: [], usableCapacity: null };
+  }
+
+  setS3Profile(): Promise<void> {
+    return Promise.resolve();
   }
 
   remove(name = 'self'): Promise<LeaveOutcome> {

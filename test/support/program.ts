@@ -53,9 +53,11 @@ export class Program {
     const command = [process.execPath, ...flags, main, ...args];
     const commandWithLimit =
       maxOpenFiles === null ? command : ['/bin/sh', '-c', `ulimit -n ${maxOpenFiles}; exec "$@"`, 'sh', ...command];
+    // The tests of `dht node` assume this profile. An empty variable selects the default.
+    const profile = args[0] === 'node' && main === MAIN && { DHT_S3_PROFILE: 'aws' };
     this.process = spawn(commandWithLimit[0] as string, commandWithLimit.slice(1), {
       cwd: directory,
-      env: { ...inheritedEnvironment, ...environment },
+      env: { ...inheritedEnvironment, ...profile, ...environment },
     });
     this.process.stdout.on('data', (chunk: Buffer) => (this.stdout += chunk.toString()));
     this.process.stderr.on('data', (chunk: Buffer) => (this.stderr += chunk.toString()));

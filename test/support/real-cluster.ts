@@ -14,6 +14,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { FilesPage, NodeView, RingView, ExplainView } from '../../src/node/status/node-service.ts';
 import { deriveAdminToken, parseClusterSecret } from '../../src/platform/runtime/secrets/cluster-secret.ts';
 import { MAIN } from './main-module.ts';
+import type { S3Profile } from '../../src/common/domain/cluster/s3-profile.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const MIN_PORT = 10_240;
@@ -30,6 +31,8 @@ export interface RealClusterOptions {
   readonly usesCompiledBuild?: boolean;
   /** Directory for data and logs. Defaults to a temporary directory that `stop` removes. */
   readonly directory?: string;
+  /** Defaults to `aws`, which most suites assume. Null sets none. It is not passed to an alternative main script. */
+  readonly s3Profile?: S3Profile | null;
 }
 
 export class RealNode {
@@ -142,6 +145,7 @@ export class RealCluster {
   readonly directory: string;
   readonly #flags: readonly string[];
   readonly #program: string;
+  readonly #s3Profile: S3Profile | null;
   readonly #isTemporary: boolean;
   readonly #secretFlags: readonly string[];
   readonly nodes: RealNode[] = [];
@@ -150,6 +154,7 @@ export class RealCluster {
     this.directory = directory;
     this.#flags = options.flags ?? [];
     this.#program = options.usesCompiledBuild === true ? path.join(ROOT, 'bin/dht.js') : MAIN;
+    this.#s3Profile = options.s3Profile === undefined ? 'aws' : options.s3Profile;
     this.#isTemporary = options.directory === undefined;
     this.#secretFlags =
       options.isInsecure === true
@@ -230,6 +235,7 @@ export class RealCluster {
         stdio: ['ignore', 'pipe', 'pipe'],
         env: {
           ...process.env,
+          ...(entryPoint === null && this.#s3Profile !== null && { DHT_S3_PROFILE: this.#s3Profile }),
           ...environment,
           UV_THREADPOOL_SIZE: '16',
           MALLOC_ARENA_MAX: '2',

@@ -48,6 +48,7 @@ import { silentLog } from './silent-log.ts';
 import { TEST_WRAPPING_KEY } from './test-encryption.ts';
 import { HTTP_SERVER_OPTIONS } from './builders.ts';
 import { createTestScope } from './test-scope.ts';
+import { AWS_DEFAULTS, type S3Defaults } from '../../src/model/buckets/s3-defaults.ts';
 
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
 
@@ -75,6 +76,13 @@ export interface S3Response {
   /** The S3 error code in the body, or null. */
   readonly code: string | null;
 }
+
+const MINIO_LIKE_DEFAULTS: S3Defaults = {
+  ...AWS_DEFAULTS,
+  newBucket: { leadingSlash: 'dropped' },
+  sendsUtf8Overrides: true,
+  translatesPolicies: true,
+};
 
 export class S3Gateway {
   readonly registers: MemoryObjects;
@@ -146,7 +154,7 @@ export class S3Gateway {
         meter: new RecordingMeter(),
         localReplica: new MemoryReplica(registers),
         ciphers,
-        bucketDefaults: isMinioServer ? { leadingSlash: 'dropped' } : {},
+        ...(isMinioServer && { getS3Defaults: () => MINIO_LIKE_DEFAULTS, migratesLeadingSlash: true }),
       },
       createJobsOptions(),
     );
@@ -204,8 +212,6 @@ export class S3Gateway {
       findUser,
       getDisplayName,
       findAccessKey: key,
-      sendsUtf8Overrides: isMinioServer,
-      translatesPolicies: isMinioServer,
       sessions,
     };
     const providers = createOidcProviders({ clock, log, meter: new RecordingMeter() });

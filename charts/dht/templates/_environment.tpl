@@ -96,6 +96,12 @@
 - name: DHT_S3_DOMAIN
   value: {{ . | quote }}
 {{- end }}
+{{- with .Values.cluster.s3Profile }}
+- name: DHT_S3_PROFILE
+  value: {{ . | quote }}
+{{- end }}
+- name: DHT_CORS_ORIGINS
+  value: {{ .Values.gateway.corsOrigins | default (list "none") | join "," | quote }}
 - name: DHT_ADMIN_LISTEN
   value: "::"
 - name: DHT_ADMIN_PORT

@@ -69,6 +69,11 @@ export function implementMembershipChanges({
       audit?.set({ change: JSON.stringify(body) });
       return node().changeTopology(body);
     }),
+    implement(operations.SetS3Profile, async ({ body }, { audit }) => {
+      audit?.set({ change: JSON.stringify(body) });
+      await node().setS3Profile(body.profile);
+      return { s3Profile: body.profile };
+    }),
     implement(operations.RecoverCluster, async ({ body }) => {
       throwIfFailed(await node().recover(body.acceptDataLoss, body.acceptSystemRecordLoss));
       return await fetchCluster();

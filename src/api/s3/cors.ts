@@ -79,8 +79,8 @@ export function buildCorsDocument(rules: readonly CorsRule[]): XmlNode {
  *
  * @param bucket - Null if the request addresses no existing bucket.
  */
-export function selectCorsRules(service: Pick<S3Service, 'defaultCors'>, bucket: Bucket | null): readonly CorsRule[] {
-  return bucket !== null && bucket.cors.length > 0 ? bucket.cors : (service.defaultCors ?? []);
+export function selectCorsRules(service: Pick<S3Service, 'store'>, bucket: Bucket | null): readonly CorsRule[] {
+  return bucket !== null && bucket.cors.length > 0 ? bucket.cors : service.store.getS3Defaults().cors;
 }
 
 /** Returns the CORS headers of any response but an approved preflight, as alternating names and values. */

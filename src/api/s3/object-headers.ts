@@ -188,7 +188,8 @@ function addMetadataHeaders(
 ): void {
   for (const [name, parameter] of OVERRIDABLE_HEADERS) {
     const text = query.size === 0 ? undefined : query.get(parameter);
-    const requested = text && service.sendsUtf8Overrides === true ? Buffer.from(text).toString('latin1') : text;
+    const requested =
+      text && service.store.getS3Defaults().sendsUtf8Overrides ? Buffer.from(text).toString('latin1') : text;
     if (requested !== undefined && !HEADER_VALUE.test(requested))
       throw new S3Error('InvalidArgument', 'Header value cannot be represented using ISO-8859-1.', {
         details: { ArgumentName: parameter, ArgumentValue: text ?? '' },

@@ -13,7 +13,7 @@ import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 import type { Sessions } from '../../iam/sts/sessions.ts';
 import type { Notifications } from '../../services/notifications/notifications.ts';
 import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
-import { retainPolicy, type Bucket, type CorsRule } from '../../model/buckets/bucket.ts';
+import { retainPolicy, type Bucket } from '../../model/buckets/bucket.ts';
 import { listRuleEffects, type BucketRules } from '../../model/buckets/rule-effects.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
@@ -57,14 +57,6 @@ export interface S3Service {
   readonly throttle?: SignInThrottle;
   /** If omitted, no object can be embedded or run. */
   readonly sandbox?: Sandbox;
-  /** The CORS rules for requests that no bucket's configuration covers. If omitted, there are none, as on AWS. */
-  readonly defaultCors?: readonly CorsRule[];
-  /** Makes CreateBucket fail for the caller's own bucket in every region, as in MinIO. */
-  readonly rejectsExistingBucket?: boolean;
-  /** Sends the values of response-* parameters as UTF-8, as MinIO does. AWS allows only Latin-1. */
-  readonly sendsUtf8Overrides?: boolean;
-  /** Reads a new bucket policy as one that was written for MinIO. */
-  readonly translatesPolicies?: boolean;
 }
 
 /** Early headers cannot carry a new version's ID, so they wait for as long as a 30-second client timeout allows. */

@@ -102,7 +102,7 @@ export class S3Routes {
         () => rawRequest,
       ),
     );
-    const isDefaultPreflight = context.req.method === 'OPTIONS' && service.defaultCors !== undefined;
+    const isDefaultPreflight = context.req.method === 'OPTIONS' && selectCorsRules(service, null).length > 0;
     if (isDefaultPreflight && address.bucket === null) return handlePreflight(rawRequest, null);
     const operation = findOperation(context.req.method ?? '', address, rawRequest);
     context.operation = operation.name;

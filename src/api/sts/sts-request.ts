@@ -7,6 +7,7 @@ import type { Federation } from '../../iam/oidc/federation.ts';
 import { SessionError, type ResolvedSession, type SessionRequest, type Sessions } from '../../iam/sts/sessions.ts';
 import type { SessionParent } from '../../iam/sts/session-token.ts';
 import { describeSession } from '../http/auth/credentials.ts';
+import type { ObjectModel } from '../../model/object-model.ts';
 import type { RequestContext } from '../http/request/request-context.ts';
 import type { XmlNode } from '../s3/xml.ts';
 import { StsError } from './sts-error.ts';
@@ -14,8 +15,7 @@ import { StsError } from './sts-error.ts';
 export interface StsService {
   readonly sessions: Sessions;
   readonly federation: Federation;
-  /** Reads a session policy as one that was written for MinIO. */
-  readonly translatesPolicies?: boolean;
+  readonly store: Pick<ObjectModel, 'getS3Defaults'>;
 }
 
 export interface Caller {
@@ -99,7 +99,9 @@ export async function issueSession(
   parent: SessionParent,
   options: SessionOptions,
 ): Promise<readonly XmlNode[]> {
-  const policy = service.translatesPolicies === true ? translateSessionPolicy(options.policy) : options.policy;
+  const policy = service.store.getS3Defaults().translatesPolicies
+    ? translateSessionPolicy(options.policy)
+    : options.policy;
   const session = await service.sessions.issue({ ...options, policy, parent });
   const { id, secret, token, user, claims } = session;
   const expiration = new Date(claims.expiresMs).toISOString().replace('.000', '');

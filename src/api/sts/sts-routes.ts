@@ -24,7 +24,7 @@ import { validationError, type Caller, type StsAction, type StsService } from '.
 export interface StsRoutesDeps {
   readonly admission: Admission;
   readonly access: Authenticator;
-  readonly service: StsService & Pick<S3Service, 'defaultCors'>;
+  readonly service: StsService & Pick<S3Service, 'store'>;
   readonly hostBucket: (req: IncomingMessage) => string;
 }
 

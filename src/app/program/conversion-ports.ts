@@ -53,7 +53,7 @@ export async function showProgress(
   const bind = (flag: string, ...args: Parameters<typeof start>): Promise<number> => withPortHint(flag, start(...args));
   const describe = (): string => `${progress.title}: ${progress.describe()}`;
   const { admin, checks } = createWaitingAdmin(settings, clock, describe);
-  const gateway = createWaitingGateway(clock, options, S3_MESSAGE);
+  const gateway = createWaitingGateway(settings, clock, options, S3_MESSAGE);
   const httpPort = await withPortAdvice(
     'stop MinIO if it is still running, or use --address to choose another port',
     start(gateway, { host: httpListen, port: settings.httpPort, tls }),

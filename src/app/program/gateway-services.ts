@@ -1,5 +1,6 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
 import { skipWhileQuiet } from '../../common/pacing/quiet-poll.ts';
+import { DEFAULT_SERVER_OPTIONS } from '../../compat/minio/server/server-options.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
@@ -42,23 +43,24 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { BucketMetrics } from '../../model/jobs/bucket-metrics.ts';
-import { createJobsOptions, type StaleUploadCleanup } from '../../model/jobs/jobs.ts';
+import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { Notifications } from '../../services/notifications/notifications.ts';
 import type { NotificationTarget } from '../../services/notifications/notification-targets.ts';
 import { isReservedName } from '../../common/domain/registers/reserved-name.ts';
 import { NO_CONFIRMED_TIME, replaceWallTime, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Standby } from '../../common/ports/standby.ts';
 import type { VersionGate } from '../../common/ports/version-gate.ts';
-import { ObjectModel, type ObjectModelDeps } from '../../model/object-model.ts';
+import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/secrets/cluster-secret.ts';
 import { DigestWorkerPool, getDefaultThreadCount } from '../../platform/runtime/digests/digest-worker-pool.ts';
 import { createBrokerPublisher } from '../../platform/runtime/brokers/create-publisher.ts';
 import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
 import { DependencyMonitor, type DependencyCheck } from '../../node/lifecycle/monitoring/dependency-monitor.ts';
 import { getNodeAccess } from './node-access.ts';
+import { getNodeS3Defaults, getStaleUploadSetting, type S3Options } from './node-s3-defaults.ts';
 import { createOidcProviders } from './oidc-providers.ts';
 
-export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaults'> {
+export interface GatewayServicesDeps {
   /** Returns null until the node has started. */
   readonly node: () => DhtNode | null;
   /** Whether a restore is in progress, during which clients and jobs must not access the registers. */
@@ -81,8 +83,8 @@ export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaul
   readonly keyService?: KeyServiceSetting | null | undefined;
   /** Checks the TLS certificates that are being served, if any. */
   readonly checkCertificates?: DependencyCheck;
-  /** By default, idle multipart uploads are kept. */
-  readonly staleUploads?: StaleUploadCleanup | null;
+  /** Defaults to those of `dht node`. */
+  readonly s3Options?: S3Options;
   readonly scope: TaskScope;
   readonly clock: Clock;
   readonly random: Random;
@@ -144,7 +146,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
   const context = createServiceContext(settings, deps);
   const auth = createAuthServices(context);
   const { ciphers, ...keys } = createKeyServices(context, auth);
-  const objects = createObjectServices(context, ciphers);
+  const objects = createObjectServices(context, auth, ciphers);
   const identity = createIdentityServices(context, { ...auth, ...keys }, (): FederatedKeys => federatedKeys);
   const { federatedKeys, ...signOn } = createSignOnServices(context, { ...keys, ...identity });
   const base = { ...auth, ...keys, ...objects, ...identity, ...signOn };
@@ -259,10 +261,12 @@ function createKeyServices(
 
 function createObjectServices(
   context: ServiceContext,
+  { authMode }: Pick<GatewayServices, 'authMode'>,
   ciphers: EncryptionServices['ciphers'],
 ): Pick<GatewayServices, 'store' | 'decoderWorkers'> {
   const { settings, deps, clusterTime, clock, node, startedNode, registers, localReplica, isSingleNode } = context;
-  const { scope, random, log, meter, audit } = deps;
+  const { scope, random, log, meter, audit, s3Options = DEFAULT_SERVER_OPTIONS } = deps;
+  const maxScanIntervalMs = s3Options.staleUploads.intervalMs ?? getStaleUploadSetting(settings, s3Options);
   const digestWorkers = new DigestWorkerPool(log, {
     // A rebuild saturates only its own node's main thread.
     getThreadsMax: (isRebuild) =>
@@ -284,13 +288,15 @@ function createObjectServices(
       versionGate: createVersionGate(startedNode),
       getRecoveryEpoch: () => startedNode()?.recoveryEpoch ?? 0,
       confirmNoDownloads: async (upload) => (await node()?.confirmNoDownloads(upload)) ?? false,
-      bucketDefaults: deps.bucketDefaults,
+      getS3Defaults: () =>
+        getNodeS3Defaults(settings, s3Options, startedNode()?.s3Profile, authMode.mode === 'required'),
+      migratesLeadingSlash: s3Options.command === 'server',
       ciphers,
       digestWorkers,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
     {
-      ...createJobsOptions(settings.lifecycleDay * 1000, deps.staleUploads),
+      ...createJobsOptions(settings.lifecycleDay * 1000, maxScanIntervalMs),
       maxBacklogEvents: settings.eventBacklogLimit,
     },
   );

@@ -21,7 +21,7 @@ export function toNodeOptions(
   transport: 'tls-psk' | 'plaintext',
   acceptedConnectionsMax: number,
 ): NodeOptions {
-  const { host, port, replicas, code, keyBits, tokens, candidates } = settings;
+  const { host, port, replicas, code, keyBits, tokens, candidates, s3Profile } = settings;
   const isExplicit = (key: keyof NodeSettings): boolean => settings.explicitKeys?.includes(key) === true;
   const isPlanned = command === 'server' && !isExplicit('code') && !isExplicit('replicas');
   const openFilesMax = fitOpenFiles(getOpenFileLimit());
@@ -49,8 +49,11 @@ export function toNodeOptions(
       tokensPerNode: tokens,
       candidatesPerToken: candidates,
       ...(code && { code }),
+      // Converted buckets must treat keys and ACLs as MinIO did.
+      s3Profile: conversionKey === undefined ? s3Profile : 'minio',
     },
     explicitRing: {
+      ...(isExplicit('s3Profile') && { s3Profile }),
       ...(isExplicit('code') && code && { code }),
       ...(isExplicit('replicas') && { replicas }),
       ...(isExplicit('keyBits') && { keyBits }),

@@ -208,7 +208,7 @@ function getConsoleInterface({ settings, options: { consoleListen } }: AppContex
 
 function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerState): AppContext {
   const resolver = createHostBucketResolver(...settings.s3Domain);
-  const parseHostBucket = deps.options.reservesMinioHost ? reserveMinioHost(resolver) : resolver;
+  const parseHostBucket = reserveMinioHost(resolver, () => deps.services.store.getS3Defaults().reservesMinioHost);
   return {
     ...deps,
     clock: replaceWallTime(deps.clock, () => deps.services.store.clusterTime.getEstimate()),
@@ -349,22 +349,14 @@ function listConsoleUrls({ options, services }: AppContext): (string | null | un
 }
 
 function createGateway(context: AppContext, access: Authenticator): App {
-  const { settings, options, services, clock, meter, hostBucket, throttle } = context;
-  const gatewayServices = {
-    ...services,
-    throttle,
-    rejectsExistingBucket: options.rejectsExistingBucket,
-    sendsUtf8Overrides: options.sendsUtf8Overrides,
-    ...(options.defaultCors && { defaultCors: options.defaultCors }),
-    translatesPolicies: options.translatesPolicies,
-  };
+  const { settings, services, clock, meter, hostBucket, throttle } = context;
   return createGatewayApp(
     {
       clock,
       meter,
       access,
       hostBucket,
-      services: gatewayServices,
+      services: { ...services, throttle },
       requestHistory: services.requestHistory,
       listConsoleUrls: () => listConsoleUrls(context),
       getConsolePort: () => context.consolePort,

@@ -17,7 +17,6 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { HealthRoutes, type HealthRoutesDeps } from '../../compat/minio/health-routes.ts';
 import { ADMIN_PATH } from '../../compat/minio/minio-routes.ts';
-import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http/http-server.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
@@ -28,16 +27,20 @@ import { getAdvertisedAddress, LOOPBACK } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { createSettingFiles, watchGatewayTls } from './credentials.ts';
 import { HTTP_STALL_THRESHOLDS, MAX_ADMIN_CONNECTIONS } from './limits.ts';
+import { getNodeS3Defaults, type S3Options } from './node-s3-defaults.ts';
 import type { App } from './servers.ts';
 
-type WaitingOptions = Pick<ServerOptions, 'defaultCors'> & Pick<HealthRoutesDeps, 'isLiveAtOnce' | 'isWaiting'>;
+type WaitingOptions = S3Options & Pick<HealthRoutesDeps, 'isLiveAtOnce' | 'isWaiting'>;
 
 /** Serves MinIO's health checks, and responds to everything else with 503 and the message. */
 export function createWaitingGateway(
+  settings: NodeSettings,
   clock: Clock,
-  { defaultCors = [], isLiveAtOnce, isWaiting = () => false }: WaitingOptions,
+  options: WaitingOptions,
   message: string,
 ): App {
+  const { isLiveAtOnce, isWaiting = () => false } = options;
+  const { cors } = getNodeS3Defaults(settings, options);
   const fetchClusterHealth = (): Promise<null> => Promise.resolve(null);
   const health = new HealthRoutes({ clock, isLiveAtOnce, isWaiting, isReady: () => false, fetchClusterHealth });
   return (req, res) => {
@@ -46,7 +49,7 @@ export function createWaitingGateway(
     if (isApiPath(path)) return sendProblem(getContext(req), 'DHT_ERR_NOT_READY', message);
     if (ADMIN_PATH.test(path)) return void res.writeHead(503, { 'retry-after': '1' }).end();
     // No preflight is approved: the browser would cache that, although the bucket's own rules may forbid the request.
-    getContext(req).corsHeaders = buildCorsHeaders(req, defaultCors);
+    getContext(req).corsHeaders = buildCorsHeaders(req, cors);
     sendS3Error(getContext(req), new S3Error('ServiceUnavailable', message));
   };
 }
@@ -109,7 +112,7 @@ export async function startWaitingGateway(
   let server: HttpServer | null = null;
   const tls = await watchGatewayTls(settings, { scope, files, log }, (identity) => server?.renewTls(identity));
   const deps = { clock, log, requestIds: new RequestIds(new NodeRandom()), memoryBudget: new MemoryBudget(clock) };
-  const app = createWaitingGateway(clock, options, message);
+  const app = createWaitingGateway(settings, clock, options, message);
   server = await startWaitingServer(deps, app, { host: LOOPBACK, port: 0, tls });
   const close = (): void => {
     scope.stop();

@@ -6,6 +6,8 @@
 import { getCodeWidth, type ErasureCode } from '../../common/domain/bodies/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
+import { S3_PROFILE_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
+import type { S3Profile } from '../../common/domain/cluster/s3-profile.ts';
 import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { getMachineKey } from '../ring/failure-domains.ts';
 import { allocateTokensInSteps, isWeighted, type TokenAllocationOptions } from '../ring/token-allocation.ts';
@@ -30,6 +32,8 @@ export interface BootstrapRingOptions extends TokenAllocationOptions {
   readonly code?: ErasureCode;
   /** The lowest peer protocol version that the cluster admits. */
   readonly minVersion?: number;
+  /** Raises `minVersion` to the version that can read it. */
+  readonly s3Profile?: S3Profile | undefined;
 }
 
 export interface InitialLayoutOptions extends BootstrapRingOptions, Pick<Layout, 'isWeightedBySize'> {
@@ -47,7 +51,7 @@ export function createInitialLayout(requested: InitialLayoutOptions): Layout {
 }
 
 export function* createInitialLayoutInSteps(requested: InitialLayoutOptions): Steps<Layout> {
-  const { code, isWeightedBySize, minVersion } = requested;
+  const { code, isWeightedBySize, minVersion, s3Profile } = requested;
   const options = code === undefined ? requested : { ...requested, replicas: getCodeWidth(code) };
   const { clusterId, keyBits, replicas, tokensPerNode, candidatesPerToken } = options;
   const joined: LayoutMember[] = [];
@@ -68,6 +72,7 @@ export function* createInitialLayoutInSteps(requested: InitialLayoutOptions): St
     replicas,
     ...(code && { code }),
     ...(minVersion !== undefined && { minVersion }),
+    ...(s3Profile && { s3Profile, minVersion: Math.max(minVersion ?? 0, S3_PROFILE_VERSION) }),
     ...(isWeightedBySize && { isWeightedBySize }),
     tokensPerNode,
     candidatesPerToken,

@@ -1,5 +1,6 @@
 /**
- * Changes the replication factor, the erasure code, the minimum version, and the attributes and tokens of members.
+ * Changes the replication factor, the erasure code, the minimum version, the S3 profile, and the attributes and tokens
+ * of members.
  *
  * An update produces a stable layout with the same token ranges, so it moves no data and needs only the voters. If the
  * ranges then differ from the wanted placement, the leader starts an ordinary rebalance (next-layout.ts). An aborted
@@ -12,7 +13,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { formatCode, getCodeWidth, type ErasureCode } from '../../common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
-import { getMinVersion } from '../../common/domain/cluster/protocol-versions.ts';
+import { getMinVersion, S3_PROFILE_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
+import type { S3Profile } from '../../common/domain/cluster/s3-profile.ts';
 import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { balanceTokens, hasUnequalWeights, needsBalancing } from '../ring/token-balancing.ts';
 import { inheritRecoveries } from './lineage.ts';
@@ -29,6 +31,8 @@ export interface LayoutUpdate {
   readonly code?: ErasureCode;
   /** Raises the layout's minimum version. Request it on its own, because its message carries nothing else. */
   readonly minVersion?: number;
+  /** Ignored until the layout's minimum version allows it. Request it on its own, like `minVersion`. */
+  readonly s3Profile?: S3Profile;
   readonly weights: readonly { readonly nodeId: NodeId; readonly weight: number }[];
   /** Whether joining nodes are weighted by size from now on. Request it together with `weights`, and without `code`. */
   readonly isWeightedBySize?: boolean | undefined;
@@ -48,9 +52,10 @@ export function isSameLocation(a: MemberLocation, b: MemberLocation): boolean {
 }
 
 /** Whether the update changes weights and nothing else. Only such an update may interrupt a rebalance (L15). */
-export function isWeightUpdate({ replicas, code, minVersion, weights, locations, renames }: LayoutUpdate): boolean {
+export function isWeightUpdate(update: LayoutUpdate): boolean {
+  const { replicas, code, minVersion, s3Profile, weights, locations, renames } = update;
   const changesMembers = locations.length + (renames?.length ?? 0) > 0;
-  return replicas === null && code === undefined && minVersion === undefined && !changesMembers && weights.length > 0;
+  return replicas === null && (code ?? minVersion ?? s3Profile) === undefined && !changesMembers && weights.length > 0;
 }
 
 /** Combines two updates. Where both set a value, `later` wins. */
@@ -60,12 +65,14 @@ export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): Layout
   ];
   const code = later.code ?? earlier.code;
   const isWeightedBySize = later.isWeightedBySize ?? earlier.isWeightedBySize;
+  const s3Profile = later.s3Profile ?? earlier.s3Profile;
   const minVersion = Math.max(earlier.minVersion ?? 0, later.minVersion ?? 0);
   const renames = keepLatest([...(earlier.renames ?? []), ...(later.renames ?? [])]);
   return {
     replicas: later.replicas ?? earlier.replicas,
     ...(code && { code }),
     ...(minVersion > 0 && { minVersion }),
+    ...(s3Profile && { s3Profile }),
     ...(isWeightedBySize !== undefined && { isWeightedBySize }),
     weights: keepLatest([...earlier.weights, ...later.weights]),
     locations: keepLatest([...earlier.locations, ...later.locations]),
@@ -91,19 +98,25 @@ export function findUnappliedUpdate(layout: Layout, update: LayoutUpdate): Layou
   const raisesVersion = minVersion > getMinVersion(layout);
   const { isWeightedBySize } = update;
   const changesWeighting = isWeightedBySize === !layout.isWeightedBySize;
+  const s3Profile = findProfileChange(layout, update);
   const unapplied = {
     ...(changesWeighting && { isWeightedBySize }),
     replicas,
     ...(code && { code }),
     ...(raisesVersion && { minVersion }),
+    ...(s3Profile && { s3Profile }),
     weights,
     locations,
     ...(renames.length > 0 && { renames }),
   };
   if (update.rebalances) return { ...unapplied, rebalances: true, ...(update.isForced && { isForced: true }) };
   if (update.isForced) return { ...unapplied, isForced: true };
-  if (raisesVersion || changesWeighting || renames.length > 0) return unapplied;
+  if (raisesVersion || changesWeighting || s3Profile !== undefined || renames.length > 0) return unapplied;
   return replicas === null && code === undefined && weights.length + locations.length === 0 ? null : unapplied;
+}
+
+function findProfileChange(layout: Layout, { s3Profile }: LayoutUpdate): S3Profile | undefined {
+  return s3Profile !== layout.s3Profile && getMinVersion(layout) >= S3_PROFILE_VERSION ? s3Profile : undefined;
 }
 
 /** Explains why the layout would ignore the update's replication factor, or returns null. */
@@ -169,6 +182,7 @@ export function* applyUpdateInSteps(layout: Layout, requested: LayoutUpdate): St
   const next = {
     ...withWeighting(withCode(layout, update.code), update),
     ...version,
+    ...(update.s3Profile && { s3Profile: update.s3Profile }),
     epoch: layout.epoch + 1,
     replicas,
     members,

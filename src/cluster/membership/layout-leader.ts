@@ -590,10 +590,16 @@ export class LayoutLeader {
   }
 }
 
-type UpdateRequest = RequestOf<'layout-update' | 'code-update' | 'version-update' | 'rebalance-update'>;
+type UpdateRequest = RequestOf<
+  'layout-update' | 'code-update' | 'version-update' | 'profile-update' | 'rebalance-update'
+>;
 
-function buildUpdateRequest(epoch: Epoch, { code, minVersion, rebalances, ...update }: LayoutUpdate): UpdateRequest {
+function buildUpdateRequest(
+  epoch: Epoch,
+  { code, minVersion, s3Profile, rebalances, ...update }: LayoutUpdate,
+): UpdateRequest {
   if (minVersion !== undefined) return { kind: 'version-update', epoch, minVersion };
+  if (s3Profile) return { kind: 'profile-update', epoch, s3Profile };
   if (rebalances) return { kind: 'rebalance-update', epoch };
   if (code) return { kind: 'code-update', epoch, ...update, code };
   // The appended fields have no tags, so the last needs the one before it.

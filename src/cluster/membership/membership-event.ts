@@ -29,6 +29,7 @@ export const MEMBERSHIP_KINDS = [
   'layout-update',
   'code-update',
   'version-update',
+  'profile-update',
   'rebalance-update',
   'version-check',
   'recover-prepare',

@@ -432,6 +432,7 @@ export class Membership {
       case 'layout-update':
       case 'code-update':
       case 'version-update':
+      case 'profile-update':
       case 'rebalance-update':
         this.#leader.serveUpdate(request.epoch, toLayoutUpdate(request), now);
         this.#reply(id, { kind: 'layout-update-reply' });

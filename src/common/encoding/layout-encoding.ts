@@ -19,6 +19,7 @@ import {
 } from '../domain/cluster/layout.ts';
 import { MAX_LAYOUT_MEMBERS, MAX_MEMBERS, MAX_RECOVERIES } from '../domain/limits.ts';
 import { MAX_KEY_BITS, MIN_KEY_BITS, type Position } from '../domain/cluster/ring-position.ts';
+import { S3_PROFILES } from '../domain/cluster/s3-profile.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 import { BinaryWriter } from './binary-writer.ts';
 import type { Codec } from './field-codecs.ts';
@@ -27,6 +28,8 @@ const LAYOUT_ENCODING_VERSION = 1;
 const CODED_LAYOUT_ENCODING_VERSION = 2;
 /** Followed by the minimum protocol version, and then by one of the other encodings. */
 const GATED_LAYOUT_ENCODING_VERSION = 3;
+/** Followed by the S3 profile, and then by the gated encoding. */
+const PROFILE_LAYOUT_ENCODING_VERSION = 4;
 export const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', 'lost'];
 /**
  * Flags in the phase byte: a rebalance is running (phase `moving`), disaster recovery records follow the ranges, and
@@ -166,7 +169,11 @@ function writeFields(writer: BinaryWriter, layout: Layout): void {
   });
 }
 
-function writeHeader(writer: BinaryWriter, { code, minVersion }: Layout): void {
+function writeHeader(writer: BinaryWriter, { code, minVersion, s3Profile }: Layout): void {
+  if (s3Profile !== undefined) {
+    writer.u8(PROFILE_LAYOUT_ENCODING_VERSION);
+    writer.u8(S3_PROFILES.indexOf(s3Profile));
+  }
   if (minVersion !== undefined) {
     writer.u8(GATED_LAYOUT_ENCODING_VERSION);
     writer.u16(minVersion);
@@ -251,8 +258,16 @@ function readRange(reader: BinaryReader, end: Position, readMember: (reader: Bin
   return { end, old, new: isEqualList(old, next) ? old : next, replicaStartEpochs };
 }
 
-function readHeader(reader: BinaryReader): Pick<Layout, 'code' | 'minVersion'> {
+function readHeader(reader: BinaryReader): Pick<Layout, 'code' | 'minVersion' | 's3Profile'> {
   const first = reader.u8();
+  if (first !== PROFILE_LAYOUT_ENCODING_VERSION) return readGateAndCode(reader, first);
+  const s3Profile = S3_PROFILES[reader.u8()];
+  if (s3Profile === undefined) throw new DecodeError('invalid S3 profile');
+  return { s3Profile, ...readGateAndCode(reader, reader.u8()) };
+}
+
+/** @param first - The encoding version that has already been read. */
+function readGateAndCode(reader: BinaryReader, first: number): Pick<Layout, 'code' | 'minVersion'> {
   const gate = first === GATED_LAYOUT_ENCODING_VERSION ? { minVersion: reader.u16() } : null;
   const version = gate === null ? first : reader.u8();
   if (version === CODED_LAYOUT_ENCODING_VERSION) return { ...gate, code: erasureCode.read(reader) };

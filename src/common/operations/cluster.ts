@@ -5,6 +5,7 @@ import { CODE_SYNTAX, parseCode } from '../domain/bodies/erasure-code.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
 import { parseAddress } from '../domain/cluster/node-address.ts';
 import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../domain/cluster/topology.ts';
+import { S3_PROFILES } from '../domain/cluster/s3-profile.ts';
 import { dryRunQuery, flag, pageSize, boundedText } from './inputs.ts';
 import { AUTHENTICATED, defineOperation, DIRECT, PERMANENT_DIRECT } from './operation.ts';
 
@@ -374,4 +375,19 @@ export const CreateSignInLink = defineOperation({
   credentials: ['access-key'],
   effects: [],
   output: api.signInLinkSchema,
+});
+
+export const SetS3Profile = defineOperation({
+  name: 'SetS3Profile',
+  route: 'POST /v1/ring/s3-profile',
+  summary: 'Select the S3 defaults of all members. Existing buckets and policies keep their settings',
+  ...MANAGEMENT,
+  permission: 'admin',
+  credentials: PERMANENT_DIRECT,
+  effects: ['s3:PutBucketPublicAccessBlock', 's3:PutBucketCORS', 's3:AbortMultipartUpload'],
+  body: z.strictObject({ profile: z.enum(S3_PROFILES) }),
+  output: api.ringSchema.pick({ s3Profile: true }),
+  errors: {
+    DHT_ERR_CONFLICT: 'A rebalance is running, or the cluster has no profile yet and a member is down or not upgraded.',
+  },
 });

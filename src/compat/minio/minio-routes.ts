@@ -55,9 +55,12 @@ export class MinioRoutes implements RouteHandler {
 }
 
 /** As in MinIO, the host minio.DOMAIN is the server itself instead of a bucket. */
-export function reserveMinioHost(hostBucket: MinioRoutesDeps['hostBucket']): MinioRoutesDeps['hostBucket'] {
+export function reserveMinioHost(
+  hostBucket: MinioRoutesDeps['hostBucket'],
+  isReserved: () => boolean,
+): MinioRoutesDeps['hostBucket'] {
   return (req) => {
     const bucket = hostBucket(req);
-    return bucket === 'minio' ? '' : bucket;
+    return bucket === 'minio' && isReserved() ? '' : bucket;
   };
 }

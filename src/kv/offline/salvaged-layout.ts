@@ -3,6 +3,8 @@ import { createInitialLayout } from '../../cluster/layout/initial-layout.ts';
 import type { ClusterId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { SALVAGE_AUTHOR } from '../../common/domain/cluster/restore.ts';
+import { getMinVersion, S3_PROFILE_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
+import { DEFAULT_S3_PROFILE } from '../../common/domain/cluster/s3-profile.ts';
 import { ALL_POSITIONS } from '../../storage/index/key-index.ts';
 import type { ReadOnlyStore } from '../../storage/read-only-store.ts';
 
@@ -35,7 +37,9 @@ export async function findSoleLayout({ identity, state, gapEnd }: ReadOnlyStore)
   if (epoch === 0 && identity.members === undefined) return null;
   const members = [{ nodeId, name, advertise: identity.members?.[0] ?? name, zone: '', machine: '', weight: 1 }];
   const clusterId = nodeId as string as ClusterId;
-  return { ...createInitialLayout({ ...DEFAULT_RING, keyBits, clusterId, members }), epoch };
+  // The profile was lost with the layout. The default one keeps public ACLs in new buckets from taking effect.
+  const s3Profile = getMinVersion(identity) >= S3_PROFILE_VERSION ? DEFAULT_S3_PROFILE : undefined;
+  return { ...createInitialLayout({ ...DEFAULT_RING, keyBits, clusterId, members, s3Profile }), epoch };
 }
 
 /**

@@ -39,6 +39,7 @@ import {
 import { planDroppingBucket, type KeyScanDeps } from './legacy/key-scan.ts';
 import { MinioConversion } from './minio-conversion.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
+import type { S3Defaults } from './s3-defaults.ts';
 import { throwIfDisconnected } from '../../common/domain/registers/object-operation.ts';
 import { Coalescer } from '../../common/pacing/coalescer.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -61,8 +62,10 @@ export interface BucketsDeps extends KeyScanDeps {
   readonly getRecoveryEpoch: () => number;
   /** Tries to deliver the bucket's waiting events, which would otherwise block DeleteBucket. */
   readonly flushOutbox: (bucket: Bucket) => Promise<void>;
-  /** Settings that a new bucket gets unless its creator specifies them. */
-  readonly bucketDefaults?: Partial<BucketSettings> | undefined;
+  /** If absent, new buckets get no further settings. */
+  readonly getS3Defaults?: () => S3Defaults;
+  /** Set for `dht server`. It does not follow the S3 profile, which must not change existing buckets. */
+  readonly migratesLeadingSlash?: boolean;
 }
 
 /** A name refers to whichever bucket currently has it. A `Bucket` never refers to a later bucket of the same name. */
@@ -85,7 +88,7 @@ export class Buckets {
 
   constructor(deps: BucketsDeps) {
     this.#deps = deps;
-    this.migratesLeadingSlash = deps.bucketDefaults?.leadingSlash === 'dropped';
+    this.migratesLeadingSlash = deps.migratesLeadingSlash === true;
     this.minioConversion = new MinioConversion(deps.documents, deps.clock);
     this.#cache = new DocumentCache(deps.documents, deps.clock, (document) =>
       parseBucket(document, this.migratesLeadingSlash),
@@ -261,7 +264,7 @@ export class Buckets {
   /** Returns the settings of a new bucket. */
   async getDefaults(owner: string): Promise<BucketSettings> {
     const ownership = (await this.minioConversion.isConverted()) ? 'BucketOwnerEnforced' : null;
-    return { ...newBucket(owner), ownership, ...this.#deps.bucketDefaults };
+    return { ...newBucket(owner), ownership, ...this.#deps.getS3Defaults?.().newBucket };
   }
 
   /** Whether release 0.3.0 has stored objects under a name that no bucket has. */

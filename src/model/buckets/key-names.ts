@@ -72,7 +72,7 @@ export class KeyNames {
     throw new DhtError('DHT_ERR_OVERLOADED', 'the bucket began to drop leading slashes during the request');
   }
 
-  /** Migrates the existing buckets in the background, if this node's new buckets drop the slash. */
+  /** Migrates the existing buckets in the background, if this node runs `dht server`. */
   startMigration(): void {
     const { buckets, scope } = this.#deps;
     if (!buckets.migratesLeadingSlash) return;

@@ -4,8 +4,6 @@ import { DAY_MS } from '../buckets/lifecycle-rules.ts';
 export interface JobsOptions {
   /** The length of a lifecycle rule's day; shorter in tests. */
   readonly dayMs: number;
-  /** How long a multipart upload without an abort rule may be idle before it is aborted. Null for no limit. */
-  readonly staleUploadMs: number | null;
   /** Scans start at multiples of this wall-clock interval, so that all nodes measure usage at about the same time. */
   readonly scanIntervalMs: number;
   /** The longest pause after a scan. The longer a scan takes, the longer the pause. */
@@ -24,27 +22,17 @@ export interface JobsOptions {
   readonly maxTrackedItems: number;
 }
 
-/** Times are in milliseconds. */
-export interface StaleUploadCleanup {
-  /** Null for one lifecycle day. */
-  readonly expiryMs: number | null;
-  /** Can only make scans more frequent. Null for the expiry. */
-  readonly intervalMs: number | null;
-}
-
 const MINUTE_MS = 60_000;
 
 /**
  * Returns the default options. A shortened lifecycle day is scanned four times.
  *
- * @param cleanup - Null to keep idle multipart uploads.
+ * @param maxScanIntervalMs - Can only make scans more frequent, for a short expiry of idle multipart uploads.
  */
-export function createJobsOptions(dayMs = DAY_MS, cleanup: StaleUploadCleanup | null = null): JobsOptions {
-  const staleUploadMs = cleanup && (cleanup.expiryMs ?? dayMs);
-  const maxScanDeferralMs = Math.min(dayMs / 4, cleanup?.intervalMs ?? staleUploadMs ?? Infinity);
+export function createJobsOptions(dayMs = DAY_MS, maxScanIntervalMs: number | null = null): JobsOptions {
+  const maxScanDeferralMs = Math.min(dayMs / 4, maxScanIntervalMs ?? Infinity);
   return {
     dayMs,
-    staleUploadMs,
     scanIntervalMs: Math.min(5 * MINUTE_MS, maxScanDeferralMs),
     maxScanDeferralMs,
     maxScanPauseMs: Math.min(60 * MINUTE_MS, dayMs / 4),

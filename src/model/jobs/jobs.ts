@@ -26,6 +26,7 @@ import type { Quotas } from '../buckets/quotas.ts';
 import { REPLICATION_SUBSCRIPTION } from '../buckets/replication-rules.ts';
 import { readAllUsage, readUsage, type UsageLookup } from '../buckets/usage.ts';
 import { getTargetId } from '../buckets/notification-rules.ts';
+import type { S3Defaults } from '../buckets/s3-defaults.ts';
 import type { Documents } from '../../documents/documents.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import { UploadCollector } from '../uploads/upload-collector.ts';
@@ -44,7 +45,7 @@ import { UsageReports } from './usage-reports.ts';
 import { createKeyWork, createUploadWork } from './work-sources.ts';
 import { WorkSweeper } from './work-sweeper.ts';
 
-export { createJobsOptions, type JobsOptions, type StaleUploadCleanup } from './jobs-options.ts';
+export { createJobsOptions, type JobsOptions } from './jobs-options.ts';
 
 /** What the jobs need from the node. */
 export interface JobsEnvironment {
@@ -68,6 +69,7 @@ export interface JobsDeps extends JobsEnvironment {
   readonly uploadData: UploadData;
   readonly clock: Clock;
   readonly clusterTime: ClusterTime;
+  readonly getS3Defaults: () => S3Defaults;
   readonly log: Log;
 }
 
@@ -102,7 +104,7 @@ export class Jobs {
     const reports: UsageReports = new UsageReports(services, options);
     const directory = new BucketDirectory(deps.registers, deps.documents, deps.buckets);
     const lifecycle = new Lifecycle({ ...deps, onPublished: (name) => keySweeper.expectDelivery(name) }, options.dayMs);
-    const staleUploads = new StaleUploads({ ...deps, lifecycle }, options.staleUploadMs);
+    const staleUploads = new StaleUploads({ ...deps, lifecycle });
     this.dayMs = options.dayMs;
     this.#deps = deps;
     this.#directory = directory;

@@ -7,6 +7,7 @@ import type { Registers } from '../../common/domain/registers/register-update.ts
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { listAbortPrefixes } from '../buckets/lifecycle-rules.ts';
+import type { S3Defaults } from '../buckets/s3-defaults.ts';
 import { read, type Plan } from '../transaction/plans.ts';
 import { getActiveMs, type Upload } from '../uploads/upload-records.ts';
 import { UploadRegisters } from '../uploads/upload-registers.ts';
@@ -17,16 +18,14 @@ export interface StaleUploadsDeps {
   readonly buckets: Pick<Buckets, 'findLatest'>;
   readonly lifecycle: Pick<Lifecycle, 'abort'>;
   readonly clusterTime: ClusterTime;
+  readonly getS3Defaults: () => S3Defaults;
 }
 
 export class StaleUploads {
   readonly #deps: StaleUploadsDeps;
-  readonly #expiryMs: number;
 
-  /** @param expiryMs - Null if uploads never become stale. */
-  constructor(deps: StaleUploadsDeps, expiryMs: number | null) {
+  constructor(deps: StaleUploadsDeps) {
     this.#deps = deps;
-    this.#expiryMs = expiryMs ?? Infinity;
   }
 
   /** @param abortPrefixes - See `listAbortPrefixes`. */
@@ -46,7 +45,7 @@ export class StaleUploads {
   }
 
   #getCutoffMs(): number {
-    return this.#deps.clusterTime.getConfirmed() - this.#expiryMs;
+    return this.#deps.clusterTime.getConfirmed() - this.#deps.getS3Defaults().staleUploadMs;
   }
 
   *#check(upload: Upload, cutoffMs: number): Plan<void> {

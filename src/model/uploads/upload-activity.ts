@@ -9,6 +9,7 @@ import { createNoSuchUploadError } from '../../common/domain/errors/model-error.
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Buckets } from '../buckets/buckets.ts';
+import type { S3Defaults } from '../buckets/s3-defaults.ts';
 import { planRenewUpload } from '../transaction/plans.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import { getActiveMs, type Upload } from './upload-records.ts';
@@ -17,6 +18,7 @@ export interface UploadActivityDeps {
   readonly transactions: Transactions;
   readonly buckets: Pick<Buckets, 'findUncached'>;
   readonly clusterTime: ClusterTime;
+  readonly getS3Defaults: () => S3Defaults;
   readonly scope: TaskScope;
 }
 
@@ -33,16 +35,14 @@ const RENEWAL_CONCURRENCY = 16;
 
 export class UploadActivity {
   readonly #deps: UploadActivityDeps;
-  readonly #expiryMs: number;
   /** The uploads with a request in flight on this node, by ID. */
   readonly #uploads = new Map<string, ActiveUpload>();
 
-  /** @param expiryMs - Null if uploads never become stale. */
-  constructor(deps: UploadActivityDeps, expiryMs: number | null) {
+  constructor(deps: UploadActivityDeps) {
     this.#deps = deps;
-    this.#expiryMs = expiryMs ?? Infinity;
-    const intervalMs = Math.min(this.#expiryMs / CHECKS_PER_EXPIRY, MAX_CHECK_INTERVAL_MS);
-    if (expiryMs !== null) deps.scope.every(intervalMs, 'upload-renewal', () => this.#renewAll());
+    const getIntervalMs = (): number =>
+      Math.min(deps.getS3Defaults().staleUploadMs / CHECKS_PER_EXPIRY, MAX_CHECK_INTERVAL_MS);
+    deps.scope.every(getIntervalMs(), 'upload-renewal', () => this.#renewAll().then(getIntervalMs));
   }
 
   /**
@@ -71,9 +71,9 @@ export class UploadActivity {
   }
 
   async #renewIfDue(active: ActiveUpload): Promise<void> {
-    const { transactions, buckets, clusterTime } = this.#deps;
+    const { transactions, buckets, clusterTime, getS3Defaults } = this.#deps;
     const nowMs = Math.floor(clusterTime.getTimestamp());
-    if (nowMs - active.activeMs < this.#expiryMs / 2) return;
+    if (nowMs - active.activeMs < getS3Defaults().staleUploadMs / 2) return;
     const { name, id, bucketId } = active.upload;
     const bucket = await buckets.findUncached(active.upload.bucket);
     if (bucket?.id !== bucketId) throw createNoSuchUploadError();

@@ -19,6 +19,7 @@ import type { Epoch } from '../../common/domain/ids.ts';
 import type { Layout, RecoveryRecord } from '../../common/domain/cluster/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
 import { parseAddress, isSameHost } from '../../common/domain/cluster/node-address.ts';
+import type { S3Profile } from '../../common/domain/cluster/s3-profile.ts';
 import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
@@ -81,6 +82,7 @@ import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
 import { NodeReplica } from './node-replica.ts';
 import { getNodeDirectory } from './node-storage.ts';
 import { NodeVersionGate } from './administration/node-version-gate.ts';
+import { setS3Profile } from './administration/s3-profile-change.ts';
 import { findUnfinishedRestore } from './startup/pending-restore.ts';
 import { JoinAndLayoutMetrics } from './metrics/join-and-layout-metrics.ts';
 import { StatusReporter } from './monitoring/status-reporter.ts';
@@ -410,6 +412,11 @@ export class DhtNode implements NodeService {
     return layout?.code === undefined ? 1 : getUploadWeight(layout.code.dataShards, layout.replicas);
   }
 
+  /** Null if the cluster has none, or the node has no cluster. */
+  get s3Profile(): S3Profile | null {
+    return this.#components.member.driver.current()?.layout.s3Profile ?? null;
+  }
+
   /** The epoch of the latest forced recovery or snapshot restore, or 0. */
   get recoveryEpoch(): number {
     return this.#components.member.driver.current()?.layout.recoveries.at(-1)?.epoch ?? 0;
@@ -551,6 +558,11 @@ export class DhtNode implements NodeService {
 
   changeTopology(request: TopologyRequest): Promise<TopologyChange> {
     return this.#commands.changeTopology(request).then((change) => this.#status.adaptPreview(change));
+  }
+
+  setS3Profile(profile: S3Profile): Promise<void> {
+    const { member, transfers } = this.#components;
+    return setS3Profile({ driver: member.driver, sleeper: transfers.sleeper }, this.versionGate, profile);
   }
 
   remove(name?: string, acceptDataLoss?: boolean): Promise<LeaveOutcome> {

@@ -26,6 +26,7 @@ import type { Random } from '../../common/ports/random.ts';
 import type { SiblingDrives } from '../../common/ports/sibling-drives.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import type { VersionSpan } from '../../common/domain/cluster/protocol-versions.ts';
+import type { S3Profile } from '../../common/domain/cluster/s3-profile.ts';
 import type { DriveFault } from '../../rpc/protocol/health-messages.ts';
 import type { NodeTuning } from './node-tuning.ts';
 
@@ -70,6 +71,8 @@ export interface RingOptions {
   readonly tokensPerNode: number;
   /** Number of ring positions evaluated for each new token. */
   readonly candidatesPerToken: number;
+  /** The S3 profile of a cluster that this node bootstraps. */
+  readonly s3Profile?: S3Profile;
 }
 
 export interface NodeOptions {

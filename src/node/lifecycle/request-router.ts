@@ -139,6 +139,7 @@ export class RequestRouter implements RequestHandler {
       case 'layout-update':
       case 'code-update':
       case 'version-update':
+      case 'profile-update':
       case 'rebalance-update':
       case 'version-check':
       case 'recover-prepare':

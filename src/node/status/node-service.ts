@@ -16,6 +16,7 @@ import type {
   UnusedSpaceJson,
 } from '../../common/domain/http/api-types.ts';
 import type { WeightSetting } from '../../common/domain/cluster/topology.ts';
+import type { S3Profile } from '../../common/domain/cluster/s3-profile.ts';
 import type { DriveAction } from '../../common/domain/drives/drive-control.ts';
 import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
@@ -174,6 +175,13 @@ export interface NodeService extends ReplicaChecker {
    * @throws DhtError if the change is rejected, or with DHT_ERR_OUTCOME_UNKNOWN if the voters do not decide in time.
    */
   changeTopology(request: TopologyRequest): Promise<TopologyChange>;
+  /**
+   * Resolves once this node's layout has the profile. The first profile keeps nodes of release 0.6.0 out permanently.
+   *
+   * @throws DhtError DHT_ERR_CONFLICT during a rebalance, or for the first profile if a member is down or older.
+   *   DHT_ERR_OUTCOME_UNKNOWN if the voters do not decide in time.
+   */
+  setS3Profile(profile: S3Profile): Promise<void>;
   /**
    * Starts the permanent removal of a member, by default this node, if `previewChange` does not reject it. Resolves
    * when the voters have decided. A live member hands off its data first.

@@ -81,6 +81,7 @@ export function buildRingReport(input: RingReportInput): RingView {
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
     isSettled: isSettled(layout),
     isWeightedBySize: layout.isWeightedBySize ?? false,
+    s3Profile: layout.s3Profile ?? null,
     usableCapacity: computeUsableCapacity(layout, reports),
     tolerance: figures,
     ranges: countRangesByHealth(
@@ -142,6 +143,7 @@ function buildEmptyReport(
     voters: [],
     isSettled: false,
     isWeightedBySize: false,
+    s3Profile: null,
     usableCapacity: null,
     tolerance: NO_TOLERANCE,
     ranges: { total: 0, healthy: 0, degraded: 0, unavailable: 0 },

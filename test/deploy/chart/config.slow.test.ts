@@ -45,6 +45,16 @@ describeIfHelm('config', () => {
     expect(renderEnvironment({ ...values, config })).toMatchObject(config);
   });
 
+  test('allows no origin and sets no S3 profile unless asked', () => {
+    const origins = ['https://a.example', 'https://b.example'];
+    expect(renderEnvironment({})).toMatchObject({ DHT_CORS_ORIGINS: 'none' });
+    expect(renderEnvironment({})).not.toHaveProperty('DHT_S3_PROFILE');
+    expect(renderEnvironment({ cluster: { s3Profile: 'aws' }, gateway: { corsOrigins: origins } })).toMatchObject({
+      DHT_S3_PROFILE: 'aws',
+      DHT_CORS_ORIGINS: origins.join(),
+    });
+  });
+
   test('writes numbers and booleans as a node parses them, and ignores null', () => {
     const config = { DHT_EVENT_BACKLOG_LIMIT: 20_000_000, DHT_WEIGHT: 1.5, DHT_HASH_THREADS: 0, DHT_NO_JOIN: false };
     const membership = { outAfterSeconds: 2_592_000 };

@@ -7,6 +7,7 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { S3_PROFILES } from '../../../src/common/domain/cluster/s3-profile.ts';
 import type { NewKeyJson, UserJson } from '../../../src/common/domain/http/api-types.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { RealCluster } from '../../support/real-cluster.ts';
@@ -19,6 +20,7 @@ Runs ceph/s3-tests against a local cluster, which takes 10 to 30 minutes. Requir
 are installed in DIR/.venv. Exits with 1 if a test listed in test/e2e/s3-tests/passing.txt fails.
 
   --suite DIR        a clone of https://github.com/ceph/s3-tests
+  --profile aws      the S3 profile; passing.txt applies only to aws
   --nodes 1          number of nodes
   --jobs 4           number of parallel tests
   --only EXPRESSION  run only the tests that match this pytest -k expression
@@ -35,6 +37,7 @@ const KMS_KEYS = ['testkey-1', 'testkey-2'];
 const { values } = parseToolArguments(USAGE, {
   options: {
     suite: { type: 'string' },
+    profile: { type: 'string', default: 'aws' },
     nodes: { type: 'string', default: '1' },
     jobs: { type: 'string', default: '4' },
     only: { type: 'string' },
@@ -43,6 +46,8 @@ const { values } = parseToolArguments(USAGE, {
   },
 });
 if (values.suite === undefined) exitWithUsage(USAGE, '--suite is missing');
+const s3Profile = S3_PROFILES.find((name) => name === values.profile) ?? exitWithUsage(USAGE, 'unknown profile');
+if (values.save && s3Profile !== 'aws') exitWithUsage(USAGE, '--save needs the profile aws');
 
 async function callApi<T>(method: string, url: string, body: object): Promise<T> {
   const response = await fetch(url, { method, headers: { authorization: AUTHORIZATION }, body: JSON.stringify(body) });
@@ -56,7 +61,7 @@ async function createUser(url: string, name: string): Promise<SuiteUser> {
   return { name, id, accessKey, secretKey };
 }
 
-const cluster = await RealCluster.create({ flags: ['--lifecycle-day', String(DAY_SECONDS)] });
+const cluster = await RealCluster.create({ s3Profile, flags: ['--lifecycle-day', String(DAY_SECONDS)] });
 try {
   const flags: string[] = [];
   if (values.tls) {
@@ -105,7 +110,7 @@ try {
   const failedNames = new Set(failed);
   const regressions = readFileSync(PASSING_LIST, 'utf8')
     .split('\n')
-    .filter((name) => failedNames.has(name));
+    .filter((name) => s3Profile === 'aws' && failedNames.has(name));
   for (const name of regressions) console.error(`Regression: ${name}`);
   if (regressions.length > 0) process.exitCode = 1;
 } finally {

@@ -6,7 +6,7 @@ import { extractFixture, startFixtureNode } from './fixture.ts';
 let cluster: RealCluster;
 
 beforeEach(async () => {
-  cluster = await RealCluster.create();
+  cluster = await RealCluster.create({ s3Profile: null });
 });
 
 afterEach(() => cluster.stop());

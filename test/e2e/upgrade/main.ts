@@ -40,7 +40,7 @@ const { values } = parseToolArguments(USAGE, {
   },
 });
 const oldProgram = buildOldRelease();
-const cluster = await RealCluster.create({ usesCompiledBuild: true });
+const cluster = await RealCluster.create({ usesCompiledBuild: true, s3Profile: null });
 const seed = await cluster.add();
 for (let i = 1; i < Number(values.nodes); i++) await cluster.add();
 const members = [...cluster.nodes];

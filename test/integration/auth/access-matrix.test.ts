@@ -131,7 +131,13 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
   {
     port: 'admin',
     allowed: [...DIRECT_ADMINS, 'operator token'],
-    routes: ['POST /v1/fsck/results', 'PUT /v1/lost/adopt', 'POST /v1/lost/discard', 'POST /v1/lost/discard-record'],
+    routes: [
+      'POST /v1/fsck/results',
+      'PUT /v1/lost/adopt',
+      'POST /v1/lost/discard',
+      'POST /v1/lost/discard-record',
+      'POST /v1/ring/s3-profile',
+    ],
   },
   {
     port: 'admin',

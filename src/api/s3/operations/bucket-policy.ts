@@ -52,7 +52,7 @@ function prepareStorage(request: S3Request, bucket: Bucket, text: string): Store
     if (!isAdmin(request.principal)) throw new S3Error('AccessDenied', 'Importing a policy requires the admin role.');
     return translateWrite(text, null, { ...ON_IMPORT, bucket: bucket.name });
   }
-  if (request.service.translatesPolicies === true || (existing !== null && isTranslationOf(existing, text)))
+  if (request.store.getS3Defaults().translatesPolicies || (existing !== null && isTranslationOf(existing, text)))
     return translateWrite(text, existing, { ...ON_SERVER, bucket: bucket.name });
   const policy = parsePolicy(text, bucket.name);
   return typeof policy === 'string' ? policy : { document: text };

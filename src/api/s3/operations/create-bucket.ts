@@ -54,7 +54,7 @@ export async function createBucket(request: S3Request): Promise<void> {
   } catch (error) {
     // As on AWS, re-creating one's own bucket succeeds only in us-east-1.
     const isAlreadyOwned = error instanceof ModelError && error.code === 'BucketAlreadyOwnedByYou';
-    if (!isAlreadyOwned || request.service.rejectsExistingBucket === true) throw error;
+    if (!isAlreadyOwned || store.getS3Defaults().rejectsExistingBucket) throw error;
     if (hasObjectLock || !['', 'us-east-1'].includes(location ?? '')) throw error;
     const existing = await store.buckets.get(bucket);
     // The existing bucket is not modified, so fail if the request has tags or a different object ownership.

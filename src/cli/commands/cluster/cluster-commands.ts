@@ -54,6 +54,7 @@ const statusSchema = ringSchema
     usableCapacity: ringSchema.shape.usableCapacity.optional(),
     tolerance: ringSchema.shape.tolerance.optional(),
     coding: ringSchema.shape.coding,
+    s3Profile: z.string().nullable().optional(),
     removal: z.string().optional(),
     offsiteCopies: ringSchema.shape.offsiteCopies,
     minioFiles: ringSchema.shape.minioFiles,
@@ -295,6 +296,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
     `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
       `${ranges.unavailable} unavailable.`,
     ...formatUsableCapacity(capacity ? { ...capacity, limitedBy: getName(capacity.limitedBy) } : null),
+    ...formatS3Profile(ring),
     ...formatMinioFiles(ring.minioFiles),
     ...(ring.tolerance === undefined ? [] : formatTolerance(ring.tolerance)),
     ...(coding === undefined ? formatMissingReplicas(affected) : formatCoding(coding)),
@@ -316,6 +318,13 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
   if (ring.removal !== undefined && drives.length === (hosts?.length ?? 0))
     lines.push(`Can this node be removed? ${ring.removal}`);
   return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
+}
+
+function formatS3Profile({ phase, s3Profile }: z.infer<typeof statusSchema>): string[] {
+  if (phase === 'none' || s3Profile === undefined) return [];
+  return [
+    `S3 profile: ${s3Profile ?? 'none, so each node follows its start command; see docs/reference/s3-profiles.md'}.`,
+  ];
 }
 
 function formatMinioFiles(files: RingJson['minioFiles']): string[] {

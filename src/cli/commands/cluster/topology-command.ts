@@ -1,5 +1,5 @@
-/** `dht topology`: changes the replication factor, the erasure code and the weights, and follows the change. */
-import type { Command } from 'commander';
+/** `dht topology`: changes the replication factor, the erasure code, the weights and the S3 profile. */
+import { Argument, type Command } from 'commander';
 import * as z from 'zod';
 import { ringSchema, type ConversionJson, type TopologyChangeJson } from '../../../common/domain/http/api-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
@@ -12,7 +12,8 @@ import {
   WEIGHT_VALUES,
   type WeightSetting,
 } from '../../../common/domain/cluster/topology.ts';
-import { ChangeTopology, GetCapacity, GetCluster } from '../../../common/operations/cluster.ts';
+import { S3_PROFILES, type S3Profile } from '../../../common/domain/cluster/s3-profile.ts';
+import { ChangeTopology, GetCapacity, GetCluster, SetS3Profile } from '../../../common/operations/cluster.ts';
 import type { Input } from '../../../common/operations/operation.ts';
 import { sleep } from '../../../common/ports/clock.ts';
 import { formatMovement, formatPercent, formatUsableCapacity, MAX_WAIT_SECONDS } from './cluster-commands.ts';
@@ -48,7 +49,7 @@ const transfersSchema = z.object({
 export function registerTopologyCommands(program: Command, context: CommandContext): void {
   const topology = program
     .command('topology')
-    .description('change the replication factor, the erasure code or the node weights, or rebalance');
+    .description('change the replication factor, the erasure code, the node weights or the S3 profile, or rebalance');
   const addCommand = (name: string, description: string): Command =>
     topology
       .command(name)
@@ -87,6 +88,14 @@ export function registerTopologyCommands(program: Command, context: CommandConte
   addCommand('rebalance', 'move data from the fullest drives to the emptiest').action((options: ChangeOptions) =>
     change(context, { rebalance: true }, options),
   );
+  topology
+    .command('profile')
+    .description('select the S3 defaults of all nodes; there is then no rollback to release 0.6.0')
+    .addArgument(new Argument('<name>', 'see docs/reference/s3-profiles.md').choices(S3_PROFILES))
+    .action(async (profile: S3Profile) => {
+      const result = await new NodeClient(context).call(SetS3Profile, { body: { profile } });
+      printResult(context, result, [`S3 profile: ${profile}. Existing buckets and policies keep their settings.`]);
+    });
 }
 
 function parseCodeArgument(text: string): string {

@@ -10,6 +10,7 @@ import { ZERO_BALLOT, type Ballot } from '../registers/ballot.ts';
 import type { ErasureCode } from '../bodies/erasure-code.ts';
 import type { ClusterId, Epoch, NodeId } from '../ids.ts';
 import type { Position } from './ring-position.ts';
+import type { S3Profile } from './s3-profile.ts';
 
 export type MemberState = 'joining' | 'member' | 'leaving' | 'lost';
 
@@ -88,6 +89,8 @@ export interface Layout {
   readonly minVersion?: number;
   /** Set if a weight stands for usable GiB, so that joining nodes are weighted by their size. */
   readonly isWeightedBySize?: true;
+  /** Requires a `minVersion` of 13. Absent in an upgraded cluster until the operator selects one. */
+  readonly s3Profile?: S3Profile;
   readonly tokensPerNode: number;
   readonly candidatesPerToken: number;
   /** Sorted by nodeId. */

@@ -9,6 +9,7 @@ import { ERRORS } from '../errors/error-catalog.ts';
 import { MAX_OBJECT_NAME_BYTES } from '../limits.ts';
 import { RING_EVENT_KINDS } from '../status/ring-events.ts';
 import { SPACE_LEVELS } from '../drives/space-level.ts';
+import { S3_PROFILES } from '../cluster/s3-profile.ts';
 
 export type DeepReadonly<T> = T extends object ? { readonly [Key in keyof T]: DeepReadonly<T[Key]> } : T;
 export type InferJson<Schema> = DeepReadonly<z.infer<Schema>>;
@@ -711,6 +712,10 @@ export const ringSchema = z.object({
   voters: strings,
   isSettled: boolean.describe('False while a rebalance or a change of voters is running or due.'),
   isWeightedBySize: boolean.describe('Whether a joining drive is weighted by its size.'),
+  s3Profile: z
+    .enum(S3_PROFILES)
+    .nullable()
+    .describe('Null if none is selected, so each node follows its start command.'),
   usableCapacity,
   tolerance: toleranceSchema.describe('What the worst token range can spare. A lower bound.'),
   coding: codingSchema.optional().describe('Absent unless the cluster uses erasure coding.'),

@@ -1,9 +1,7 @@
 import type { WeightPolicy } from '../../../common/domain/cluster/topology.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
 import type { ProviderConfig } from '../../../iam/oidc/provider-config.ts';
-import type { BucketSettings, CorsRule } from '../../../model/buckets/bucket.ts';
 import type { ExternalKeySetting } from '../../../model/encryption/external-key.ts';
-import type { StaleUploadCleanup } from '../../../model/jobs/jobs.ts';
 import type { RequiredParity } from './storage-class.ts';
 
 export interface InitialBucket {
@@ -21,16 +19,10 @@ export interface ServerOptions {
   readonly consoleListen?: string | null;
   /** Null if browsers are not redirected to the console. A null `url` is derived from each request. */
   readonly consoleRedirect: { readonly url: string | null } | null;
-  /** Applies wherever no bucket has its own CORS configuration. By default there are no such rules, as on AWS. */
-  readonly defaultCors?: readonly CorsRule[];
-  /** See `S3Service`. */
-  readonly rejectsExistingBucket: boolean;
-  /** See `S3Service`. */
-  readonly sendsUtf8Overrides: boolean;
-  /** Settings that a new bucket gets unless its creator specifies them. */
-  readonly bucketDefaults: Partial<BucketSettings>;
-  /** Null if only lifecycle rules abort multipart uploads. */
-  readonly staleUploads: StaleUploadCleanup | null;
+  /** Set by MINIO_API_CORS_ALLOW_ORIGIN, which overrides --cors-origins. */
+  readonly corsOrigins?: readonly string[] | undefined;
+  /** In milliseconds, or null if unset. The expiry overrides --stale-upload-expiry; the interval is that of scans. */
+  readonly staleUploads: { readonly expiryMs: number | null; readonly intervalMs: number | null };
   /** Whether the gateway port serves the metrics without authentication. */
   readonly hasPublicMetrics: boolean;
   /** The parity that the cluster must have, if the operator has set one. */
@@ -49,10 +41,6 @@ export interface ServerOptions {
   readonly checksKmsKey: boolean;
   /** Whether all members together may return to a replaced root key. */
   readonly mayReuseRootKey: boolean;
-  /** Whether the host minio.DOMAIN is the server itself instead of a bucket. */
-  readonly reservesMinioHost: boolean;
-  /** Whether bucket policies and session policies are read as written for MinIO. */
-  readonly translatesPolicies: boolean;
   /** Whether a supervised drive whose node has left stays out after a restart. */
   readonly marksDecommissioned: boolean;
   /** Set if the process has already passed MinIO's liveness check, which must then not fail while the nodes start. */
@@ -78,10 +66,7 @@ export interface ServerOptions {
 export const DEFAULT_SERVER_OPTIONS: ServerOptions = {
   command: 'node',
   consoleRedirect: null,
-  rejectsExistingBucket: false,
-  sendsUtf8Overrides: false,
-  bucketDefaults: {},
-  staleUploads: null,
+  staleUploads: { expiryMs: null, intervalMs: null },
   hasPublicMetrics: false,
   parity: null,
   peerPort: 'configured',
@@ -91,8 +76,6 @@ export const DEFAULT_SERVER_OPTIONS: ServerOptions = {
   encryptsAll: false,
   checksKmsKey: false,
   mayReuseRootKey: false,
-  reservesMinioHost: false,
-  translatesPolicies: false,
   marksDecommissioned: false,
   defaultWeight: 'default-equal',
 };

@@ -2,7 +2,7 @@
 import { posix } from 'node:path';
 import type { CertificateSettings } from '../../../common/domain/settings/certificate-settings.ts';
 import type { Environment } from '../../../config/parse-settings.ts';
-import { isBucketName, type CorsRule } from '../../../model/buckets/bucket.ts';
+import { isBucketName } from '../../../model/buckets/bucket.ts';
 import { toAnonymousPolicy, type AnonymousPermission } from '../../../iam/access/anonymous-policy.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
 import { readCertsDirectory } from './certs-directory.ts';
@@ -26,8 +26,6 @@ const DERIVED_PEER_PORTS = { first: 20_000, count: 10_000 };
 const ALL_INTERFACES = '::';
 /** A shorter expiry or interval would only keep the node busy. */
 const MIN_CLEANUP_MS = 1_000;
-/** A browser does not expand "*" for a request with credentials, so the headers that SDKs need are also named. */
-const EXPOSED_HEADERS = ['ETag', 'Content-Range', 'Accept-Ranges', 'x-amz-version-id', 'x-amz-request-id', '*'];
 
 /** The policies of `mc anonymous set`. */
 const CANNED_POLICIES = new Map<string, readonly AnonymousPermission[]>([
@@ -41,22 +39,8 @@ const CANNED_POLICIES = new Map<string, readonly AnonymousPermission[]>([
 /** The options that every `dht server` has. */
 const MINIO_OPTIONS = {
   command: 'server',
-  bucketDefaults: {
-    leadingSlash: 'dropped',
-    // MinIO ignores `x-amz-acl: public-read`, which many applications send by default. Their objects must stay private.
-    publicAccessBlock: {
-      blockPublicAcls: false,
-      ignorePublicAcls: true,
-      blockPublicPolicy: false,
-      restrictPublicBuckets: false,
-    },
-  },
-  rejectsExistingBucket: true,
-  sendsUtf8Overrides: true,
   mayReuseRootKey: true,
   checksKmsKey: true,
-  reservesMinioHost: true,
-  translatesPolicies: true,
   marksDecommissioned: true,
   defaultWeight: 'default-size',
 } as const satisfies Partial<ServerOptions>;
@@ -117,7 +101,7 @@ export async function planServer(
     ...MINIO_OPTIONS,
     consoleListen: webConsole && (webConsole.host ?? httpListen),
     consoleRedirect: readConsoleRedirect(environment, webConsole !== null),
-    defaultCors: readDefaultCors(environment),
+    corsOrigins: readCorsOrigins(environment),
     staleUploads: readStaleUploads(environment),
     hasPublicMetrics: readMetricsAccess(environment),
     parity,
@@ -311,12 +295,14 @@ function readConsoleRedirect(environment: ServerEnvironment, hasConsole: boolean
   return { url: url.origin + url.pathname.replace(/\/?$/, '/') };
 }
 
-function readDefaultCors(environment: ServerEnvironment): readonly CorsRule[] {
-  const origins = (environment.take('MINIO_API_CORS_ALLOW_ORIGIN') ?? '*').split(',').map((origin) => origin.trim());
-  if (origins.some((origin) => /\?|\*.*\*/.test(origin)))
+function readCorsOrigins(environment: ServerEnvironment): readonly string[] | undefined {
+  const origins = environment
+    .take('MINIO_API_CORS_ALLOW_ORIGIN')
+    ?.split(',')
+    .map((origin) => origin.trim());
+  if (origins?.some((origin) => /\?|\*.*\*/.test(origin)) === true)
     rejectSetting('invalid MINIO_API_CORS_ALLOW_ORIGIN: an origin may have one "*" and no "?"');
-  const methods = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
-  return [{ id: null, origins, methods, headers: ['*'], exposedHeaders: EXPOSED_HEADERS, maxAgeSeconds: null }];
+  return origins;
 }
 
 /** The variable of Bitnami's image, which lists NAME or NAME:POLICY. */

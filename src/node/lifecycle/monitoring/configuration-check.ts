@@ -217,7 +217,22 @@ export class ConfigurationCheck {
         `The setting applies only at bootstrap; remove it or set it to ${layout[key]}.`;
       return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
     });
-    return [...this.#findIgnoredRedundancy(layout), ...problems, ...this.#findIgnoredWeight(layout)];
+    return [
+      ...this.#findIgnoredRedundancy(layout),
+      ...problems,
+      ...this.#findIgnoredWeight(layout),
+      ...this.#findIgnoredProfile(layout),
+    ];
+  }
+
+  #findIgnoredProfile(layout: Layout | null): readonly Problem[] {
+    const { s3Profile } = this.#explicitRing;
+    if (layout === null || s3Profile === undefined || s3Profile === layout.s3Profile) return [];
+    const detail =
+      `${this.#name} was started with --s3-profile ${s3Profile}, but the cluster has ${layout.s3Profile ?? 'none'}. ` +
+      'The setting applies only at bootstrap; remove it. To change the cluster instead, see ' +
+      'docs/reference/s3-profiles.md.';
+    return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
   }
 
   #findIgnoredRedundancy(layout: Layout | null): readonly Problem[] {

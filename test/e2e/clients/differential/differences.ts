@@ -364,12 +364,12 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   'Objects and listings': [
     {
       subject: 'A key with a [leading slash](#keys-with-a-leading-slash)',
-      dht: 'Loses it only in a bucket of `dht server`',
+      dht: 'Keeps it in a bucket of the [profile](../reference/s3-profiles.md) `aws`',
       minio: 'Always loses it',
     },
     {
       subject: 'A `response-*` value that is not Latin-1',
-      dht: 'Sent as UTF-8 by `dht server`, and rejected by `dht node`',
+      dht: 'Rejected under the [profile](../reference/s3-profiles.md) `aws`',
       minio: 'Sent as UTF-8',
     },
     {

@@ -1,6 +1,7 @@
 /** An idle multipart upload is aborted, but never one that another node is receiving a part for. */
 import { expect, test } from '@jest/globals';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
+import { AWS_DEFAULTS } from '../../../../src/model/buckets/s3-defaults.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
@@ -19,7 +20,12 @@ test('an upload expires only when it has been idle by the true time', () =>
     const connect = (node: SimNode) => {
       const { objects: registers, localReplica, clusterTime } = scenario.getInstance(node).service as DhtNode;
       const clock = new ProcessClock(scenario.sim.clock, new ProcessGate(scenario.sim.clock), node.skew);
-      const deps = { registers, localReplica, clusterTime, options: { staleUploadMs: EXPIRY_MS } };
+      const deps = {
+        registers,
+        localReplica,
+        clusterTime,
+        getS3Defaults: () => ({ ...AWS_DEFAULTS, staleUploadMs: EXPIRY_MS }),
+      };
       return createTestObjectStore(new MemoryObjects(), node.name, clock, deps);
     };
     const writer = connect(nodes[0]);

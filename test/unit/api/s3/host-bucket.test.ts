@@ -3,7 +3,7 @@ import { createHostBucketResolver } from '../../../../src/api/s3/host-bucket.ts'
 import { reserveMinioHost } from '../../../../src/compat/minio/minio-routes.ts';
 import { createFakeRequest } from '../../../support/fake-request.ts';
 
-const resolve = reserveMinioHost(createHostBucketResolver('example.org', 'S3.example.org.', 'internal'));
+const resolve = reserveMinioHost(createHostBucketResolver('example.org', 'S3.example.org.', 'internal'), () => true);
 
 test.each([
   ['photos.example.org', 'photos'],

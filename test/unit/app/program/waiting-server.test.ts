@@ -4,6 +4,8 @@ import { RequestIds } from '../../../../src/api/http/request/request-ids.ts';
 import { createWaitingGateway, startWaitingServer } from '../../../../src/app/program/waiting-server.ts';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/common/domain/errors/exit-codes.ts';
+import { DEFAULT_SERVER_OPTIONS } from '../../../../src/compat/minio/server/server-options.ts';
+import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import { NodeHttpClient } from '../../../../src/platform/runtime/http/node-http-client.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
@@ -14,7 +16,7 @@ test.each(['ls', 'put file s3://demo/', 'rm s3://demo/a'])('"%s" says why the se
   const clock = new NodeClock();
   const server = await startWaitingServer(
     { clock, log: silentLog, requestIds: new RequestIds(new NodeRandom()), memoryBudget: new MemoryBudget(clock) },
-    createWaitingGateway(clock, {}, 'Still converting.'),
+    createWaitingGateway(DEFAULT_SETTINGS, clock, DEFAULT_SERVER_OPTIONS, 'Still converting.'),
     { host: '127.0.0.1', port: 0, tls: null },
   );
   const adapters = new FakeAdapters();

@@ -3,6 +3,7 @@ import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts'
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { ANONYMOUS } from '../../../../src/iam/access/principal.ts';
 import type { BucketSettings, LeadingSlash } from '../../../../src/model/buckets/bucket.ts';
+import { AWS_DEFAULTS } from '../../../../src/model/buckets/s3-defaults.ts';
 import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, forEachInterleaving, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
@@ -15,7 +16,8 @@ class Cluster {
   constructor(fixture: StoreFixture) {
     this.fixture = fixture;
     this.server = createTestObjectStore(fixture.registers, 'server', fixture.clock, {
-      bucketDefaults: { leadingSlash: 'dropped' },
+      getS3Defaults: () => ({ ...AWS_DEFAULTS, newBucket: { leadingSlash: 'dropped' } }),
+      migratesLeadingSlash: true,
     });
   }
 

@@ -1,6 +1,7 @@
 import { expect, jest, test } from '@jest/globals';
 import { DAY_MS, type LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
+import { AWS_DEFAULTS } from '../../../../src/model/buckets/s3-defaults.ts';
 import type { ObjectModel, ObjectModelDeps } from '../../../../src/model/object-model.ts';
 import { NO_PROTECTION } from '../../../../src/model/records/object-version.ts';
 import type { Upload } from '../../../../src/model/uploads/upload-records.ts';
@@ -18,11 +19,14 @@ import {
 const EXPIRY_MS = 60_000;
 const ABORT_RULE = { abortUploadsDays: 7 };
 
-/** The fixture's own nodes neither renew nor abort uploads, like `dht node`. */
+/** The fixture's own nodes neither renew nor abort uploads, as with the profile `aws`. */
 async function setUp(rules: readonly Partial<LifecycleRule>[] = [], deps: Partial<ObjectModelDeps> = {}) {
   const fixture = await StoreFixture.create({ lifecycle: rules.map(buildLifecycleRule) });
   const createNode = (name: string): ObjectModel =>
-    createTestObjectStore(fixture.registers, name, fixture.clock, { ...deps, options: { staleUploadMs: EXPIRY_MS } });
+    createTestObjectStore(fixture.registers, name, fixture.clock, {
+      getS3Defaults: () => ({ ...AWS_DEFAULTS, staleUploadMs: EXPIRY_MS }),
+      ...deps,
+    });
   const [scanner, writer] = [createNode('scanner'), createNode('writer')];
   const upload = await fixture.startUpload('part', 'logs/a');
   const isOpen = async (of = upload): Promise<boolean> => (await fixture.peer.uploads.find(of, of.id)) !== null;
@@ -43,12 +47,19 @@ function putPart({ uploads }: ObjectModel, upload: Upload, number: number, { bod
 }
 
 test.each([
-  [null, null, 5 * 60_000],
-  [{ expiryMs: null, intervalMs: 6 * 3_600_000 }, DAY_MS, 5 * 60_000],
-  [{ expiryMs: 9_000, intervalMs: 2_000 }, 9_000, 2_000],
-  [{ expiryMs: 9_000, intervalMs: null }, 9_000, 9_000],
-])('the cleanup %j has the expiry %j and scans every %i ms', (cleanup, staleUploadMs, scanIntervalMs) => {
-  expect(createJobsOptions(DAY_MS, cleanup)).toMatchObject({ staleUploadMs, scanIntervalMs });
+  [null, 5 * 60_000],
+  [6 * 3_600_000, 5 * 60_000],
+  [2_000, 2_000],
+])('with a limit of %j ms, scans start every %i ms', (limitMs, scanIntervalMs) => {
+  expect(createJobsOptions(DAY_MS, limitMs)).toMatchObject({ scanIntervalMs });
+});
+
+test('follows a change of the expiry without a restart', async () => {
+  let defaults = AWS_DEFAULTS;
+  const { survivesScan } = await setUp([], { getS3Defaults: () => defaults });
+  expect(await survivesScan(2 * EXPIRY_MS)).toBe(true);
+  defaults = { ...AWS_DEFAULTS, staleUploadMs: EXPIRY_MS };
+  expect(await survivesScan(1_000)).toBe(false);
 });
 
 test('aborts an idle upload after the expiry, and not before', async () => {

@@ -17,6 +17,7 @@ import { MAX_EPOCH, MAX_OBJECT_BYTES } from '../../../../src/common/domain/limit
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { ObjectKey, Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { WEIGHT_POLICIES } from '../../../../src/common/domain/cluster/topology.ts';
+import { S3_PROFILES } from '../../../../src/common/domain/cluster/s3-profile.ts';
 import type { ObjectRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import type { Hello } from '../../../../src/rpc/protocol/hello.ts';
 import type { PeerMessage, TransferredRecord } from '../../../../src/rpc/protocol/message.ts';
@@ -337,6 +338,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     code: fc.record({ dataShards: fc.integer({ min: 1, max: 6 }), parityShards: fc.integer({ min: 0, max: 3 }) }),
   }),
   'rebalance-update': fc.record({ kind: literal('rebalance-update'), epoch }),
+  'profile-update': fc.record({ kind: literal('profile-update'), epoch, s3Profile: fc.constantFrom(...S3_PROFILES) }),
   'version-update': fc.record({ kind: literal('version-update'), epoch, minVersion: fc.integer({ min: 11, max: 99 }) }),
   'version-check': fc.record({ kind: literal('version-check') }),
   'version-check-reply': fc.record({

@@ -28,6 +28,7 @@ import {
 import { createTestClock, createTestDisk, createTestRandom, tick } from '../test-disk.ts';
 import { IS_LONG_RUN } from '../../../support/long-run.ts';
 import { peek } from '../../../support/peek.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 
 type Files = ReadonlyMap<string, Buffer>;
 
@@ -264,6 +265,21 @@ describe('damage that cannot be corrected', () => {
     expect(await salvage(disk)).toMatchObject({ needsPeers: false });
     expect(await readAll(disk, ['kept'])).toEqual({ kept: 'first' });
     expect((await openStoreOrThrow(disk.boot())).layout()?.members).toHaveLength(1);
+  });
+
+  test('in the only layout with an S3 profile selects the default one', async () => {
+    const files = await createFiles(async (store) => {
+      await store.adoptLayout(
+        { ...assertDefined(store.layout(), 'a layout'), epoch: 2, minVersion: 13, s3Profile: 'aws' },
+        [],
+      );
+      await put(store, 1, 'kept', 'first');
+    });
+    const disk = mount(files, (copies) =>
+      [...copies.keys()].map((path) => path.endsWith('.seg') && copies.delete(path)),
+    );
+    await salvage(disk);
+    expect((await openStoreOrThrow(disk.boot())).layout()?.s3Profile).toBe('minio');
   });
 
   test.each([false, true])('to the whole log sets the body files aside (peers: %s)', async (hasPeer) => {

@@ -68,8 +68,7 @@ describe('the command line', () => {
     const { settings, options, warnings } = await plan('/data', { HOSTNAME: '3f1c9a' });
     expect(settings).toMatchObject({ host: 'localhost', port: 7400, dataDir: '/data/.dht', buckets: [] });
     expect(settings).toMatchObject({ httpListen: '::', httpPort: 9000, consolePort: 9001, adminListen: null });
-    expect(options).toMatchObject({ consoleListen: '::', hasPublicMetrics: false, defaultCors: [{ origins: ['*'] }] });
-    expect(options.bucketDefaults.leadingSlash).toBe('dropped');
+    expect(options).toMatchObject({ consoleListen: '::', hasPublicMetrics: false, corsOrigins: undefined });
     expect(warnings).toEqual([]);
   });
 
@@ -354,7 +353,7 @@ describe('other variables', () => {
       publicUrl: 'https://s3.example.org',
     });
     expect(settings.auditLog).toBe('-');
-    expect(options.defaultCors).toMatchObject([{ origins: ['https://a.example', 'https://*.b.example'] }]);
+    expect(options.corsOrigins).toEqual(['https://a.example', 'https://*.b.example']);
     expect([options.hasPublicMetrics, warnings]).toEqual([true, []]);
   });
 
