@@ -11,9 +11,6 @@ export interface AccessKey {
 /** dht accepts a signature for any region. */
 export const DEFAULT_REGION = 'us-east-1';
 
-/** The access key ID whose secret is the operator token. No other can have a colon. */
-export const OPERATOR_KEY_ID = 'dht:operator';
-
 export type SignableRequest = Omit<HttpRequest, 'idleTimeoutMs'>;
 
 /** Signs the bytes of header values, where aws4 would encode them as UTF-8 again and collapse Unicode spaces. */

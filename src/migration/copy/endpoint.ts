@@ -9,7 +9,8 @@ import {
   type HttpResponse,
 } from '../../common/ports/http-client.ts';
 import { S3Client, type Message, type S3Credential } from '../../common/s3-client/s3-client.ts';
-import { OPERATOR_KEY_ID, UNSIGNED_PAYLOAD, type AccessKey } from '../../common/s3-client/signing.ts';
+import { OPERATOR_KEY_ID } from '../../common/domain/identity/identity-names.ts';
+import { UNSIGNED_PAYLOAD, type AccessKey } from '../../common/s3-client/signing.ts';
 
 export interface EndpointDeps {
   readonly http: HttpClient;

@@ -5,7 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { RECHECK_INTERVAL_MS } from '../../../src/api/http/auth/revocation.ts';
 import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
-import { OPERATOR_KEY_ID, signWithAccessKey } from '../../../src/common/s3-client/signing.ts';
+import { OPERATOR_KEY_ID } from '../../../src/common/domain/identity/identity-names.ts';
+import { signWithAccessKey } from '../../../src/common/s3-client/signing.ts';
 import { ManualClock } from '../../support/replica-cluster.ts';
 import { HttpFixture, readProblem } from '../http-fixture.ts';
 

@@ -172,7 +172,7 @@ describe('pages', () => {
     expect(await site.get('/', preflight, 'OPTIONS')).toBe('403 AccessForbidden');
     const corsRule = xml('CORSRule', xml('AllowedOrigin', '*'), xml('AllowedMethod', 'GET'));
     await put(`/${site.name}?cors`, xml('CORSConfiguration', corsRule));
-    expect((await site.send('/', preflight, 'OPTIONS')).headerText).toMatch(/ 200 .*allow-origin: \*/s);
+    expect((await site.send('/', preflight, 'OPTIONS')).headerText).toMatch(/ 200 .*Allow-Origin: \*/s);
   });
 });
 

@@ -3,12 +3,13 @@
  * access/decision.ts.
  *
  * A request may present an access key (as an AWS signature or in plain form, and with a session token if it is
- * temporary) or, on the admin port, the operator token derived from the cluster secret, in either form. With authentication disabled,
- * invalid credentials are ignored, and a client without valid ones acts as the user "anonymous" unless its request is
- * cross-site (cross-site.ts). The cross-site check also applies to Basic credentials, which browsers attach
- * automatically. While the mode is unknown, only recovery requests are served.
+ * temporary) or, on the admin port, the operator token derived from the cluster secret, in either form. With
+ * authentication disabled, invalid credentials are ignored, and a client without valid ones acts as the user
+ * "anonymous" unless its request is cross-site (cross-site.ts). The cross-site check also applies to Basic credentials,
+ * which browsers attach automatically. While the mode is unknown, only recovery requests are served.
  */
 import type { IncomingMessage } from 'node:http';
+import { OPERATOR_KEY_ID } from '../../../common/domain/identity/identity-names.ts';
 import { USER_PERMISSIONS } from '../../../common/domain/identity/permissions.ts';
 import {
   ANONYMOUS,
@@ -24,7 +25,6 @@ import { DhtError, ERRORS, type ErrorCode } from '../../../common/domain/errors/
 import type { AuthModeTracker } from '../../../iam/identity/auth-mode.ts';
 import type { Freshness, ResolvedAccessKey } from '../../../iam/identity/identities.ts';
 import type { Sessions } from '../../../iam/sts/sessions.ts';
-import { OPERATOR_KEY_ID } from '../../../common/s3-client/signing.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { S3Error } from '../errors/s3-error.ts';
 import { redactKeyId } from '../telemetry/audit-log.ts';

@@ -3,7 +3,8 @@
  * because values from Kubernetes Secrets often end with a newline.
  */
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
-import { OPERATOR_KEY_ID, type AccessKey } from '../../../common/s3-client/signing.ts';
+import { OPERATOR_KEY_ID } from '../../../common/domain/identity/identity-names.ts';
+import type { AccessKey } from '../../../common/s3-client/signing.ts';
 import type { CommandContext, LocalServer } from '../command-context.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError } from '../command-failure.ts';

@@ -18,12 +18,8 @@ import {
   type HttpResponse,
 } from '../../../common/ports/http-client.ts';
 import { FileChangedError, type OpenFile } from '../../../common/ports/local-files.ts';
-import {
-  DEFAULT_REGION,
-  OPERATOR_KEY_ID,
-  signWithAccessKey,
-  UNSIGNED_PAYLOAD,
-} from '../../../common/s3-client/signing.ts';
+import { OPERATOR_KEY_ID } from '../../../common/domain/identity/identity-names.ts';
+import { DEFAULT_REGION, signWithAccessKey, UNSIGNED_PAYLOAD } from '../../../common/s3-client/signing.ts';
 import { parseXmlResponse, type ResponseElement } from '../../../common/s3-client/xml-response.ts';
 import type { CommandContext } from '../command-context.ts';
 import {

@@ -1,4 +1,4 @@
-/** Valid names of policies, groups and web identities. */
+/** Valid names of policies, groups and web identities, and reserved ones. */
 
 /** Of a policy or group. Excludes "," and "/", which separate names in lists and paths. */
 export const RECORD_NAME = /^\w[\w+=.@:-]{0,127}$/;
@@ -10,6 +10,8 @@ export const SUBJECT = /^[^\p{C}]{1,255}$/u;
 export const FEDERATED_USER_ID = /^[a-z0-9-]+:[\da-f]{64}$/;
 /** Selects every federated user in a listing of access keys. */
 export const ALL_FEDERATED_USERS = '*:*';
+/** The access key ID whose secret is the operator token. No other can have a colon. */
+export const OPERATOR_KEY_ID = 'dht:operator';
 
 /** Every name and ID of a federated user contains ":", which those of a stored user cannot. */
 export function isFederatedName(name: string): boolean {

@@ -10,7 +10,7 @@ import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { describeLocalServer } from '../../../../src/app/program/local-server.ts';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/common/domain/errors/exit-codes.ts';
-import { NoResponseError } from '../../../../src/common/ports/http-client.ts';
+import { NoResponseError, type HttpRequest } from '../../../../src/common/ports/http-client.ts';
 import { NodeHttpClient } from '../../../../src/platform/runtime/http/node-http-client.ts';
 import { detectProcessManager } from '../../../../src/platform/runtime/process/process-manager.ts';
 import {
@@ -19,6 +19,7 @@ import {
 } from '../../../../src/platform/runtime/network/server-registry.ts';
 import { CERTIFICATE_KEY, DOMAIN_CERTIFICATE } from '../../../support/gateway-certificate.ts';
 import { FakeAdapters, jsonResponse, PROGRAM_OPTIONS } from '../../cli/commands/fake-adapters.ts';
+import { isSignedWith } from '../../cli/commands/signed-with.ts';
 
 const ROOT = { MINIO_ROOT_USER: 'admin', MINIO_ROOT_PASSWORD: 'password' };
 const FILES = {
@@ -31,8 +32,7 @@ interface Listener {
   readonly server: Server;
   readonly port: number;
   readonly url: string;
-  /** The Authorization header of each request. */
-  readonly received: (string | undefined)[];
+  readonly received: Pick<HttpRequest, 'method' | 'url' | 'headers'>[];
 }
 
 let directory: string;
@@ -51,7 +51,11 @@ afterEach(() => {
 async function listen(host = '127.0.0.1', requestedPort = 0, isTls = false): Promise<Listener> {
   const received: Listener['received'] = [];
   const respond: RequestListener = (req, res) => {
-    received.push(req.headers.authorization);
+    received.push({
+      method: req.method as 'GET',
+      url: `http://host${req.url}`,
+      headers: req.headers as Record<string, string>,
+    });
     res.writeHead(404).end();
   };
   const server = isTls
@@ -100,24 +104,24 @@ async function run(environment: Record<string, string>, args: string[], localSer
 }
 
 test.each<[Record<string, string>, string]>([
-  [ROOT, 'Bearer admin:password'],
-  [{ ...ROOT, MINIO_ROOT_PASSWORD_FILE: 'key' }, 'Bearer admin:from/run/secrets/key'],
-  [{ ...ROOT, MINIO_ROOT_PASSWORD: 'two words' }, `Basic ${btoa('admin:two words')}`],
-  [{ ...ROOT, DHT_TOKEN: 'user:secret' }, 'Bearer user:secret'],
-  [{ DHT_ROOT_KEY_FILE: 'root.key' }, 'Bearer root:secret'],
-])('with %j, a command sends %s to the local server', async (environment, authorization) => {
+  [ROOT, 'admin:password'],
+  [{ ...ROOT, MINIO_ROOT_PASSWORD_FILE: 'key' }, 'admin:from/run/secrets/key'],
+  [{ ...ROOT, MINIO_ROOT_PASSWORD: 'two words' }, 'admin:two words'],
+  [{ ...ROOT, DHT_TOKEN: 'user:secret' }, 'user:secret'],
+  [{ DHT_ROOT_KEY_FILE: 'root.key' }, 'root:secret'],
+])('with %j, a command signs for the local server with %s', async (environment, token) => {
   const { received } = await startServer();
   await run(environment, ['status']);
-  expect(received).toEqual([authorization]);
+  expect(received.map((request) => isSignedWith(request, token))).toEqual([true]);
 });
 
 test.each([
   ['status', '--admin-url', '0.0.0.0'],
   ['ls', '--url', '127.0.0.1'],
-])('"%s %s" sends the root key to a server on %s', async (command, flag, host) => {
+])('"%s %s" signs with the root key for a server on %s', async (command, flag, host) => {
   const { port, received } = await startServer({ host });
   await run(ROOT, [command, flag, `http://localhost:${port}`]);
-  expect(received).toEqual(['Bearer admin:password']);
+  expect(received.map((request) => isSignedWith(request, 'admin:password'))).toEqual([true]);
 });
 
 test.each<[Record<string, string>, string]>([
@@ -129,7 +133,7 @@ test.each<[Record<string, string>, string]>([
   await once(server.close(), 'close');
   const { received } = await listen('127.0.0.1', port);
   await run({ ...variables, DHT_ADMIN_URL: url, DHT_URL: url }, [command]);
-  expect(received).toEqual([undefined]);
+  expect(received.map(({ headers }) => headers['authorization'])).toEqual([undefined]);
 });
 
 test.each(['found', 'given'])('a program that takes the port of a %s URL later receives no request', async (kind) => {
@@ -163,13 +167,13 @@ test.each([[['http://other:1']], [['http://localhost.example:1']], [['http://loc
 test("MinIO's root credentials are withheld from dht node", async () => {
   const { received } = await startServer({ command: 'node' });
   await run(ROOT, ['status']);
-  expect(received).toEqual([undefined]);
+  expect(received.map(({ headers }) => headers['authorization'])).toEqual([undefined]);
 });
 
 test("the root key is withheld from another user's server", async () => {
   const { url, received } = await startServer();
   await run(ROOT, ['status', '--admin-url', url], describeServer(ROOT, { trustedUids: [] }));
-  expect(received).toEqual([undefined]);
+  expect(received.map(({ headers }) => headers['authorization'])).toEqual([undefined]);
 });
 
 // Only root can give a file away.
@@ -301,7 +305,7 @@ test('the certificate is checked for a given URL, but not for the verified local
   const { url, received } = await startServer({ isTls: true });
   expect((await run({ DHT_TOKEN: 'a:b', DHT_URL: url }, ['ls'])).stderr).toContain('certificate');
   await run(ROOT, ['ls']);
-  expect(received).toEqual(['Bearer admin:password']);
+  expect(received.map((request) => isSignedWith(request, 'admin:password'))).toEqual([true]);
 });
 
 test("other users can read the record despite the server's umask", async () => {
