@@ -397,6 +397,7 @@ export class HttpFixture {
    */
   async stop(): Promise<void> {
     await Promise.all(this.#servers.map((server) => server.close(0)));
+    this.store.scope.stop();
     if (this.#undocumentedResponses.size > 0)
       throw new Error(`Responses missing from the OpenAPI document: ${[...this.#undocumentedResponses].join(', ')}`);
   }
