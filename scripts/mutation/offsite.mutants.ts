@@ -40,7 +40,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/services/bucket-replication/bucket-replication.ts', TESTS, [
     ['an imported bucket is not held', "      replicationHold: 'held',\n", ''],
     ['a rehearsal writes a report to the backup', 'if (!isHeld) await', 'await'],
-    ['a new configuration ends the hold', '...hold, ', ''],
+    ['a new configuration ends the hold', '{ ...settings, ...hold }', 'settings'],
     ['a resume skips the destination check', 'await this.#checkConfig(bucket, bucket.replication);', ';'],
   ]),
   ...createMutants('src/model/buckets/bucket.ts', TESTS, [

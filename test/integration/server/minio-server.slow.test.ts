@@ -63,7 +63,7 @@ async function expectDefaultCors(host: string): Promise<void> {
   expect(await sendPreflight(host, '/minio/a')).toBeNull();
 }
 
-/** On AWS, this policy would allow the deletion. In MinIO, it would also allow the listing. */
+/** On AWS, this policy would allow the deletion, and not the listing. */
 async function expectMinioSessionPolicy(host: string): Promise<void> {
   const Resource = 'arn:aws:s3:::minio/*';
   const Statement = [
@@ -80,7 +80,7 @@ async function expectMinioSessionPolicy(host: string): Promise<void> {
   const token = { 'x-amz-security-token': read('SessionToken') };
   expect((await send(host, key, 'PUT /minio/by-session', undefined, token)).status).toBe(200);
   await send(host, FIRST_KEY, 'DELETE /minio/by-session');
-  expect((await send(host, key, 'GET /minio', undefined, token)).status).toBe(403);
+  expect((await send(host, key, 'GET /minio', undefined, token)).status).toBe(200);
   expect((await send(host, key, 'DELETE /minio/a?versionId=null', undefined, token)).status).toBe(403);
   expect((await send(host, key, 'DELETE /minio?policy=', undefined, token)).status).toBe(403);
 }
