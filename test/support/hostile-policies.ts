@@ -27,6 +27,13 @@ const SHAPES: Readonly<Record<string, (n: number, bucket: string) => readonly El
       },
     },
   ],
+  'many spellings of one key': (n) => {
+    const spell = (key: string, i: number): string =>
+      [...key].map((letter, bit) => ((i >> bit) % 2 === 1 ? letter.toUpperCase() : letter)).join('');
+    const tests = repeat(n, (i) => [spell(i % 2 === 0 ? 'aws:userid' : 'aws:username', i >> 1), i] as const);
+    const StringEquals = { ...Object.fromEntries(tests), 'aws:Referer': '', 's3:ExistingObjectTag/a': 'b' };
+    return [{ Action: 's3:GetObjectVersionT*', Resource: [`${ARN}*a`, `${ARN}*c/*`], Condition: { StringEquals } }];
+  },
   'many values': (n) => [{ Condition: { StringLike: { 'aws:Referer': repeat(n, (i) => `*${toWord(i)}`) } } }],
   'a long value': (n) => [{ Condition: { StringLike: { 'aws:Referer': '*?'.repeat(n) } } }],
   'many conditional statements': (n) =>
@@ -42,14 +49,17 @@ export function listHostilePolicies(
 ): readonly (readonly [title: string, text: string])[] {
   return Object.entries(SHAPES).flatMap(([title, createStatements]) =>
     ['Allow', 'Deny'].flatMap((Effect) =>
-      ['', 'Action', 'Resource'].map((negated) => {
+      [[], ['Action'], ['Resource'], ['Action', 'Resource']].map((negated) => {
         const defaults = { Effect, Principal: '*', Action: 's3:*', Resource: `${ARN}${bucket}/*` };
         const format = (n: number): string => {
           const Statement = createStatements(n, bucket).map((elements) => ({ ...defaults, ...elements }));
           const text = JSON.stringify({ Version: '2012-10-17', Statement }).replace(/"NEST|NEST"/g, '');
-          return negated === '' ? text : text.replaceAll(`"${negated}":`, `"Not${negated}":`);
+          return negated.reduce((result, name) => result.replaceAll(`"${name}":`, `"Not${name}":`), text);
         };
-        return [`${Effect}${negated && ` with Not${negated}`} of ${title}`, formatLargest(format, bytesMax)] as const;
+        return [
+          `${Effect}${negated.map((name) => `, Not${name}`).join('')} of ${title}`,
+          formatLargest(format, bytesMax),
+        ] as const;
       }),
     ),
   );
@@ -57,7 +67,7 @@ export function listHostilePolicies(
 
 function formatLargest(format: (n: number) => string, bytesMax: number): string {
   let n = 1;
-  while (format(n * 2).length <= bytesMax) n *= 2;
+  while (n < bytesMax && format(n * 2).length <= bytesMax) n *= 2;
   for (let step = n >> 1; step > 0; step >>= 1) if (format(n + step).length <= bytesMax) n += step;
   return format(n);
 }

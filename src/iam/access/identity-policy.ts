@@ -29,6 +29,8 @@ import {
 import { parsePattern, type Pattern } from './wildcard.ts';
 
 export const MAX_IDENTITY_POLICY_BYTES = 20 * 1024;
+/** The translation of a policy that was written for MinIO can name each resource twice. */
+const MAX_TRANSLATION_BYTES = 48 * 1024;
 
 /**
  * Marks an Allow that was written for MinIO, where some actions also authorize the requests of others (minio/actions.ts).
@@ -48,11 +50,13 @@ export const DENY_EVERYTHING: Policy = [{ ...DENY_ALL, source: 'unreadable', den
 
 /**
  * @param text - JSON of at most MAX_IDENTITY_POLICY_BYTES, without a Principal other than "*".
+ * @param isTranslation - Allows a longer text.
  * @returns The policy, or an error message.
  */
-export function parseIdentityPolicy(text: string): Policy | string {
-  if (Buffer.byteLength(text) > MAX_IDENTITY_POLICY_BYTES)
-    return `The policy exceeds ${MAX_IDENTITY_POLICY_BYTES} bytes.`;
+export function parseIdentityPolicy(text: string, isTranslation = false): Policy | string {
+  const maxBytes = isTranslation ? MAX_TRANSLATION_BYTES : MAX_IDENTITY_POLICY_BYTES;
+  if (Buffer.byteLength(text) > maxBytes)
+    return `The policy exceeds ${maxBytes} bytes${isTranslation ? " with MinIO's meaning spelled out" : ''}.`;
   return catchInvalid(() => {
     const { statements, hasVariables } = parseStatements(text, false);
     if (statements.length === 0) fail('The policy has no Statement.');
@@ -63,7 +67,7 @@ export function parseIdentityPolicy(text: string): Policy | string {
 
 /** Like `parseIdentityPolicy`, but a policy that this release cannot parse denies everything. */
 export function parseStoredIdentityPolicy(text: unknown): Policy {
-  const policy = typeof text === 'string' ? parseIdentityPolicy(text) : '';
+  const policy = typeof text === 'string' ? parseIdentityPolicy(text, true) : '';
   return typeof policy === 'string' ? DENY_EVERYTHING : policy;
 }
 

@@ -10,8 +10,8 @@ const MAX_NAME_LENGTH = 64;
 const MAX_DESCRIPTION_LENGTH = 256;
 
 /** @throws DhtError DHT_ERR_REQUEST_INVALID */
-export function validateAttributes({ policy, name, description }: KeyAttributeChange): void {
-  if (typeof policy === 'string') requireValidPolicy(policy);
+export function validateAttributes({ policy, writtenPolicy, name, description }: KeyAttributeChange): void {
+  if (typeof policy === 'string') requireValidPolicy(policy, writtenPolicy);
   validateText('name', name ?? '', MAX_NAME_LENGTH);
   validateText('description', description ?? '', MAX_DESCRIPTION_LENGTH);
 }

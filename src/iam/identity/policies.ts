@@ -5,7 +5,12 @@ import { RECORD_NAME } from '../../common/domain/identity/identity-names.ts';
 import { describeEditableClaims } from '../../common/domain/identity/jwt-claims.ts';
 import { PLACEHOLDER_POLICIES } from '../../common/domain/identity/placeholder-policy.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { DENY_EVERYTHING, parseIdentityPolicy, parseStoredIdentityPolicy } from '../access/identity-policy.ts';
+import {
+  DENY_EVERYTHING,
+  MINIO_SID,
+  parseIdentityPolicy,
+  parseStoredIdentityPolicy,
+} from '../access/identity-policy.ts';
 import type { Policy } from '../access/policy-parser.ts';
 import type { Role } from '../../common/domain/identity/permissions.ts';
 import { Collection, type CollectionDeps, type DeleteOptions, type SaveMode } from '../../documents/collection.ts';
@@ -93,7 +98,7 @@ export class Policies extends Collection<PolicyRecord> {
    */
   async save({ name, document, managedBy, ...origin }: PolicyRecord, mode: SaveMode = 'any'): Promise<PolicyRecord> {
     rejectBuiltIn(name);
-    requireValidPolicy(document);
+    requireValidPolicy(document, origin.written);
     this.#warnOfClaims(name, document);
     return await this.put({ document, name, ...pickOrigin(origin), ...(managedBy && { managedBy }) }, mode);
   }
@@ -106,7 +111,7 @@ export class Policies extends Collection<PolicyRecord> {
    */
   async saveIfUnchanged({ name, document, ...rest }: PolicyRecord, version: string): Promise<PolicyRecord> {
     rejectBuiltIn(name);
-    requireValidPolicy(document);
+    requireValidPolicy(document, rest.written);
     const origin = pickOrigin(rest);
     const replace = (existing: PolicyRecord): PolicyRecord => {
       if (getPolicyVersion(existing) !== version)
@@ -154,8 +159,8 @@ export function mergePermissions(parts: readonly Permissions[]): Permissions {
 }
 
 /** @throws DhtError DHT_ERR_REQUEST_INVALID */
-export function requireValidPolicy(document: string): void {
-  const policy = parseIdentityPolicy(document);
+export function requireValidPolicy(document: string, written: PolicyOrigin['written'] | null): void {
+  const policy = parseIdentityPolicy(document, Boolean(written));
   if (typeof policy === 'string') throw new DhtError('DHT_ERR_REQUEST_INVALID', `Invalid policy: ${policy}`);
 }
 
@@ -169,7 +174,7 @@ function defineBuiltIn(
   actions: readonly string[],
   roles: readonly Role[],
 ): [string, Permissions & { readonly record: PolicyRecord }] {
-  const statement = { Effect: 'Allow', Action: actions, Resource: ['arn:aws:s3:::*'] };
+  const statement = { Sid: MINIO_SID, Effect: 'Allow', Action: actions, Resource: ['arn:aws:s3:::*'] };
   const document = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
   return [name, { record: { name, document }, policy: parseStoredIdentityPolicy(document), roles }];
 }

@@ -42,14 +42,9 @@ const minioQuotaSchema = z
   .refine(({ quotatype }) => quotatype !== 'fifo');
 
 /** Returns the document of a bucket subresource, or null if it is not set. */
-export async function fetchSetting(
-  server: Server,
-  bucket: string,
-  name: string,
-  headers: Readonly<Record<string, string>> = {},
-): Promise<Buffer | null> {
+export async function fetchSetting(server: Server, bucket: string, name: string): Promise<Buffer | null> {
   try {
-    const message = { path: bucket, query: { [name]: '' }, headers };
+    const message = { path: bucket, query: { [name]: '' } };
     const { body } = await retry(server, () => server.endpoint.send('GET', message));
     return describe(name, body) === '' ? null : body;
   } catch (error) {

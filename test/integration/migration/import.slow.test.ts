@@ -1,7 +1,7 @@
 /** The import operations, and `dht import` between two gateways. migration.clients.ts imports from a real MinIO. */
 import { createCipheriv } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { IMPORTED_POLICY_HEADER } from '../../../src/common/domain/identity/written-policy.ts';
+import { ENFORCED_POLICY_HEADER, IMPORTED_POLICY_HEADER } from '../../../src/common/domain/identity/written-policy.ts';
 import { S3_OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 import type { CommandDeps } from '../../../src/cli/commands/command-context.ts';
 import { runCommandLine } from '../../../src/cli/commands/command-line.ts';
@@ -1195,6 +1195,19 @@ describe('dht import', () => {
             : (asMinio(() => 501).send?.(request) ?? http.send(request));
         await runImport([], { send });
         expect(await tryReads()).toEqual([403, 403]);
+      });
+
+      test('from release 0.6.0 of dht, which may enforce a translation, also covers versions', async () => {
+        await putDenial();
+        const send: HttpClient['send'] = async (request) => {
+          if (request.url.endsWith('/minio/health/live')) return { status: 200, headers: new Map(), body: Buffer.of() };
+          const response = await http.send(request);
+          const headers = new Map([...response.headers].filter(([name]) => name !== ENFORCED_POLICY_HEADER));
+          return { ...response, headers };
+        };
+        await runImport([], { send });
+        const credential = await target.addUser('version-reader', [{ resource: `${bucket}/`, permissions: ['read'] }]);
+        expect((await target.send('GET', `/${bucket}/a?versionId=null`, { credential })).status).toBe(403);
       });
 
       test('keeps the meaning that it has in the dht source', async () => {

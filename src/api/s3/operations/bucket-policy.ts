@@ -20,8 +20,9 @@ import type { ResourceHandler, S3Request } from '../s3-request.ts';
 export const getBucketPolicy: ResourceHandler = (request, _authz, bucket) => {
   const policy = findPolicy(bucket);
   if (policy === null) throw new S3Error('NoSuchBucketPolicy', 'The bucket policy does not exist');
-  const text = request.header(ENFORCED_POLICY_HEADER) === null ? getWrittenText(policy) : policy.document;
-  request.respond(200, ['content-type', 'application/json'], Buffer.from(text));
+  const isEnforced = request.header(ENFORCED_POLICY_HEADER) !== null;
+  const headers = ['content-type', 'application/json', ...(isEnforced ? [ENFORCED_POLICY_HEADER, 'true'] : [])];
+  request.respond(200, headers, Buffer.from(isEnforced ? policy.document : getWrittenText(policy)));
   return Promise.resolve();
 };
 

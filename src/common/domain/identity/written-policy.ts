@@ -11,5 +11,8 @@ export type WrittenPolicy = Readonly<z.infer<typeof writtenPolicySchema>>;
 
 /** With this header, PutBucketPolicy translates a policy as an import from MinIO does. */
 export const IMPORTED_POLICY_HEADER = 'x-amz-dht-minio-policy';
-/** With this header, GetBucketPolicy returns the translation. It lacks "x-amz-", so that other servers ignore it. */
+/**
+ * With this header, GetBucketPolicy returns the translation, and repeats the header. It lacks "x-amz-", so that other
+ * servers ignore it.
+ */
 export const ENFORCED_POLICY_HEADER = 'dht-enforced-policy';

@@ -106,11 +106,16 @@ function formatStatement({ isDeny, principal, actions, resources, tests, isMinio
 
 function formatTests(tests: readonly Test[]): JsonObject {
   const blocks = new Map<string, Map<string, unknown>>();
+  /** By operator and key. Starting over for each test would take quadratic time. */
+  const lastVariants = new Map<string, number>();
   for (const [operator, key, values] of new Map(tests.map((test) => [JSON.stringify(test), test])).values()) {
     const block = blocks.get(operator) ?? new Map<string, unknown>();
     // Keys are case-insensitive, so another test of the same key can have another spelling.
     let spelling = key;
-    for (let variant = 1; block.has(spelling); variant++) spelling = respell(key, variant);
+    const id = `${operator} ${key.toLowerCase()}`;
+    let variant = lastVariants.get(id) ?? 0;
+    while (block.has(spelling)) spelling = respell(key, ++variant);
+    lastVariants.set(id, variant);
     blocks.set(operator, block.set(spelling, formatList(values)));
   }
   return Object.fromEntries([...blocks].map(([operator, block]) => [operator, Object.fromEntries(block)]));

@@ -7,7 +7,7 @@ import { isJsonObject } from '../../../common/domain/http/json-values.ts';
 import type { WrittenPolicy } from '../../../common/domain/identity/written-policy.ts';
 import { canonicalizePolicy } from '../canonical-policy.ts';
 import { formatPrefix, parseRange } from '../ip-range.ts';
-import { parseStoredIdentityPolicy } from '../identity-policy.ts';
+import { MAX_IDENTITY_POLICY_BYTES, parseStoredIdentityPolicy } from '../identity-policy.ts';
 import { readPolicy } from './statement.ts';
 import { ON_IMPORT, ON_SERVER, translatePolicy, type TranslationOptions } from './translation.ts';
 
@@ -39,8 +39,9 @@ export function getWrittenText(stored: StoredPolicy): string {
 /** Whether `text` is the policy that `stored` was translated from, in any spelling. */
 export function isTranslationOf(stored: StoredPolicy, text: string): boolean {
   const written = findWrittenText(stored);
+  if (written === null || text.length > Math.max(written.length, MAX_IDENTITY_POLICY_BYTES)) return false;
   // The comparison is too slow for deeply nested JSON.
-  if (written === null || typeof readPolicy(text) === 'string') return false;
+  if (typeof readPolicy(text) === 'string') return false;
   try {
     // Only MinIO writes an empty version, for a policy that has none.
     const defaults = written.includes('"Version":""') && { Version: '' };
@@ -81,13 +82,14 @@ export function translateWrite(
   existing: StoredPolicy | null,
   options: TranslationOptions = ON_SERVER,
 ): ReturnType<typeof pairWithText> | string {
-  const isRepeated = existing !== null && isTranslationOf(existing, text);
-  const isOutdated = isRepeated && options.bucket === undefined && lacksMinioMeaning(existing);
-  if (isRepeated && !isOutdated) return pairWithText(existing.document, text);
-  const { document, error } = translatePolicy(text, options);
-  if (error === null) return pairWithText(document ?? EMPTY_BUCKET_POLICY, text);
-  // An import accepts policies that a running server rejects.
-  return isRepeated ? pairWithText(translatePolicy(text, ON_IMPORT).document ?? existing.document, text) : error;
+  if (existing === null || !isTranslationOf(existing, text)) {
+    const { document, error } = translatePolicy(text, options);
+    return error ?? pairWithText(document ?? EMPTY_BUCKET_POLICY, text);
+  }
+  // The record does not say whether a conversion has restricted it, so it gains only what MinIO allows.
+  const isOutdated = options.bucket === undefined && lacksMinioMeaning(existing);
+  const extended = isOutdated ? translatePolicy(text, { ...ON_IMPORT, previous: existing.document }).document : null;
+  return pairWithText(extended ?? existing.document, text);
 }
 
 /** Whether an identity policy was translated by release 0.6.0 or earlier, whose Allow statements allow less. */

@@ -27,6 +27,8 @@ export interface TranslationOptions {
    * invalid policy has no result.
    */
   readonly reduces: boolean;
+  /** An earlier translation of the same identity policy, whose statements the result keeps. */
+  readonly previous?: string;
 }
 
 /** For a policy that a client sends to a running server. Its Denies also keep what they cover on AWS. */
@@ -79,7 +81,7 @@ export function translatePolicy(text: string, options: TranslationOptions): Tran
   if (typeof policy === 'string')
     return { document: null, error: policy, hasDeny: true, problems: [], hasLostAllow: false };
   const items = translateStatements(policy.statements, options);
-  const statements = items.filter(isStatement);
+  const statements = keepPrevious(items.filter(isStatement), options);
   const omissions = items.filter((item) => 'kind' in item);
   const result = {
     hasDeny: policy.statements.some(({ isDeny }) => isDeny),
@@ -94,7 +96,7 @@ export function translatePolicy(text: string, options: TranslationOptions): Tran
   const translated = { version: hasVariables || reduces ? VERSION : policy.version, statements };
   const document = isDeepStrictEqual(translated, policy) ? text : formatPolicy(translated);
   // A stored bucket policy may have statements that cannot apply.
-  const error = bucket === undefined || reduces ? findError(document, bucket) : null;
+  const error = bucket === undefined || reduces ? findError(document, bucket, true) : null;
   return { document: error === null ? document : null, error, ...result };
 }
 
@@ -119,6 +121,15 @@ function translateStatements(statements: readonly Statement[], options: Translat
     ];
   } else if (reduces) items = applyStep(items, (it) => [{ ...it, tests: [...it.tests, IS_ANONYMOUS] }]);
   return reduces ? applyStep(items, (it) => removeRejected(it, bucket)) : items;
+}
+
+function keepPrevious(statements: readonly Statement[], { previous }: TranslationOptions): readonly Statement[] {
+  const kept = previous === undefined ? null : readPolicy(previous);
+  if (kept === null || typeof kept === 'string') return statements;
+  const describe = ({ isDeny, actions, resources, tests }: Statement): string =>
+    JSON.stringify([isDeny, actions, resources, tests]);
+  const existing = new Set(statements.map(describe));
+  return [...statements, ...kept.statements.filter((statement) => !existing.has(describe(statement)))];
 }
 
 function applyStep(items: readonly Item[], step: (statement: Statement) => readonly Item[]): readonly Item[] {
@@ -179,7 +190,7 @@ function removeRejected(original: Statement, bucket: string | undefined): readon
   const isReported = droppedActions.length > 0 && !original.isDeny && !original.actions.isNegated;
   const omissions = isReported ? [{ kind: 'part', reason } as const] : [];
   if (statement === null) return omissions;
-  const error = findError(formatPolicy({ version: VERSION, statements: [statement] }), bucket);
+  const error = findError(formatPolicy({ version: VERSION, statements: [statement] }), bucket, true);
   return [...omissions, error === null ? statement : omit(statement, error)];
 }
 
@@ -187,7 +198,7 @@ function omit({ isDeny }: Statement, reason: string): Omission {
   return isDeny ? { kind: 'deny', reason } : { kind: 'allow', reason: `Dropped an Allow statement: ${reason}` };
 }
 
-function findError(text: string, bucket: string | undefined): string | null {
-  const policy = bucket === undefined ? parseIdentityPolicy(text) : parsePolicy(text, bucket);
+function findError(text: string, bucket: string | undefined, isTranslation = false): string | null {
+  const policy = bucket === undefined ? parseIdentityPolicy(text, isTranslation) : parsePolicy(text, bucket);
   return typeof policy === 'string' ? policy : null;
 }

@@ -4,6 +4,7 @@ import type { Clock } from '../../../common/ports/clock.ts';
 import { listRemoteBuckets, type ListedVersion } from '../../../common/s3-client/listing.ts';
 import { ignoreStatus, isResponse, S3ClientError } from '../../../common/s3-client/s3-error.ts';
 import { parseXmlResponse } from '../../../common/s3-client/xml-response.ts';
+import { ON_SERVER, translatePolicy } from '../../../iam/access/minio/translation.ts';
 import { fetchSetting, hasValue, parseMinioQuota } from '../../copy/bucket-settings.ts';
 import type { Endpoint } from '../../copy/endpoint.ts';
 import { createStateExtension } from '../../copy/listing-details.ts';
@@ -14,9 +15,6 @@ import type { ImportSource, KeyHistory, SourceBucket, SourceVersion } from '../.
 import { HiddenKeyFinder } from './hidden-keys.ts';
 import { createMinioExtension } from './minio-listing.ts';
 import { addressVersion, readS3Object, type S3Bucket } from './s3-object.ts';
-
-/** The text that a client wrote to dht can have another meaning in the destination. Its translation cannot. */
-const POLICY_HEADERS = { [ENFORCED_POLICY_HEADER]: 'true' };
 
 export interface S3SourceOptions {
   readonly clock: Clock;
@@ -75,10 +73,10 @@ export class S3Source implements ImportSource {
       name,
       isVersioned: bucket.isVersioned,
       hasMinioAccessRules,
-      readSetting: async (setting) =>
-        known.has(setting)
-          ? (known.get(setting) ?? null)
-          : await fetchSetting(server, name, setting, setting === 'policy' ? POLICY_HEADERS : {}),
+      readSetting: async (setting) => {
+        if (setting === 'policy' && !hasMinioAccessRules) return await fetchEnforcedPolicy(server, name, isMinio);
+        return known.has(setting) ? (known.get(setting) ?? null) : await fetchSetting(server, name, setting);
+      },
       readQuota: async () => (isMinio ? await retry(server, () => readMinioQuota(endpoint, name)) : 0),
       listHistories: () => listKeys({ ...server, extension }, name, bucket),
       ...(isMinio && inspect && { reportHiddenKeys: (key: string) => finder.reportKeysBelow(key) }),
@@ -107,6 +105,16 @@ async function hasMinioRoutes(server: Server): Promise<boolean> {
     if (isReportable(error)) return false;
     throw error;
   }
+}
+
+/** The text that a client wrote to dht can have another meaning in the destination. Its translation cannot. */
+async function fetchEnforcedPolicy(server: Server, bucket: string, isDht: boolean): Promise<Buffer | null> {
+  const message = { path: bucket, query: { policy: '' }, headers: { [ENFORCED_POLICY_HEADER]: 'true' } };
+  const response = await retry(server, () => server.endpoint.send('GET', message)).catch(ignoreStatus(404, 501));
+  if (response === null || response.headers.has(ENFORCED_POLICY_HEADER) || !isDht) return response?.body ?? null;
+  // Release 0.6.0 returns only the text, and may enforce this translation, whose Deny statements cover more.
+  const { document } = translatePolicy(response.body.toString(), { ...ON_SERVER, bucket });
+  return document === null ? response.body : Buffer.from(document);
 }
 
 /** Tells MinIO from dht. A denial proves nothing, and mistaking dht for MinIO would exempt users from a Deny. */

@@ -1,6 +1,7 @@
 /** test/e2e/minio-volume/policies.release.ts checks the same rules against a real MinIO. */
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { NO_PERMISSIONS } from '../../../../../src/compat/minio/admin/accounts.ts';
+import { pairWithText } from '../../../../../src/iam/access/minio/stored-policy.ts';
 import type { Credential } from '../../../../../src/iam/identity/identities.ts';
 import { createPolicy, createStatement, startAdminApi, type AdminFixture } from './admin-fixture.ts';
 
@@ -116,4 +117,46 @@ test('an ACL header that has no effect needs no permission, and never takes effe
   expect(await isAllowed(user, ['PUT /photos/c', { 'x-amz-grant-read': `id=${user.id}` }])).toBe(false);
   await api.gateway.send('DELETE', '/photos?publicAccessBlock');
   expect((await fetch(`http://${api.gateway.host}/photos/c`)).status).toBe(403);
+});
+
+test('the built-in policy writeonly uploads with tags', async () => {
+  const user = await addUser(createPolicy(allow('s3:ListBucket')));
+  await api.call('POST idp/builtin/policy/attach', { body: { policies: ['writeonly'], user: user.id } });
+  expect(await isAllowed(user, ['PUT /photos/b', { 'x-amz-tagging': 'k=v' }])).toBe(true);
+});
+
+test('a policy is accepted although its translation exceeds the size limit', async () => {
+  const Resource = [...OBJECTS.Resource, ...Array.from({ length: 700 }, (_, i) => `arn:aws:s3:::team-${i}/*`)];
+  const policy = createPolicy(createStatement('Allow', ['s3:*'], { Resource }));
+  const user = await addUser(policy);
+  expect(await isAllowed(await addServiceAccount(user, policy), ['GET /photos'])).toBe(true);
+});
+
+describe('writing a policy that release 0.6.0 stored again', () => {
+  /** Returns the key of a user who has the stored policy. */
+  async function rewrite(written: object, stored: object): Promise<Credential> {
+    const user = await addUser(written);
+    await api.identities.policies.save({
+      name: user.id,
+      ...pairWithText(JSON.stringify(stored), JSON.stringify(written)),
+    });
+    expect((await api.call(`PUT add-canned-policy?name=${user.id}`, { body: written })).status).toBe(200);
+    return user;
+  }
+  const onSuffix = createStatement('Allow', ['s3:DeleteBucketPolicy'], { Resource: ['arn:aws:s3:::*tos'] });
+
+  test("adds MinIO's meaning, and keeps what it allowed", async () => {
+    const policy = createPolicy(allow('s3:ListBucket'), onSuffix);
+    const user = await rewrite(policy, policy);
+    expect(await isAllowed(user, ['GET /photos?versions'])).toBe(true);
+    expect(await isAllowed(user, ['DELETE /photos?policy'])).toBe(true);
+  });
+
+  test('does not restore what its conversion removed', async () => {
+    const listing = allow('s3:ListBucket');
+    const user = await rewrite(createPolicy(listing, onSuffix, allow('s3:DeleteObjectVersion')), createPolicy(listing));
+    expect(await isAllowed(user, ['GET /photos?versions'])).toBe(true);
+    expect(await isAllowed(user, ['DELETE /photos?policy'])).toBe(false);
+    expect(await isAllowed(user, ['DELETE /photos/absent?versionId=null'])).toBe(false);
+  });
 });
