@@ -1,4 +1,5 @@
 import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { isBucketName, type Bucket } from '../../model/buckets/bucket.ts';
 import type { FoundObject } from '../../model/objects/object-reader.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
@@ -53,11 +54,22 @@ export async function rejectCopyPayload(request: S3Request): Promise<void> {
 }
 
 /**
- * Authorizes and opens the object named by x-amz-copy-source.
+ * Authorizes and opens the object named by x-amz-copy-source. A large copy waits for an upload slot.
  *
+ * @param getLength - Returns how many bytes of the source are copied.
  * @throws S3Error NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied or PreconditionFailed.
  */
-export async function openCopySource(request: S3Request): Promise<CopySourceObject> {
+export async function openCopySource(
+  request: S3Request,
+  getLength = (size: number) => size,
+): Promise<CopySourceObject> {
+  const source = await readCopySource(request);
+  const isLarge = getLength(source.object.version.content.size) > MAX_INLINE_BODY_BYTES;
+  // The source may have been replaced during a wait.
+  return isLarge && (await request.context.ticket.admitUpload()) ? await readCopySource(request) : source;
+}
+
+async function readCopySource(request: S3Request): Promise<CopySourceObject> {
   const { bucketName, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
   const bucket = await request.store.buckets.get(bucketName);
   request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);

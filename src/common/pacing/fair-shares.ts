@@ -29,8 +29,9 @@ export class FairShares {
     this.#capacity = capacity;
   }
 
-  canAcquire(client: string, groups = NO_GROUPS): boolean {
-    return this.getCharge(client, groups) < SHARE_FACTOR * (this.#capacity - this.#usedSlots);
+  /** @param reserve - The fraction of the capacity that counts as unavailable. */
+  canAcquire(client: string, groups = NO_GROUPS, reserve = 0): boolean {
+    return this.getCharge(client, groups) < SHARE_FACTOR * (this.#capacity * (1 - reserve) - this.#usedSlots);
   }
 
   /** Returns the slots of a client or of a group. */

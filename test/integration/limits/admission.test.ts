@@ -2,6 +2,8 @@
 import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { Agent, request, type ClientRequest } from 'node:http';
+import { connect } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import aws4 from 'aws4';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { UploadQueue } from '../../../src/api/http/admission/upload-queue.ts';
@@ -263,14 +265,44 @@ test.each<[string, Call]>([
   expect(await send({ ...call, headers: { ...call.headers, ...bearer(ANNA) } })).toBe(503);
 });
 
-test('uploads beyond the share wait, as far as they have request slots', async () => {
+test('uploads beyond the share wait, but leave request slots for reads', async () => {
   await stall(UPLOAD_SHARE, () => upload(ANNA));
-  for (let i = UPLOAD_SHARE; i < SHARE; i++) expect(await send(upload(ANNA))).toBe(QUEUED);
+  const stalled = openRequests.at(-1);
+  for (let i = 0; i < 4; i++) expect(await send(upload(ANNA))).toBe(QUEUED);
+  const responses = openRequests.slice(-4).map((queued) => once(queued, 'response'));
   expect(await send(upload(ANNA))).toBe(503);
+  expect(await send({ line: 'GET /photos', headers: bearer(ANNA) })).toBe(200);
   expect(await send(upload(BERT))).toBe(200);
-  const responses = openRequests.slice(UPLOAD_SHARE - SHARE - 2, -2).map((queued) => once(queued, 'response'));
-  openRequests.at(-SHARE - 2)?.destroy();
+  stalled?.destroy();
   for (const [response] of await Promise.all(responses)) expect(response).toMatchObject({ statusCode: 200 });
+});
+
+test('an upload whose client gave up while it waited is not stored', async () => {
+  // A real write syncs the body first, and the socket is read to its end meanwhile.
+  fixture.node.registers.interceptUpdate = (_request, apply) => sleep(50).then(apply);
+  await stall(UPLOAD_SHARE, () => upload(ANNA));
+  const stalled = openRequests.at(-1);
+  const head = `PUT /photos/abandoned HTTP/1.1\r\nHost: ${getHost()}\r\nContent-Length: ${LARGE.length}\r\n`;
+  const socket = connect(fixture.port, '127.0.0.1').resume();
+  await new Promise<void>((resolve) => {
+    onQueued = resolve;
+    socket.end(`${head}Authorization: Bearer ${ANNA.id}:${ANNA.secret}\r\n\r\n${LARGE}`);
+  });
+  stalled?.destroy();
+  await once(socket, 'close');
+  expect(await send({ line: 'HEAD /photos/abandoned', headers: bearer(ANNA) })).toBe(404);
+});
+
+test('a copy that has waited finds that its source is gone', async () => {
+  await send(upload(ANNA));
+  await stall(UPLOAD_SHARE, () => upload(ANNA));
+  const stalled = openRequests.at(-1);
+  const headers = { ...bearer(ANNA), 'x-amz-copy-source': 'photos/a' };
+  expect(await send({ line: 'PUT /photos/b', headers })).toBe(QUEUED);
+  const responses = openRequests.slice(-1).map((queued) => once(queued, 'response'));
+  await send({ line: 'DELETE /photos/a', headers: bearer(BERT) });
+  stalled?.destroy();
+  expect(await Promise.all(responses)).toMatchObject([[{ statusCode: 404 }]]);
 });
 
 test('a large copy takes an upload slot', async () => {

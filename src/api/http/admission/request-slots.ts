@@ -12,6 +12,8 @@ import { getGroupKey, type Client } from './client.ts';
 
 /** Requests below this rate may be evicted. It is far below the speed of any usable link. */
 const SLOW_BYTES_PER_SECOND = 16 * 1024;
+/** If a client's requests average less, no shared link explains it. */
+const STALLED_BYTES_PER_SECOND = 1024;
 /** The minimum period over which a rate is measured. */
 const MEASUREMENT_WINDOW_MS = 2_000;
 
@@ -36,11 +38,13 @@ interface Slot {
 export class RequestSlots {
   readonly #clock: Clock;
   readonly #shares: FairShares;
-  /** Whether a client may evict only from one that holds more than twice as many slots. */
+  /** Whether a client may evict only from one that holds more than twice as many slots, or is stalled. */
   readonly #evictsOnlyLargerShares: boolean;
   readonly #slots = new SlotMap<Slot>();
   /** Eviction candidates, slowest last. */
   #evictionCandidates: Slot[] = [];
+  /** The keys of the clients below STALLED_BYTES_PER_SECOND at the last scan. */
+  #stalledClients = new Set<string>();
   #scannedAt: MonotonicMs | null = null;
 
   constructor(clock: Clock, capacity: number, { evictsOnlyLargerShares = false } = {}) {
@@ -55,6 +59,11 @@ export class RequestSlots {
 
   setCapacity(capacity: number): void {
     this.#shares.setCapacity(capacity);
+  }
+
+  /** Whether the client's share would have room even without this fraction of the capacity. */
+  hasRoom(client: Client, reserve: number): boolean {
+    return this.#shares.canAcquire(client.key, client.groups, reserve);
   }
 
   /** Returns a function that releases the slot, or null if none is available to the client. */
@@ -92,7 +101,8 @@ export class RequestSlots {
   #mayEvict(claimant: Client, holder: Client): boolean {
     // Anonymous clients could otherwise exceed the cap that they share.
     if (claimant.isAnonymous && !holder.isAnonymous) return false;
-    if (this.#evictsOnlyLargerShares && !this.#holdsFarMore(holder, claimant)) return false;
+    const isProtected = this.#evictsOnlyLargerShares && !this.#stalledClients.has(holder.key);
+    if (isProtected && !this.#holdsFarMore(holder, claimant)) return false;
     // Any visitor can use up its own share, which must not end the paused transfers of those who are within theirs.
     return claimant.groups.length === 0 || !this.#shares.canAcquire(holder.key, holder.groups);
   }
@@ -107,6 +117,8 @@ export class RequestSlots {
   #scan(now: MonotonicMs): void {
     this.#scannedAt = now;
     const candidates: { readonly slot: Slot; readonly rate: number }[] = [];
+    /** By client, the sum of what its requests transfer above the rate of a stalled client. */
+    const surpluses = new Map<string, number>();
     for (const slot of this.#slots.values()) {
       const { lastSample, request } = slot;
       const ms = Math.min(elapsedMs(lastSample.at, now), elapsedMs(request.startedAt ?? now, now));
@@ -114,9 +126,11 @@ export class RequestSlots {
       const sample = sampleProgress(request, now);
       slot.lastSample = sample;
       const rate = ((sample.bytes - lastSample.bytes) * 1000) / ms;
+      surpluses.set(slot.client.key, (surpluses.get(slot.client.key) ?? 0) + rate - STALLED_BYTES_PER_SECOND);
       if (lastSample.isBlockedOnClient && sample.isBlockedOnClient && rate < SLOW_BYTES_PER_SECOND)
         candidates.push({ slot, rate });
     }
+    this.#stalledClients = new Set([...surpluses].flatMap(([key, surplus]) => (surplus < 0 ? key : [])));
     this.#evictionCandidates = candidates.sort((a, b) => b.rate - a.rate).map(({ slot }) => slot);
   }
 }

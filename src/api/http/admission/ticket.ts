@@ -17,6 +17,8 @@ import type { QueuedRequest, UploadQueue } from './upload-queue.ts';
  * thus stay idle (`capConcurrentRequests`), and a request can be authorized although all request slots are taken.
  */
 const PENDING_RESERVE = 1 / 8;
+/** Waiting uploads leave this fraction of the request slots, so that their client can still read during a burst. */
+const READ_RESERVE = 1 / 8;
 
 /** The slots and the queue that one class of requests shares. */
 export class SlotPool {
@@ -51,6 +53,7 @@ interface TicketHolder extends QueuedRequest {
   readonly accessChecks: { recheckIfDue(): Promise<void> };
   readonly metrics: { recordRejection(reason: 'overload'): void } | undefined;
   waitUntilDequeued(ready: Promise<void>): Promise<boolean>;
+  rejectHalfClose(): void;
 }
 
 export class Ticket implements PendingRequest {
@@ -63,7 +66,7 @@ export class Ticket implements PendingRequest {
   #phase: 'new' | 'running' | 'reading-body' | 'awaiting-upload-slot' | 'released' = 'new';
   #releaseRequestSlot: (() => void) | null = null;
   #releaseUploadSlot: (() => void) | null = null;
-  #uploadAdmission: Promise<void> | null = null;
+  #uploadAdmission: Promise<boolean> | null = null;
   /** The client of the pending slot. The other slots are charged to the identity that has been authorized. */
   readonly client: Client;
 
@@ -125,22 +128,31 @@ export class Ticket implements PendingRequest {
   /**
    * Like `admit`, for a request that may write more than MAX_INLINE_BODY_BYTES. It also waits for an upload slot.
    *
+   * @returns Whether it has waited.
    * @throws DhtError DHT_ERR_OVERLOADED, or DHT_ERR_FORBIDDEN if its access was revoked meanwhile.
    */
-  async admitUpload(): Promise<void> {
+  async admitUpload(): Promise<boolean> {
     this.admit();
-    await (this.#uploadAdmission ??= this.#acquireUploadSlot());
+    return await (this.#uploadAdmission ??= this.#acquireUploadSlot());
   }
 
-  async #acquireUploadSlot(): Promise<void> {
+  async #acquireUploadSlot(): Promise<boolean> {
     assert(this.#uploads !== undefined, 'the pool has no upload slots');
-    const slot = this.#uploads.acquire(this.#request, this.#request.client);
-    if (typeof slot === 'function') return void (this.#releaseUploadSlot = slot);
+    const { client } = this.#request;
+    const slot = this.#uploads.acquire(this.#request, client, this.#pool.requests.hasRoom(client, READ_RESERVE));
+    if (slot === null) throw this.reject();
+    if (typeof slot === 'function') {
+      this.#releaseUploadSlot = slot;
+      return false;
+    }
+    // The unread body hides a disconnect. A client that has given up may since have written the key again.
+    this.#request.rejectHalfClose();
     this.#phase = 'awaiting-upload-slot';
     this.#pool.limiter.end();
     const isClientWaiting = await this.#request.waitUntilDequeued(slot.then((release) => this.#resume(release)));
     if (this.#releaseUploadSlot === null || !isClientWaiting) throw this.reject();
     await this.#request.accessChecks.recheckIfDue();
+    return true;
   }
 
   /** The handler of a form can return while one of its files still waits. */

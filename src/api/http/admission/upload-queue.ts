@@ -37,19 +37,19 @@ export class UploadQueue {
   constructor(clock: Clock, getCapacity: () => number) {
     this.#clock = clock;
     this.#getCapacity = getCapacity;
-    // Another of its uploads would be just as slow, so a client does not evict its own.
+    // Another of its uploads would be just as slow, so a client evicts its own only if they are stalled.
     this.#slots = new RequestSlots(clock, 0, { evictsOnlyLargerShares: true });
   }
 
   /**
    * Returns a function that releases the slot. If the request must wait, returns a promise of that function, or of null
-   * if the wait times out or the client disconnects.
+   * if the wait times out or the client disconnects. Without `mayWait`, it returns null instead.
    */
-  acquire(request: QueuedRequest, client: Client): Release | Promise<Release | null> {
+  acquire(request: QueuedRequest, client: Client, mayWait = true): Release | Promise<Release | null> | null {
     // One link may have used up its share while another at the same address has not.
     const key = [client.key, ...client.groups].join();
     const release = this.#queues.has(key) ? null : this.#tryAcquire(request, client);
-    if (release !== null) return release;
+    if (release !== null || !mayWait) return release;
     return new Promise((resolve) => {
       const queue = this.#queues.get(key) ?? [];
       queue.push({ request, client, since: this.#clock.monotonicNow(), resolve });

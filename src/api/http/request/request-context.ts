@@ -142,6 +142,7 @@ export class RequestContext implements EvictableRequest {
   readonly #bytes = { received: 0, sent: 0 };
   /** When the client's half-close was first observed. */
   #halfClosedAt: MonotonicMs | null = null;
+  #halfClosedMs = HALF_CLOSED_MS;
   #memory: RequestMemory | null = null;
   #ticket: Ticket | null = null;
   #identity = UNAUTHENTICATED;
@@ -476,8 +477,13 @@ export class RequestContext implements EvictableRequest {
     if (!socket.readableEnded) return true;
     const now = this.#deps.clock.monotonicNow();
     this.#halfClosedAt ??= now;
-    return elapsedMs(this.#halfClosedAt, now) < HALF_CLOSED_MS;
+    return elapsedMs(this.#halfClosedAt, now) < this.#halfClosedMs;
   };
+
+  /** Makes a half-closed connection count as closed at once. */
+  rejectHalfClose(): void {
+    this.#halfClosedMs = 0;
+  }
 
   /**
    * Call it before each step of a loop in a handler. Yields to the event loop if the time slice is used up.

@@ -1,4 +1,3 @@
-import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
 import { ModelError } from '../../../common/domain/errors/model-error.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
@@ -59,7 +58,6 @@ async function attemptCopy(request: S3Request, authz: Authorization, bucket: Buc
     checksumAlgorithm: parseAlgorithm(request.header('x-amz-checksum-algorithm')),
     isClientWaiting: request.context.isClientWaiting,
   };
-  if (source.object.version.content.size > MAX_INLINE_BODY_BYTES) await request.context.ticket.admitUpload();
   const sourceHeaders = buildSourceVersionHeader(source);
   const effective = request.store.ciphers.applyDefaults(encryption ?? bucket.encryption);
   request.keepAlive([...sourceHeaders, ...buildEncryptionHeaders(request, effective)], {

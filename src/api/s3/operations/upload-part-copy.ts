@@ -1,4 +1,3 @@
-import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import { S3Error } from '../../http/errors/s3-error.ts';
 import { buildSourceVersionHeader, openCopySource, rejectCopyPayload } from '../copy-source.ts';
@@ -12,9 +11,9 @@ export async function uploadPartCopy(request: S3Request, authz: Authorization): 
   const { uploads } = request.store;
   const upload = await uploads.get(authz, getUploadId(request));
   await rejectCopyPayload(request);
-  const source = await openCopySource(request);
-  const range = parseCopyRange(request.header('x-amz-copy-source-range'), source.object.version.content.size);
-  if (range.length > MAX_INLINE_BODY_BYTES) await request.context.ticket.admitUpload();
+  const rangeHeader = request.header('x-amz-copy-source-range');
+  const source = await openCopySource(request, (size) => parseCopyRange(rangeHeader, size).length);
+  const range = parseCopyRange(rangeHeader, source.object.version.content.size);
   const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.context.isClientWaiting };
   const headers = [...buildSourceVersionHeader(source), ...buildEncryptionHeaders(request, upload.encryption)];
   request.keepAlive(headers);

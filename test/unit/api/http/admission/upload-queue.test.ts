@@ -7,11 +7,12 @@ let nowMs: number;
 let timers: (() => void)[];
 let queue: UploadQueue;
 
-/** Transfers nothing, so it is slow whenever it waits for its client. */
+/** Counts as slow whenever it waits for its client. */
 class Upload {
   state: 'waiting' | 'running' | 'rejected' | 'evicted' | 'done' = 'waiting';
   isConnected = true;
   isSlow = false;
+  bytesPerSecond = 2000;
   readonly startedAt = nowMs as MonotonicMs;
   #release = (): void => undefined;
 
@@ -22,7 +23,7 @@ class Upload {
     });
   }
 
-  readonly transferredBytes = (): number => 0;
+  readonly transferredBytes = (): number => (this.bytesPerSecond * nowMs) / 1000;
 
   isClientWaiting(): boolean {
     return this.isConnected;
@@ -81,7 +82,7 @@ test('a later burst does not wait for the end of an earlier one', async () => {
   expect(count(second, 'done')).toBe(5);
 });
 
-test("a waiting upload evicts a slow one of a client with more slots, but never its own client's", async () => {
+test("a waiting upload evicts a slow one of a client with more slots, but not its own client's", async () => {
   const slow = start('a', 10);
   for (const upload of slow) upload.isSlow = true;
   await advance(10);
@@ -89,6 +90,15 @@ test("a waiting upload evicts a slow one of a client with more slots, but never 
   const others = start('b', 2);
   await advance(10);
   expect([count(slow, 'evicted'), count(others, 'running')]).toEqual([1, 2]);
+});
+
+test("a waiting upload evicts one of its own client's if these are all but stalled", async () => {
+  const stalled = start('a', 3);
+  for (const upload of stalled) Object.assign(upload, { isSlow: true, bytesPerSecond: 100 });
+  const fast = start('a', 1);
+  await advance(0);
+  await advance(10);
+  expect([count(stalled, 'evicted'), count(fast, 'running')]).toEqual([1, 1]);
 });
 
 test('the wait ends when the client disconnects, or after the time limit', async () => {
