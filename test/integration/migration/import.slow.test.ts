@@ -1200,7 +1200,7 @@ describe('dht import', () => {
       test('from release 0.6.0 of dht, which may enforce a translation, also covers versions', async () => {
         await putDenial();
         const send: HttpClient['send'] = async (request) => {
-          if (request.url.endsWith('/minio/health/live')) return { status: 200, headers: new Map(), body: Buffer.of() };
+          if (request.url.endsWith('/v1/openapi.json')) return { status: 200, headers: new Map(), body: Buffer.of() };
           const response = await http.send(request);
           const headers = new Map([...response.headers].filter(([name]) => name !== ENFORCED_POLICY_HEADER));
           return { ...response, headers };

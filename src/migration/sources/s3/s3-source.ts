@@ -46,9 +46,9 @@ export class S3Source implements ImportSource {
   async openBucket(name: string): Promise<SourceBucket> {
     const server = this.#server;
     const { endpoint, customerKeys, report, inspect } = this.#options;
-    const isMinioServer = await (this.#hasMinioRoutes ??= hasMinioRoutes(server));
+    const isMinioServer = await (this.#hasMinioRoutes ??= hasRoute(server, 'minio/health/live'));
     const { headers } = await retry(server, () => endpoint.send('GET', { path: name, query: { 'max-keys': '1' } }));
-    // A proxy may block MinIO's own routes, or replace this header. dht has those routes too.
+    // A proxy may block MinIO's own routes, or replace this header.
     const isMinio = isMinioServer || headers.get('server') === 'MinIO';
     const hasMinioAccessRules = isMinio && (await retry(server, () => lacksPublicAccessBlock(endpoint, name)));
     const versioning = await fetchSetting(server, name, 'versioning');
@@ -74,7 +74,7 @@ export class S3Source implements ImportSource {
       isVersioned: bucket.isVersioned,
       hasMinioAccessRules,
       readSetting: async (setting) => {
-        if (setting === 'policy' && !hasMinioAccessRules) return await fetchEnforcedPolicy(server, name, isMinio);
+        if (setting === 'policy' && !hasMinioAccessRules) return await fetchEnforcedPolicy(server, name);
         return known.has(setting) ? (known.get(setting) ?? null) : await fetchSetting(server, name, setting);
       },
       readQuota: async () => (isMinio ? await retry(server, () => readMinioQuota(endpoint, name)) : 0),
@@ -97,9 +97,9 @@ async function* readVersions(server: Server, bucket: S3Bucket, history: History)
     yield { ...listed, read: async () => (listed.isMarker ? null : await readS3Object(bucket, listed)) };
 }
 
-async function hasMinioRoutes(server: Server): Promise<boolean> {
+async function hasRoute(server: Server, path: string): Promise<boolean> {
   try {
-    await retry(server, () => server.endpoint.send('GET', { path: 'minio/health/live' }));
+    await retry(server, () => server.endpoint.send('GET', { path }));
     return true;
   } catch (error) {
     if (isReportable(error)) return false;
@@ -108,11 +108,12 @@ async function hasMinioRoutes(server: Server): Promise<boolean> {
 }
 
 /** The text that a client wrote to dht can have another meaning in the destination. Its translation cannot. */
-async function fetchEnforcedPolicy(server: Server, bucket: string, isDht: boolean): Promise<Buffer | null> {
+async function fetchEnforcedPolicy(server: Server, bucket: string): Promise<Buffer | null> {
   const message = { path: bucket, query: { policy: '' }, headers: { [ENFORCED_POLICY_HEADER]: 'true' } };
   const response = await retry(server, () => server.endpoint.send('GET', message)).catch(ignoreStatus(404, 501));
-  if (response === null || response.headers.has(ENFORCED_POLICY_HEADER) || !isDht) return response?.body ?? null;
-  // Release 0.6.0 returns only the text, and may enforce this translation, whose Deny statements cover more.
+  if (response === null || response.headers.has(ENFORCED_POLICY_HEADER)) return response?.body ?? null;
+  if (!(await hasRoute(server, 'v1/openapi.json'))) return response.body;
+  // Release 0.6.0 of dht returns only the text, and may enforce this translation, whose Deny statements cover more.
   const { document } = translatePolicy(response.body.toString(), { ...ON_SERVER, bucket });
   return document === null ? response.body : Buffer.from(document);
 }
