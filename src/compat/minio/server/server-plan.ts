@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import type { CertificateSettings } from '../../../common/domain/settings/certificate-settings.ts';
 import type { Environment } from '../../../config/parse-settings.ts';
 import { isBucketName } from '../../../model/buckets/bucket.ts';
-import { toAnonymousPolicy, type AnonymousPermission } from '../../../iam/access/anonymous-policy.ts';
+import { CANNED_POLICIES, toCannedPolicy } from '../../../iam/access/anonymous-policy.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
 import { readCertsDirectory } from './certs-directory.ts';
 import { readAutoEncryption, readKmsKey } from './kms-variables.ts';
@@ -26,15 +26,6 @@ const DERIVED_PEER_PORTS = { first: 20_000, count: 10_000 };
 const ALL_INTERFACES = '::';
 /** A shorter expiry or interval would only keep the node busy. */
 const MIN_CLEANUP_MS = 1_000;
-
-/** The policies of `mc anonymous set`. */
-const CANNED_POLICIES = new Map<string, readonly AnonymousPermission[]>([
-  ['none', []],
-  ['private', []],
-  ['download', ['list', 'read']],
-  ['upload', ['write', 'delete']],
-  ['public', ['list', 'read', 'write', 'delete']],
-]);
 
 /** The options that every `dht server` has. */
 const MINIO_OPTIONS = {
@@ -310,13 +301,13 @@ function readDefaultBuckets(environment: ServerEnvironment): readonly InitialBuc
   const entries = environment.take('MINIO_DEFAULT_BUCKETS')?.match(/[^\s,;]+/g) ?? [];
   return entries.map((entry) => {
     const [, name = '', policy = 'none'] = /^([^:]*)(?::(.*))?$/.exec(entry) ?? [];
-    const permissions = CANNED_POLICIES.get(policy);
-    if (!isBucketName(name) || permissions === undefined)
+    const actions = CANNED_POLICIES.get(policy);
+    if (!isBucketName(name) || actions === undefined)
       rejectSetting(
         `invalid entry "${entry}" in MINIO_DEFAULT_BUCKETS: expected a bucket name, optionally with :download, ` +
           ':upload or :public',
       );
-    return { name, policy: toAnonymousPolicy(name, permissions) };
+    return { name, policy: toCannedPolicy(name, actions) };
   });
 }
 

@@ -763,6 +763,26 @@ describe('MINIO_DEFAULT_BUCKETS', () => {
     expect(warnings).toEqual([]);
   });
 
+  // `mc anonymous get` recognizes a policy only if one statement has all the actions for a resource.
+  const WRITE = ['AbortMultipartUpload', 'DeleteObject', 'ListMultipartUploadParts', 'PutObject'];
+  test.each([
+    ['download', ['GetBucketLocation', 'ListBucket'], ['GetObject']],
+    ['upload', ['GetBucketLocation', 'ListBucketMultipartUploads'], WRITE],
+    ['public', ['GetBucketLocation', 'ListBucket', 'ListBucketMultipartUploads'], ['GetObject', ...WRITE]],
+  ])('%s is the policy of mc anonymous set', async (policy, onBucket, onObjects) => {
+    const { options } = await plan('/data', { MINIO_DEFAULT_BUCKETS: `site:${policy}` });
+    const allow = (actions: string[], resource: string) => ({
+      Effect: 'Allow',
+      Principal: { AWS: ['*'] },
+      Action: actions.map((action) => `s3:${action}`),
+      Resource: [`arn:aws:s3:::${resource}`],
+    });
+    expect(JSON.parse(options.initialBuckets?.[0]?.policy ?? '')).toEqual({
+      Version: '2012-10-17',
+      Statement: [allow(onBucket, 'site'), allow(onObjects, 'site/*')],
+    });
+  });
+
   test.each(['Upper', 'site:everyone', 'site:'])('rejects %s', async (entry) => {
     await expect(plan('/data', { MINIO_DEFAULT_BUCKETS: entry })).rejects.toThrow(`invalid entry "${entry}"`);
   });
