@@ -77,7 +77,7 @@ describe('stored XSS protection', () => {
 
   test('sandboxes the response to a malformed request', async () => {
     expect(await fixture.sendRaw('GET <script> <script>\r\n\r\n')).toMatch(
-      /^HTTP\/1\.1 400 [^]*\r\ncontent-security-policy: sandbox; frame-ancestors 'none'\r\n/,
+      /^HTTP\/1\.1 400 [^]*\r\nContent-Security-Policy: sandbox; frame-ancestors 'none'\r\n/,
     );
   });
 

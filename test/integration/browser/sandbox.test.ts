@@ -27,7 +27,7 @@ const presign = (path: string, parameters: Headers = {}, key = NODE_KEY): string
 
 function isSandboxed({ status, headerText }: RawResponse): boolean {
   expect(status).toBeLessThan(400);
-  return /^content-security-policy: sandbox/m.test(headerText);
+  return /^Content-Security-Policy: sandbox/m.test(headerText);
 }
 
 test('only the listed hosts lose the sandbox, and their pages get no credentials', async () => {
@@ -61,7 +61,7 @@ test('only the listed hosts lose the sandbox, and their pages get no credentials
   expect((await get(ports.gateway, '/files/a', { 'service-worker': 'script' })).status).toBe(403);
 
   for (const fromPage of [BROWSER, { 'sec-fetch-site': 'same-origin' }]) {
-    expect((await get(ports.gateway, '/v1/users', fromPage)).headerText).toMatch(/^www-authenticate: Bearer\r?$/m);
+    expect((await get(ports.gateway, '/v1/users', fromPage)).headerText).toMatch(/^WWW-Authenticate: Bearer\r?$/m);
     expect((await get(ports.gateway, '/v1/users', fromPage)).headerText).not.toContain('Basic');
     for (const target of ['/v1/users', '/other/a'])
       expect((await get(ports.gateway, target, { ...BASIC, ...fromPage })).status).toBe(403);
@@ -107,13 +107,15 @@ test('only the listed hosts lose the sandbox, and their pages get no credentials
 test('a link to audio, video or a PDF has no sandbox, but one to anything that can run scripts has', async () => {
   fixture = await HttpFixture.start({ rootKey: NODE_KEY, allowedHosts: [HOST] });
   await sendRaw(fixture.port, signRequest('PUT', '/files'));
-  const media = ['audio/mpeg', 'video/mp4; codecs=avc1', 'Application/PDF'];
+  const media = ['audio/mpeg', 'video/mp4; codecs=avc1', 'video/webm;codecs=vp8,opus', 'Application/PDF'];
   const pages = [
     'text/html',
     'image/svg+xml',
     'text/xml',
     'video/x+xml',
     'video/mp4;a=b, text/html',
+    'video/webm;codecs=vp8,opus,text/html',
+    'video/webm;codecs="vp8,opus";a=b,image/svg+xml',
     'application/pdfx',
   ];
   for (const type of [...media, ...pages]) {
@@ -127,7 +129,7 @@ test('a link to audio, video or a PDF has no sandbox, but one to anything that c
   // The browser may have cached the same bytes as a page, whose policy a 304 would replace.
   const target = presign('/files/a', { 'response-content-type': 'application/pdf' });
   const { status, headerText } = await get(fixture.port, target, { 'if-none-match': '*' });
-  expect([status, headerText.includes('content-security-policy')]).toEqual([304, false]);
+  expect([status, headerText.includes('Content-Security-Policy')]).toEqual([304, false]);
 });
 
 test('a console behind a proxy works while no bucket can be read', async () => {
@@ -149,7 +151,7 @@ test('an open node refuses an exemption, and lets only trusted origins embed its
   await put('/files/a', 'page');
   expect((await put('/v1/buckets/files/sandbox', JSON.stringify({ exemptHosts: [HOST] }))).status).toBe(409);
   const target = presign('/files/a', {}, { id: 'any', secret: 'any' });
-  expect((await get(port, target)).headerText).toContain('cross-origin-resource-policy: same-origin');
+  expect((await get(port, target)).headerText).toContain('Cross-Origin-Resource-Policy: same-origin');
   const trusted = await get(port, target, { referer: `http://${HOST}:3000/` });
-  expect(trusted.headerText).toContain('cross-origin-resource-policy: cross-origin');
+  expect(trusted.headerText).toContain('Cross-Origin-Resource-Policy: cross-origin');
 }, 60_000);

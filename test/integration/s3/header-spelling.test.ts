@@ -7,8 +7,6 @@ import { HttpFixture } from '../http-fixture.ts';
 const CORS =
   '<CORSConfiguration><CORSRule><AllowedOrigin>https://a.test</AllowedOrigin><AllowedMethod>GET</AllowedMethod>' +
   '</CORSRule></CORSConfiguration>';
-/** The security headers, which AWS does not send. */
-const OWN_HEADERS = ['content-security-policy', 'cross-origin-resource-policy', 'x-content-type-options'];
 
 let fixture: HttpFixture;
 
@@ -45,5 +43,5 @@ test.each<[string, string, object, string[]]>([
 ])('%s %s with %j spells its headers as AWS does', async (method, target, headers, expected) => {
   const names = await listHeaders(method, target, '', headers);
   expect(names).toEqual(expect.arrayContaining(expected));
-  expect(names.filter((name) => /^(?!x-amz-)[a-z]/.test(name) && !OWN_HEADERS.includes(name))).toEqual([]);
+  expect(names.filter((name) => /^(?!x-amz-)[a-z]/.test(name))).toEqual([]);
 });

@@ -28,8 +28,11 @@ export const EMBEDDABLE_HEADER_LIST: readonly string[] = ['content-security-poli
  */
 export const MEDIA_HEADER_LIST: readonly string[] = EMBEDDING;
 
-/** A subtype with "+xml" is rendered as XML, and of several types after commas, browsers use the last. */
-const MEDIA_TYPE = /^(?:(?:audio|video)\/[\w.-]+|application\/(?:ogg|pdf))[ \t]*(?:;[^,]*)?$/i;
+/**
+ * A subtype with "+xml" is rendered as XML. Of several types after commas, browsers use the last, so no slash may follow
+ * a comma.
+ */
+const MEDIA_TYPE = /^(?:(?:audio|video)\/[\w.-]+|application\/(?:ogg|pdf))[ \t]*(?:;[^,]*(?:,[^/]*)?)?$/i;
 
 /** Whether browsers open the content type in a viewer that has no access to the origin. */
 export function isMediaType(contentType: string): boolean {

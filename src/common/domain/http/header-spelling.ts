@@ -19,7 +19,9 @@ const SPELLINGS: ReadonlyMap<string, string> = new Map(
     'Content-Language',
     'Content-Length',
     'Content-Range',
+    'Content-Security-Policy',
     'Content-Type',
+    'Cross-Origin-Resource-Policy',
     'Date',
     'ETag',
     'Expires',
@@ -28,12 +30,14 @@ const SPELLINGS: ReadonlyMap<string, string> = new Map(
     'Retry-After',
     'Transfer-Encoding',
     'Vary',
+    'WWW-Authenticate',
+    'X-Content-Type-Options',
     'x-amz-server-side-encryption-customer-key-MD5',
     'x-amzn-RequestId',
   ].map((name) => [name.toLowerCase(), name]),
 );
 
-/** @param name - In lowercase. One that AWS does not send is returned unchanged. */
+/** @param name - In lowercase. One that is not listed is returned unchanged. */
 export function spellHeader(name: string): string {
   return SPELLINGS.get(name) ?? name;
 }
