@@ -12,6 +12,8 @@ export class FileChangedError extends Error {
 export interface OpenFile extends BodySource {
   /** Size in bytes, or null if unknown. */
   readonly size: number | null;
+  /** The content's SHA-256 in hex, if it was requested and the size is known. */
+  readonly sha256?: string | undefined;
   close(): Promise<void>;
 }
 
@@ -70,8 +72,10 @@ export interface LocalFiles {
   read(path: string, maxBytes: number): Promise<Buffer>;
   /**
    * Opens a regular file. If it changes during the read, `next` rejects with FileChangedError before the last chunk.
+   *
+   * @param shouldHash - Computes `sha256`, which takes another read of the file.
    */
-  open(path: string): Promise<OpenFile>;
+  open(path: string, shouldHash?: boolean): Promise<OpenFile>;
   isDirectory(path: string): Promise<boolean>;
   /** Recursively yields files, sorted within each directory. Skips node data directories. */
   walk(directory: string): AsyncIterable<FoundFile | SkippedFile>;

@@ -1,5 +1,5 @@
 import { spawn, spawnSync } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import * as http from 'node:http';
 import * as https from 'node:https';
@@ -400,6 +400,17 @@ describe('NodeLocalFiles', () => {
       writer.stdin.end('\n');
       await ended;
     }
+  });
+
+  test.each([0, 5, MIB, MIB + 1])('hashes the %i bytes that it returns of a file that grows', async (size) => {
+    const content = randomBytes(size);
+    fs.writeFileSync('f', content);
+    const file = await files.open('f', true);
+    fs.appendFileSync('f', 'more');
+    const chunks: Buffer[] = [];
+    for (let chunk = await file.next(); chunk !== null; chunk = await file.next()) chunks.push(chunk);
+    await file.close();
+    expect([file.sha256, Buffer.concat(chunks).equals(content)]).toEqual([hash('sha256', content), true]);
   });
 
   test('returns the original content of a file that grows, changes mode or is replaced during the read', async () => {

@@ -296,7 +296,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
     `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
       `${ranges.unavailable} unavailable.`,
     ...formatUsableCapacity(capacity ? { ...capacity, limitedBy: getName(capacity.limitedBy) } : null),
-    ...formatS3Profile(ring),
+    ...(ring.phase === 'none' || ring.s3Profile === undefined ? [] : [formatS3Profile(ring.s3Profile)]),
     ...formatMinioFiles(ring.minioFiles),
     ...(ring.tolerance === undefined ? [] : formatTolerance(ring.tolerance)),
     ...(coding === undefined ? formatMissingReplicas(affected) : formatCoding(coding)),
@@ -320,11 +320,8 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
   return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
 }
 
-function formatS3Profile({ phase, s3Profile }: z.infer<typeof statusSchema>): string[] {
-  if (phase === 'none' || s3Profile === undefined) return [];
-  return [
-    `S3 profile: ${s3Profile ?? 'none, so each node follows its start command; see docs/reference/s3-profiles.md'}.`,
-  ];
+export function formatS3Profile(profile: string | null): string {
+  return `S3 profile: ${profile ?? 'none, so each node follows its start command; see docs/reference/s3-profiles.md'}.`;
 }
 
 function formatMinioFiles(files: RingJson['minioFiles']): string[] {

@@ -16,7 +16,13 @@ import { S3_PROFILES, type S3Profile } from '../../../common/domain/cluster/s3-p
 import { ChangeTopology, GetCapacity, GetCluster, SetS3Profile } from '../../../common/operations/cluster.ts';
 import type { Input } from '../../../common/operations/operation.ts';
 import { sleep } from '../../../common/ports/clock.ts';
-import { formatMovement, formatPercent, formatUsableCapacity, MAX_WAIT_SECONDS } from './cluster-commands.ts';
+import {
+  formatMovement,
+  formatPercent,
+  formatS3Profile,
+  formatUsableCapacity,
+  MAX_WAIT_SECONDS,
+} from './cluster-commands.ts';
 import type { CommandContext } from '../command-context.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError, ReportedFailure } from '../command-failure.ts';
@@ -42,6 +48,7 @@ const codeSchema = ringSchema
   .pick({ epoch: true, isSettled: true, replicationFactor: true, coding: true })
   .extend({ members: z.array(z.object({ name: z.string(), storage: z.unknown() })) });
 type CodeStatus = z.infer<typeof codeSchema>;
+const profileSchema = ringSchema.pick({ s3Profile: true }).partial();
 const transfersSchema = z.object({
   members: z.array(z.object({ capacity: z.object({ rangesLeft: z.number(), bytesLeft: z.number() }).nullable() })),
 });
@@ -90,9 +97,10 @@ export function registerTopologyCommands(program: Command, context: CommandConte
   );
   topology
     .command('profile')
-    .description('select the S3 defaults of all nodes; there is then no rollback to release 0.6.0')
-    .addArgument(new Argument('<name>', 'see docs/reference/s3-profiles.md').choices(S3_PROFILES))
-    .action(async (profile: S3Profile) => {
+    .description('show or select the S3 defaults of all nodes; selecting rules out a rollback to release 0.6.0')
+    .addArgument(new Argument('[name]', 'see docs/reference/s3-profiles.md').choices(S3_PROFILES))
+    .action(async (profile: S3Profile | undefined) => {
+      if (profile === undefined) return await showProfile(context);
       const result = await new NodeClient(context).call(SetS3Profile, { body: { profile } });
       printResult(context, result, [`S3 profile: ${profile}. Existing buckets and policies keep their settings.`]);
     });
@@ -114,6 +122,11 @@ async function showCode(context: CommandContext): Promise<void> {
       : `Erasure code: ${code}.`,
     ...(remainingWork === null ? [] : [remainingWork]),
   ]);
+}
+
+async function showProfile(context: CommandContext): Promise<void> {
+  const { s3Profile = null } = await new NodeClient(context).callFor(profileSchema, GetCluster);
+  printResult(context, { s3Profile }, [formatS3Profile(s3Profile)]);
 }
 
 async function resolveWeights(

@@ -10,8 +10,8 @@ import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError } from '../command-failure.ts';
 
 const MAX_FILE_BYTES = 1024 * 1024;
-/** Matches ACCESS_KEY:SECRET_KEY, whose secret may contain ":", or the operator token. */
-const TOKEN_PATTERN = /^[\x21-\x39\x3b-\x7e]+(?::[\x21-\x7e]+)?$/;
+/** Matches ACCESS_KEY:SECRET_KEY, whose secret may contain any printable character, or the operator token. */
+const TOKEN_PATTERN = /^[\x21-\x39\x3b-\x7e]+(?::\P{Cc}+)?$/u;
 /** Matches ACCESS_KEY:SECRET_KEY:SESSION_TOKEN. */
 const SESSION_PATTERN = /^(ASIA\w{16}:[\w-]+):([\w-]+)$/;
 

@@ -32,7 +32,7 @@ import {
 } from './connection-settings.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError, NoServerFailure } from '../command-failure.ts';
-import { HttpStatusError, parseJsonResponse, toStatusError } from './node-response.ts';
+import { HttpStatusError, parseJsonResponse, toStatusError, type Signer } from './node-response.ts';
 import { printNotice } from '../output.ts';
 import { readWithRetries, writeWithRetries } from '../objects/retries.ts';
 import { rejectDotSegments } from '../objects/s3-uri.ts';
@@ -65,8 +65,8 @@ type RequestHead = Pick<HttpRequest, 'method' | 'url' | 'headers'>;
 
 export interface FileUpload {
   readonly contentType: string;
-  /** Called once per attempt. */
-  readonly open: () => Promise<OpenFile>;
+  /** Called once per attempt. The signature covers the body if the file has a `sha256`. */
+  readonly open: (shouldHash: boolean) => Promise<OpenFile>;
   /** Reports the bytes sent since the last call. After a failed attempt, a negative count undoes its progress. */
   readonly onBytes: (bytes: number) => void;
 }
@@ -99,8 +99,8 @@ export class NodeClient extends ApiClient {
     const url = this.#toObjectUrl(name);
     let lastFailure: CommandFailure | null = null;
     // If the source cannot be reopened for a retry, report the failure that caused the retry.
-    const open = (): Promise<OpenFile> =>
-      upload.open().catch((error: unknown) => {
+    const open = (shouldHash: boolean): Promise<OpenFile> =>
+      upload.open(shouldHash).catch((error: unknown) => {
         // If the previous attempt had an unknown outcome, the retry loop reports that.
         if (lastFailure === null || lastFailure.exitCode === EXIT.UNKNOWN) throw error;
         const { exitCode, message, code } = lastFailure;
@@ -302,7 +302,8 @@ export class NodeClient extends ApiClient {
     headers: Headers,
     { contentType, open, onBytes }: FileUpload,
   ): Promise<HttpResponse> {
-    const file = await open();
+    // Without TLS, a request can be captured and replayed with another body.
+    const file = await open(auth !== null && url.startsWith('http:'));
     let sentBytes = 0;
     let isFullySent = file.size === 0;
     let readError: CommandFailure | null = null;
@@ -319,7 +320,8 @@ export class NodeClient extends ApiClient {
         throw readError;
       }
     };
-    const head = createRequest('PUT', url, { ...headers, ...UNSIGNED_PAYLOAD, 'content-type': contentType });
+    const payload = file.sha256 === undefined ? UNSIGNED_PAYLOAD : { 'x-amz-content-sha256': file.sha256 };
+    const head = createRequest('PUT', url, { ...headers, ...payload, 'content-type': contentType });
     const request = { ...this.#sign(auth, head), size: file.size, idleTimeoutMs: UPLOAD_IDLE_TIMEOUT_MS };
     try {
       return await this.#execute(
@@ -374,7 +376,7 @@ export class NodeClient extends ApiClient {
     const { status, headers, body } = response;
     if (status >= 200 && status < 300) return response;
     const rejection = { status, headers, body: await readErrorBody(body) };
-    throw toStatusError(rejection, origin, isWrite && isFullySent(), !('authorization' in request.headers));
+    throw toStatusError(rejection, origin, isWrite && isFullySent(), getSigner(request));
   }
 
   #toConnectionFailure(error: unknown, { method, url }: RequestHead, isFullySent: boolean): CommandFailure {
@@ -401,6 +403,11 @@ export class NodeClient extends ApiClient {
 /** Any program may listen on a default port, so it receives no credentials, no data and no changes. */
 function mayUseDefaultPort({ method, headers }: RequestHead): boolean {
   return method === 'GET' && !('authorization' in headers);
+}
+
+function getSigner({ headers: { authorization } }: RequestHead): Signer {
+  if (authorization === undefined) return 'anonymous';
+  return authorization.includes(` Credential=${OPERATOR_KEY_ID}/`) ? 'operator' : 'user';
 }
 
 function toSessionHeader({ sessionToken }: GatewayCredentials): Headers {

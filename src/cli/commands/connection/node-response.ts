@@ -12,7 +12,13 @@ const CREDENTIALS_HINT =
 const ANONYMOUS_HINT =
   'No credentials were sent. Export DHT_TOKEN=ACCESS_KEY:SECRET_KEY. MINIO_ROOT_USER and MINIO_ROOT_PASSWORD also ' +
   'work, but only for a "dht server" that the command finds without a URL.';
+const OPERATOR_HINT =
+  'The operator token was rejected: it needs the secret of this cluster, and a server newer than 0.6.0. To use an ' +
+  'access key instead, export DHT_TOKEN=ACCESS_KEY:SECRET_KEY and pass no cluster secret.';
+const CLOCK_HINT = 'Check the clocks of this host and the server, which must agree within 15 minutes.';
 const BUCKET_HINT = '"dht ls" lists the buckets, and "dht bucket add NAME" creates one.';
+
+export type Signer = 'anonymous' | 'user' | 'operator';
 
 export class HttpStatusError extends CommandFailure {
   /** The parsed application/problem+json body, or null if the body has another format. */
@@ -37,24 +43,27 @@ export function toStatusError(
   response: HttpResponse,
   origin: string,
   mayHaveApplied: boolean,
-  isAnonymous = false,
+  signer: Signer = 'user',
 ): HttpStatusError {
   const problem = parseProblem(response.body);
-  if (problem === null) return parseS3Error(response, isAnonymous) ?? toProxyError(response, origin, mayHaveApplied);
+  if (problem === null) return parseS3Error(response, signer) ?? toProxyError(response, origin, mayHaveApplied);
   const { code, title, detail, requestId, retryable } = problem;
   // A detail that S3 clients also get, or that was withheld, can already start with the title.
   const parts = detail.startsWith(title) ? [detail] : [title, detail];
   const summary = parts.filter((part) => part !== '').join(': ') || `HTTP status ${response.status}`;
-  const hint = findHint(detail.startsWith('NoSuchBucket') ? 'NoSuchBucket' : code, isAnonymous);
+  const hint = findHint(code, detail, signer);
   const message = `${appendHint(summary, hint)} (${code}, request ${requestId || '?'})`;
   return new HttpStatusError(toExitCode(response.status, problem), message, retryable, problem, response);
 }
 
 /** Returns the next step for a /v1 or S3 error code, if there is one. */
-function findHint(code: string, isAnonymous: boolean): string | null {
-  if (code === 'NoSuchBucket') return BUCKET_HINT;
-  if (isAnonymous && (code === 'DHT_ERR_UNAUTHORIZED' || code === 'AccessDenied')) return ANONYMOUS_HINT;
-  return code === 'DHT_ERR_UNAUTHORIZED' ? CREDENTIALS_HINT : null;
+function findHint(code: string, detail: string, signer: Signer): string | null {
+  if (code === 'NoSuchBucket' || detail.startsWith('NoSuchBucket')) return BUCKET_HINT;
+  // /v1 has no code for RequestTimeTooSkewed.
+  if (detail.startsWith("The difference between the request's time")) return CLOCK_HINT;
+  if (signer === 'anonymous' && (code === 'DHT_ERR_UNAUTHORIZED' || code === 'AccessDenied')) return ANONYMOUS_HINT;
+  if (code !== 'DHT_ERR_UNAUTHORIZED') return null;
+  return signer === 'operator' ? OPERATOR_HINT : CREDENTIALS_HINT;
 }
 
 function appendHint(message: string, hint: string | null): string {
@@ -70,7 +79,7 @@ function toExitCode(status: number, { code, outcome }: ProblemDocument): ExitCod
 }
 
 /** Bucket and session commands use the S3 and STS APIs, whose errors are XML. Returns null for any other body. */
-function parseS3Error(response: HttpResponse, isAnonymous: boolean): HttpStatusError | null {
+function parseS3Error(response: HttpResponse, signer: Signer): HttpStatusError | null {
   const [, code, message = ''] =
     /<Error\b[^>]*>(?:<Type>\w+<\/Type>)?<Code>(\w+)<\/Code><Message>([^<]*)/.exec(response.body.toString('utf8')) ??
     [];
@@ -79,7 +88,7 @@ function parseS3Error(response: HttpResponse, isAnonymous: boolean): HttpStatusE
   const exitCode = { 404: EXIT.ABSENT, 409: EXIT.CONFLICT, 503: EXIT.UNAVAILABLE }[status] ?? EXIT.ERROR;
   return new HttpStatusError(
     exitCode,
-    `${appendHint(message, findHint(code, isAnonymous))} (${code})`,
+    `${appendHint(message, findHint(code, message, signer))} (${code})`,
     status === 503,
     null,
     response,

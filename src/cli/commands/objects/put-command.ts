@@ -87,8 +87,8 @@ async function uploadFile(
 ): Promise<PutResultJson> {
   const stdin = new ReplayableStdin(deps.input);
   let digest = createHash('sha256');
-  const open = async (): Promise<OpenFile> => {
-    const file = path === STDIN_PATH ? stdin.open() : await deps.files.open(path).catch(throwOpenError);
+  const open = async (shouldHash: boolean): Promise<OpenFile> => {
+    const file = path === STDIN_PATH ? stdin.open() : await deps.files.open(path, shouldHash).catch(throwOpenError);
     // A read from a failed attempt can complete late, so each attempt has its own digest.
     const attemptDigest = createHash('sha256');
     digest = attemptDigest;
@@ -97,7 +97,7 @@ async function uploadFile(
       if (chunk !== null) attemptDigest.update(chunk);
       return chunk;
     };
-    return { size: file.size, next, close: () => file.close() };
+    return { size: file.size, sha256: file.sha256, next, close: () => file.close() };
   };
   const contentType = lookup(extname(path)) || lookup(extname(name)) || 'application/octet-stream';
   const result = await client.put(name, { contentType, open, onBytes });

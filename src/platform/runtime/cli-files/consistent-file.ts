@@ -11,6 +11,7 @@
  *
  * Some files report the wrong size (/proc, FUSE), so the size is trusted only if the file really ends there.
  */
+import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';
 import { open, type FileHandle } from 'node:fs/promises';
 import { crc32 } from '../../../common/encoding/crc32.ts';
@@ -26,7 +27,7 @@ const MAX_REREAD_BYTES = 64 * 1024 * 1024;
 
 type Stat = Awaited<ReturnType<typeof statBigInt>>;
 
-export async function openConsistentFile(path: string): Promise<OpenFile> {
+export async function openConsistentFile(path: string, shouldHash: boolean): Promise<OpenFile> {
   // O_NONBLOCK, because the file may have been replaced by a pipe since the caller checked it.
   const handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
   try {
@@ -36,6 +37,7 @@ export async function openConsistentFile(path: string): Promise<OpenFile> {
     if (initialStats.size > MAX_REREAD_BYTES) await handle.datasync().catch(() => undefined);
     const file = new ConsistentFile(path, handle, initialStats);
     await file.begin();
+    if (shouldHash) await file.hash();
     return file;
   } catch (error) {
     await handle.close();
@@ -45,6 +47,7 @@ export async function openConsistentFile(path: string): Promise<OpenFile> {
 
 class ConsistentFile implements OpenFile {
   size: number | null = null;
+  sha256: string | undefined;
   readonly #path: string;
   readonly #handle: FileHandle;
   readonly #initialStats: Stat;
@@ -68,6 +71,15 @@ class ConsistentFile implements OpenFile {
     else if (await isEndOfFile(this.#handle, Number(this.#initialStats.size)))
       this.size = Number(this.#initialStats.size);
     if (this.#nextChunk === null) await this.#verifyUnchanged();
+  }
+
+  /** Hashes the bytes that `next` will return, even if the file grows or is generated on each read. */
+  async hash(): Promise<void> {
+    if (this.size === null) return;
+    const digest = createHash('sha256').update(this.#nextChunk ?? '');
+    for (let offset = this.#offset; offset < this.size; offset += FILE_CHUNK_BYTES)
+      digest.update(await readFileChunk(this.#handle, offset, Math.min(FILE_CHUNK_BYTES, this.size - offset)));
+    this.sha256 = digest.digest('hex');
   }
 
   async next(): Promise<Buffer | null> {

@@ -30,12 +30,12 @@ export class NodeLocalFiles implements LocalFiles {
     return bytes;
   }
 
-  async open(file: string): Promise<OpenFile> {
+  async open(file: string, shouldHash = false): Promise<OpenFile> {
     // Check the type first, because opening a pipe blocks until it has a writer.
     const stat = await fs.stat(file);
     if (stat.isDirectory()) throw new Error(`${file} is a directory; use -r to include all files in it`);
     if (!stat.isFile()) throw new Error(`${file} is not a regular file`);
-    return await openConsistentFile(file);
+    return await openConsistentFile(file, shouldHash);
   }
 
   async isDirectory(file: string): Promise<boolean> {

@@ -387,6 +387,17 @@ describe('cluster commands', () => {
     expect(adapters.stderr).toContain('dht: Conflict: it exists.');
   });
 
+  test.each([
+    ['ls', "The difference between the request's time and the server's is too large.", 'Check the clocks'],
+    ['leave', 'The access key ID does not exist.', 'The operator token was rejected'],
+  ])('%s names the cause of the 401 "%s"', async (command, detail, hint) => {
+    const problem = { code: 'DHT_ERR_UNAUTHORIZED', title: 'Unauthorized', retryable: false };
+    adapters.responses = [jsonResponse(401, { ...problem, detail })];
+    await run([command], { DHT_TOKEN: 'ann:secret-key', DHT_CLUSTER_SECRET: 'secret' });
+    expect(adapters.stderr).toContain(hint);
+    expect(adapters.stderr).not.toContain('Check DHT_TOKEN');
+  });
+
   test('status and explain send the operator token only after the user token is rejected', async () => {
     const unauthorized = jsonResponse(401, {
       code: 'DHT_ERR_UNAUTHORIZED',
@@ -406,6 +417,7 @@ describe('cluster commands', () => {
     adapters.requests.length = 0;
     expect(await run(['status'])).toBe(EXIT.ERROR);
     expect(adapters.requests.map(({ headers }) => headers)).toEqual([{}]);
+    await run(['status'], { DHT_TOKEN: 'ann:secret-key' });
     expect(adapters.stderr).toMatch(/Unknown token\. Check DHT_TOKEN.*--cluster-secret-file/);
     // A missing secret file must not matter when the request needs no operator token.
     adapters.responses = [jsonResponse(200, { members: [], ranges: {} })];

@@ -1,4 +1,5 @@
 /** In-memory CommandDeps that record all calls. */
+import { hash } from 'node:crypto';
 import { join } from 'node:path';
 import type { CommandDeps, CommandOptions } from '../../../../src/cli/commands/command-context.ts';
 import type { MonotonicMs, WallMs } from '../../../../src/common/domain/instant.ts';
@@ -140,11 +141,11 @@ export class FakeAdapters {
     }
   }
 
-  #open(path: string): Promise<OpenFile> {
+  #open(path: string, shouldHash = false): Promise<OpenFile> {
     const bytes = this.inputFiles.get(path);
     return bytes === undefined
       ? Promise.reject(new Error(`ENOENT: no such file or directory, open '${path}'`))
-      : Promise.resolve(openFile(bytes));
+      : Promise.resolve({ ...openFile(bytes), ...(shouldHash && { sha256: hash('sha256', bytes) }) });
   }
 
   createDeps(http: HttpClient = this.http): CommandDeps {
@@ -171,7 +172,7 @@ export class FakeAdapters {
             ? Promise.reject(new Error(`${path} has ${bytes.length} bytes`))
             : Promise.resolve(bytes);
         },
-        open: (path) => this.#open(path),
+        open: (path, shouldHash) => this.#open(path, shouldHash),
         isDirectory: (path) => Promise.resolve([...this.inputFiles.keys()].some((file) => file.startsWith(`${path}/`))),
         walk: (directory) => this.#walk(directory),
         resolveDestination: (path) =>

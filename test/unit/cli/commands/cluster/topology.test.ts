@@ -33,6 +33,17 @@ test('follows the rebalance of an applied change', async () => {
   expect(adapters.stdout).toContain('Rebalance complete.');
 });
 
+test.each([
+  ['aws', 'S3 profile: aws.'],
+  [null, 'S3 profile: none'],
+  [undefined, 'S3 profile: none'],
+])('profile without a name shows the profile %s', async (s3Profile, text) => {
+  adapters.responses = [jsonResponse(200, { s3Profile })];
+  expect(await run('profile')).toBe(EXIT.OK);
+  expect(adapters.stdout).toContain(text);
+  expect(adapters.requests.map(({ method }) => method)).toEqual(['GET']);
+});
+
 test('--auto applies to the members without an explicit weight', async () => {
   adapters.responses = [
     jsonResponse(200, { members: [{ name: 'a:1' }, { name: 'b:1' }] }),

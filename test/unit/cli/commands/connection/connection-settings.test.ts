@@ -39,7 +39,7 @@ describe('token handling', () => {
     },
   );
 
-  test.each(['ann@example.org:secret-key', 'ann+root:secret-key', 'ann:a:secret:key'])(
+  test.each(['ann@example.org:secret-key', 'ann+root:secret-key', 'ann:a:secret:key', 'ann:a secret kéy'])(
     'accepts the access key %j, as the server does',
     async (key) => {
       expect(await run(args, { DHT_TOKEN: key })).toBe(EXIT.OK);
@@ -47,7 +47,7 @@ describe('token handling', () => {
     },
   );
 
-  test.each([`ci:${TOKEN}\nweb:${TOKEN}`, 'no-secret:', ':no-id', `ci:${TOKEN}ä`, 'two words', 'naïve', 'a\0b'])(
+  test.each([`ci:${TOKEN}\nweb:${TOKEN}`, 'no-secret:', ':no-id', `ci:${TOKEN}\0`, 'two words', 'naïve', 'a\0b'])(
     'rejects the invalid token %j without sending or printing it',
     async (text) => {
       adapters.inputFiles.set('t', Buffer.from(text));

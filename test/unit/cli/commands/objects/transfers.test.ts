@@ -78,6 +78,16 @@ describe('dht put', () => {
     expect(adapters.requests[0]?.headers['content-type']).toBe(contentType);
   });
 
+  test.each([
+    ['a', 'http://localhost:8080', sha256(Buffer.from('x'), 'hex')],
+    ['a', 'https://example.test', 'UNSIGNED-PAYLOAD'],
+    ['-', 'http://localhost:8080', 'UNSIGNED-PAYLOAD'],
+  ])('signs the upload of %s to %s with the payload hash %s', async (path, url, hash) => {
+    adapters.inputFiles.set('a', Buffer.from('x'));
+    expect(await run('put', path, '--name', 'b', '--url', url, '--token', 'ann:secret-key')).toBe(EXIT.OK);
+    expect(adapters.requests[0]?.headers['x-amz-content-sha256']).toBe(hash);
+  });
+
   test('-r uploads a directory and uses the directory name as the key prefix', async () => {
     for (const path of ['x/dir/a', 'x/dir/sub/b', 'x/dir/sub/ü']) adapters.inputFiles.set(path, Buffer.from(path));
     expect(await run('put', '-r', 'x/dir')).toBe(EXIT.OK);
