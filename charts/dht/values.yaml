@@ -143,7 +143,8 @@ gateway:
   # -- Base domain for virtual-hosted-style S3 requests. With s3.example.org, photos.s3.example.org addresses the bucket
   # photos.
   s3Domain: ""
-  # -- Origins whose scripts may use STS, and the buckets that have no CORS configuration. `*` allows all.
+  # -- Origins whose scripts may use STS, and the buckets that have no CORS configuration. `["*"]` allows all,
+  # which is `{*}` with `--set`.
   corsOrigins: []
   service:
     # -- Type of the client Service.

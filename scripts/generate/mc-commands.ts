@@ -26,6 +26,9 @@ These [work unchanged](../guides/mc-admin.md):
 | \`mc admin prometheus\` | \`/metrics\` on the admin port |
 | \`mc quota\` | \`dht bucket\` |
 
+\`dht policy\` and \`dht key\` read a policy file as AWS does, even one that \`mc admin\` has stored before, so it
+[can allow less](../guides/identity-policies.md#policies-written-for-minio).
+
 \`mc admin service restart\` succeeds without restarting; run \`systemctl restart dht\`.
 \`mc replicate status\` and \`resync\` fail; use the [metrics](../operations/replication.md#monitor)
 and \`dht replication verify BUCKET\`.
