@@ -29,8 +29,8 @@ export const EMBEDDABLE_HEADER_LIST: readonly string[] = ['content-security-poli
 export const MEDIA_HEADER_LIST: readonly string[] = EMBEDDING;
 
 /**
- * A subtype with "+xml" is rendered as XML. Of several types after commas, browsers use the last, so no slash may follow
- * a comma.
+ * A subtype with "+xml" is rendered as XML. Of several types after commas, browsers use the last, so no slash may
+ * follow a comma.
  */
 const MEDIA_TYPE = /^(?:(?:audio|video)\/[\w.-]+|application\/(?:ogg|pdf))[ \t]*(?:;[^,]*(?:,[^/]*)?)?$/i;
 

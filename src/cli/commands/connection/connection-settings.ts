@@ -153,7 +153,7 @@ function findRootKey(context: CommandContext): Setting | null {
   return id === null || secret === null ? null : { value: `${id.value}:${secret.value}`, source: secret.source };
 }
 
-/** These variables configure a server, so their key signs requests to nothing else: any local user can bind a free port. */
+/** These variables configure a server, so their key signs only requests to it: any local user can bind a free port. */
 async function findLocalRootKey(context: CommandContext, port: TargetPort): Promise<GatewayCredentials | null> {
   const { localServer } = context.options;
   const file = await readSettingFile(context, fromEnvironment(context, 'DHT_ROOT_KEY_FILE'));
