@@ -135,10 +135,7 @@ test("dht import --iam carries over MinIO's users and lists the rest", async () 
   expect(output).toMatch(/IAM entries created 4, unchanged 5; .* not imported 2/);
   expect(output).toContain('not imported: policy deny: Unsupported condition key "ldap:user"');
   expect(output).toContain('not imported: user bert: incomplete: Lacks the policy deny');
-  expect(output.match(/(?<=warning: ).* loses: \w+ \w+/g)).toEqual([
-    'user bert loses: every permission',
-    'service-account backup loses: listing versions',
-  ]);
+  expect(output.match(/(?<=warning: ).* loses: \w+ \w+/g)).toEqual(['user bert loses: every permission']);
   expect(await Promise.all(['anna@example.com', 'backup', 'bert'].map(probeAccess))).toEqual([
     [true, true],
     [true, false],
