@@ -5,7 +5,6 @@ import { getBallotWallMs, parseBallot } from '../../common/domain/registers/ball
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 import { hasDotSegment } from '../../common/domain/http/url-path.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
-import { unquote } from '../../common/s3-client/listing.ts';
 import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { encodeComponent, isSignableHeader } from '../../common/s3-client/signing.ts';
 import { wasRestored, type Bucket } from '../../model/buckets/bucket.ts';
@@ -114,20 +113,17 @@ export function isForeign(object: TargetHeaders, bucket: Bucket, version: Object
   return getImportOrigin(version) === null ? !isCopy(object) : !isOwnCopy(object, bucket);
 }
 
-/** Whether a foreign object may have been written after the version, and has anything that its copy would lack. */
-export function mayBeNewer(object: TargetHeaders, bucket: Bucket, version: ObjectVersion): boolean {
-  // Last-Modified is rounded down to seconds.
-  const leadSeconds = Date.parse(object.get('last-modified') ?? '') / 1000 - Math.floor(version.modifiedMs / 1000);
-  if (leadSeconds < 0) return false;
-  if (unquote(object.get('etag') ?? '') !== version.content.etag) return true;
-  // MinIO's replicas keep the time and the ETag of their source.
-  if (leadSeconds === 0) return false;
+/** Returns by how many seconds the object was written after the version. Last-Modified is rounded down to seconds. */
+export function getLeadSeconds(object: TargetHeaders, { modifiedMs }: ObjectVersion): number {
+  return Date.parse(object.get('last-modified') ?? '') / 1000 - Math.floor(modifiedMs / 1000);
+}
+
+/** Whether the object has user metadata or content headers that a copy of the version would lack. */
+export function hasOtherMetadata(object: TargetHeaders, bucket: Bucket, version: ObjectVersion): boolean {
   const copy = buildCopyHeaders(bucket, version);
   const isMetadata = (name: string): boolean =>
     name.startsWith(META_PREFIX) ? !RESERVED_HEADERS.includes(name) : CONTENT_HEADERS.includes(name);
-  return (
-    object.has('x-amz-tagging-count') || [...object].some(([name, value]) => isMetadata(name) && copy[name] !== value)
-  );
+  return [...object].some(([name, value]) => isMetadata(name) && copy[name] !== value);
 }
 
 /**

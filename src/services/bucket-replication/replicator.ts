@@ -5,6 +5,7 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
+import { unquote } from '../../common/s3-client/listing.ts';
 import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { decide, type Authorization } from '../../iam/access/decision.ts';
@@ -20,19 +21,21 @@ import { isKeyUnavailable } from '../../model/encryption/key-service-client.ts';
 import { DeliveryEvidence, isItemFailure, ItemError } from '../../model/jobs/item-error.ts';
 import type { Jobs } from '../../model/jobs/jobs.ts';
 import type { FoundMetadata, FoundObject, ObjectReader } from '../../model/objects/object-reader.ts';
-import { getImportOrigin, type ObjectVersion } from '../../model/records/object-version.ts';
+import { getImportOrigin, type ObjectVersion, type Tags } from '../../model/records/object-version.ts';
+import { toSeq } from '../../model/records/seq.ts';
 import { BusyError } from './lease.ts';
 import {
   buildCopyHeaders,
   findObstacle,
   formatSourceId,
+  getLeadSeconds,
+  hasOtherMetadata,
   isAmbiguousKey,
   isAheadOfSource,
   isCopyOfLaterVersion,
   isCurrentCopy,
   isForeign,
   isOwnCopy,
-  mayBeNewer,
 } from './object-copy.ts';
 import type { ReplicationMetrics } from './replication-metrics.ts';
 import { isThrottling, type KeyState, type TargetClient } from './target-client.ts';
@@ -228,7 +231,7 @@ export class Replicator {
     const state = await client.inspectKey(key);
     const copy = state.object;
     if (copy !== null && isCurrentCopy(copy, bucket, version)) return false;
-    const isBackfill = version.modifiedMs < bucket.replication.configuredMs;
+    const isBackfill = await this.#isBackfill(bucket, key, found);
     if (isBackfill && (await hasNewerWrite(client, bucket, { key, version }, state)))
       return this.#skip(bucket, 'the target has a newer object or delete marker');
     if (copy !== null && this.#isAhead(copy, bucket, revision)) return await this.#keepCopy(bucket, key, version);
@@ -263,6 +266,16 @@ export class Replicator {
     return true;
   }
 
+  /** Whether the version precedes the configuration, and no client has since changed it or made it current again. */
+  async #isBackfill(bucket: ReplicatedBucket, key: string, { version, revision }: FoundMetadata): Promise<boolean> {
+    const { configuredMs } = bucket.replication;
+    if (version.modifiedMs >= configuredMs) return false;
+    const ballot = parseBallot(revision);
+    // The commit that imports an old version can follow the configuration.
+    if (ballot === null || getBallotWallMs(ballot) < configuredMs || toSeq(ballot) === version.seq) return true;
+    return await this.#deps.reader.isAfterDiscard(authorizeRead(bucket, key));
+  }
+
   #isAhead(copy: ReadonlyMap<string, string>, bucket: Bucket, revision: string): boolean {
     return isAheadOfSource(copy, bucket, revision, this.#deps.clusterTime.getTimestamp());
   }
@@ -286,7 +299,16 @@ async function hasNewerWrite(
   { key, version }: { readonly key: string; readonly version: ObjectVersion },
   { object, hasDeleteMarker }: KeyState,
 ): Promise<boolean> {
-  if (object !== null) return isForeign(object, bucket, version) && mayBeNewer(object, bucket, version);
+  if (object !== null) {
+    const leadSeconds = getLeadSeconds(object, version);
+    if (!isForeign(object, bucket, version) || leadSeconds < 0) return false;
+    if (unquote(object.get('etag') ?? '') !== version.content.etag) return true;
+    // The same bytes are a seed, unless the version has another origin, which may have replicated later changes.
+    if (getImportOrigin(version) === null) return false;
+    // MinIO's replicas keep the time of their source. A change of metadata advances it, but a change of tags does not.
+    if (leadSeconds > 0 && hasOtherMetadata(object, bucket, version)) return true;
+    return await hasOtherTags(client, key, Number(object.get('x-amz-tagging-count') ?? 0), version.protection.tags);
+  }
   if (!hasDeleteMarker) return false;
   const deletion = await client.describeDeletion(key);
   // The server that an imported version came from may have replicated a later delete.
@@ -294,6 +316,17 @@ async function hasNewerWrite(
   // A deleted copy is damage to the backup, which the comparison repairs.
   if (deletion.object !== null && !isForeign(deletion.object, bucket, version)) return false;
   return deletion.deletedMs >= version.modifiedMs;
+}
+
+/** Whether the target's object, which has `count` tags, has any but these. Without permission, compares the counts. */
+async function hasOtherTags(client: TargetClient, key: string, count: number, tags: Tags): Promise<boolean> {
+  if (count === 0 || count > tags.length) return count > 0;
+  const found = await client.getTags(key).catch((error: unknown) => {
+    if (error instanceof S3ClientError && error.status === 403) return [];
+    throw error;
+  });
+  const own = new Map(tags);
+  return found.some(([name, value]) => own.get(name) !== value);
 }
 
 export function isReplicated(bucket: Bucket | null): bucket is ReplicatedBucket {

@@ -776,12 +776,22 @@ describe('a backfill to a target that has another writer', () => {
   };
   const putOld = (): Promise<void> => put('key', 'ours');
   const importOld = (): Promise<void> => importObject(source, 'ours', OLD_MS);
+  const tag = async (gateway: S3Gateway, value: string): Promise<void> => {
+    const body = `<Tagging><TagSet><Tag><Key>state</Key><Value>${value}</Value></Tag></TagSet></Tagging>`;
+    await gateway.send('PUT', `/${gateway === source ? 'data' : 'copy'}/key?tagging`, { body });
+  };
+  const tagReplica = (value: string): Promise<void> =>
+    importObject(target, 'ours', OLD_MS).then(() => tag(target, value));
+  const denyTags: Interceptor = async (request, forward) =>
+    request.url.includes('?tagging') ? { status: 403, headers: new Map(), body: Buffer.alloc(0) } : await forward();
 
   beforeEach(() => target.send('PUT', '/copy?versioning', { body: VERSIONING }));
 
   test.each<[string, () => Promise<void>, () => Promise<unknown>, string]>([
     ['object', putOld, () => write('theirs'), 'outdated'],
     ['change of metadata', importOld, () => write('ours', { 'x-amz-meta-color': 'red' }), 'outdated'],
+    ['tag of a replica', importOld, () => tagReplica('keep'), 'outdated'],
+    ['value of a tag', () => importOld().then(() => tag(source, 'old')), () => tagReplica('new'), 'outdated'],
     ['delete marker', putOld, writeAndRemove, 'missing'],
     ['copy of another cluster, for an imported object', importOld, () => write('theirs', OTHER_CLUSTER), 'outdated'],
     ['delete of another cluster, for an imported object', importOld, () => writeAndRemove(OTHER_CLUSTER), 'missing'],
@@ -803,6 +813,37 @@ describe('a backfill to a target that has another writer', () => {
     expect(await readCopy('key')).toBe('later');
   });
 
+  test('adopts the same bytes with the metadata of the tool that has seeded the target', async () => {
+    await putOld();
+    target.registers.nowMs = Date.now() + 2000;
+    await write('ours', { 'x-amz-meta-mtime': '1735689600' });
+    await backfill();
+    expect(await verify()).toEqual([]);
+  });
+
+  test('keeps a newer object if the import follows the configuration', async () => {
+    await write('theirs');
+    await configure();
+    source.registers.nowMs = Date.now() + 1000;
+    await importOld();
+    await deliver();
+    expect(await readCopy('key')).toBe('theirs');
+  });
+
+  test.each([
+    ['object', () => write('theirs')],
+    ['delete marker', writeAndRemove],
+  ])('replaces a newer %s once a client has made an old version current', async (_name, change) => {
+    await importObject(source, 'ours', OLD_MS, true);
+    await change();
+    await backfill();
+    source.registers.nowMs = Date.now() + 1000;
+    const [, markerId = ''] = /<VersionId>([^<]+)/.exec((await source.send('GET', '/data?versions')).text) ?? [];
+    await source.send('DELETE', `/data/key?versionId=${markerId}`);
+    await deliver();
+    expect([await readCopy('key'), await verify()]).toEqual(['ours', []]);
+  });
+
   test('keeps another object from the same second', async () => {
     await importOld();
     await importObject(target, 'theirs', OLD_MS + 1);
@@ -814,6 +855,11 @@ describe('a backfill to a target that has another writer', () => {
     ['an older object', () => importObject(target, 'theirs', OLD_MS - 1000)],
     ['an older delete marker', () => importObject(target, 'theirs', OLD_MS - 2, true)],
     ["MinIO's replica of the same version", () => importObject(target, 'ours', OLD_MS)],
+    ['a replica with the same tags', () => tag(source, 'same').then(() => tagReplica('same'))],
+    [
+      'a replica with as many tags, which it may not read',
+      () => Promise.all([tag(source, 'same'), tagReplica('same')]).then(() => (intercept = denyTags)),
+    ],
     ['a newer object that is identical', () => write('ours')],
     ['its own deleted copy', () => backfill().then(remove)],
   ])('replaces %s', async (_name, change) => {
