@@ -27,6 +27,7 @@ const checkpointSchema = z.object({
   bytes: z.number(),
   hasVersionIds: z.boolean(),
   hasLocks: z.boolean(),
+  hasBacklog: z.boolean().default(false),
   failedKeys: z.array(z.string()).readonly(),
 });
 export type Checkpoint = z.infer<typeof checkpointSchema>;

@@ -23,6 +23,7 @@ export const EMPTY_TALLY: Tally = {
   bytes: 0,
   hasVersionIds: false,
   hasLocks: false,
+  hasBacklog: false,
 };
 
 export function sumReadableBytes({ versions }: MinioKey): number {
@@ -38,6 +39,7 @@ export function addToTally(tally: Tally, key: MinioKey): Tally {
     bytes: tally.bytes + sumReadableBytes(key),
     hasVersionIds: tally.hasVersionIds || versions.some(({ versionId }) => versionId !== 'null'),
     hasLocks: tally.hasLocks || versions.some(({ retention, legalHold }) => retention !== null || legalHold === 'ON'),
+    hasBacklog: tally.hasBacklog || versions[0]?.awaitsReplication === true,
   };
 }
 
@@ -67,8 +69,9 @@ export async function scanVolume(
       tally = addToTally(tally, entry);
       await visit(entry, bucket.name);
     }
-    const { keys, hasVersionIds, hasLocks } = tally;
-    buckets.push({ ...bucket, hasVersionIds, hasLocks, remoteTargets: decodeRemoteTargets(bucket, kmsKey) });
+    const { keys, hasVersionIds, hasLocks, hasBacklog } = tally;
+    const remoteTargets = decodeRemoteTargets(bucket, kmsKey);
+    buckets.push({ ...bucket, hasVersionIds, hasLocks, hasBacklog, remoteTargets });
     summaries.push({ name: bucket.name, settings: digestSettings(bucket), keys });
   }
   const fingerprint = {

@@ -21,8 +21,8 @@ type Selection = RuleSelection & { readonly target?: RemoteTarget | null };
 const REPLICATION_NOTE =
   'it is held, together with the lifecycle rules of the bucket, until you run "dht replication resume BUCKET". dht ' +
   'copies only current versions, asynchronously and without a bandwidth limit. If the rule includes existing ' +
-  'objects, it uploads each once more; otherwise it skips what MinIO had not replicated yet. If it includes deletes, ' +
-  'dht also replicates lifecycle expirations, but keeps the copies that MinIO wrote';
+  'objects, it uploads each once more. If it includes deletes, dht also replicates lifecycle expirations, but keeps ' +
+  'the copies that MinIO wrote';
 
 /** Whether a problem's `setting` names such rules, or one of them. */
 export function isRuleSetting(setting: string): boolean {
@@ -37,8 +37,7 @@ export async function carryRules(run: ImportRun, buckets: readonly ScannedBucket
   const { body } = await retry(run, () => run.target.send('GET', { path: 'v1/webhooks' }));
   const targetIds = new Set(webhookListSchema.parse(JSON.parse(body.toString())).webhooks.map(({ name }) => name));
   const selectors: Record<RuleKind, (root: ResponseElement, bucket: ScannedBucket) => Selection> = {
-    replication: (root, { remoteTargets = [], settings }) =>
-      selectReplicationRules(root, remoteTargets, 'object-lock' in settings),
+    replication: selectReplicationRules,
     lifecycle: selectLifecycleRules,
     notification: (root) => selectNotificationRules(root, targetIds),
   };

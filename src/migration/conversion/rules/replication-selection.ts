@@ -4,6 +4,7 @@ import { parseReplicationRules } from '../../../api/s3/operations/bucket-replica
 import { parseXml } from '../../../api/s3/xml.ts';
 import { findElements, getChildText, type ResponseElement } from '../../../common/s3-client/xml-response.ts';
 import type { RemoteTarget } from '../../sources/minio-volume/minio-volume.ts';
+import type { ScannedBucket } from '../../sources/minio-volume/volume-source.ts';
 import {
   createElement,
   findRejection,
@@ -21,18 +22,16 @@ const UNKNOWN_TARGET = 'its remote target is missing, or needs the MINIO_KMS_SEC
 const LOST_LOCKS =
   'it is kept, but without retentions and legal holds: only a default retention at the destination locks new copies';
 const LOST_SYNC = 'it is kept, but is no longer synchronous: dht acknowledges a write before it is replicated';
+const LOST_BACKLOG =
+  'it is kept, but excludes existing objects, so what is PENDING or FAILED in MinIO would never be replicated: let ' +
+  'MinIO finish, or add existing-objects to the rule';
 
 export interface ReplicationSelection extends RuleSelection {
   /** The destination of `document`. */
   readonly target: RemoteTarget | null;
 }
 
-/** @param hasLock - Whether the bucket has Object Lock. */
-export function selectReplicationRules(
-  root: ResponseElement,
-  targets: readonly RemoteTarget[],
-  hasLock: boolean,
-): ReplicationSelection {
+export function selectReplicationRules(root: ResponseElement, bucket: ScannedBucket): ReplicationSelection {
   const kept: ResponseElement[] = [];
   const problems: RuleProblem[] = [];
   let chosen = null as RemoteTarget | null;
@@ -40,7 +39,7 @@ export function selectReplicationRules(
     if (getChildText(rule, 'ID').startsWith(SITE_RULE_PREFIX)) return 'dht has no site replication';
     // Releases before late 2021 name the target as the role.
     const arn = getChildText(root, 'Role') || findElements(rule, 'Bucket')[0]?.text;
-    const target = targets.find((candidate) => candidate.arn === arn);
+    const target = bucket.remoteTargets?.find((candidate) => candidate.arn === arn);
     if (target === undefined) return UNKNOWN_TARGET;
     if (target !== (chosen ?? target))
       return `dht replicates a bucket to one destination, not also to ${target.endpoint}`;
@@ -55,14 +54,19 @@ export function selectReplicationRules(
   const rules = [...root.children.filter(({ name }) => name === 'Rule').entries()];
   // A disabled rule must not decide the destination.
   for (const [index, rule] of rules.toSorted(([, a], [, b]) => Number(isEnabled(b)) - Number(isEnabled(a)))) {
-    const reason = add(rule) ?? findLostProtection(chosen, hasLock);
+    const reason = add(rule) ?? findLostProtection(rule, chosen, bucket);
     if (reason !== null) problems.push({ rule: nameRule(rule, index), reason, isLost: isEnabled(rule) });
   }
   return { document: chosen && formatDocument(ROOT, kept), target: chosen, problems };
 }
 
-function findLostProtection(target: RemoteTarget | null, hasLock: boolean): string | null {
-  const reasons = [...(hasLock ? [LOST_LOCKS] : []), ...(target?.isSynchronous === true ? [LOST_SYNC] : [])];
+function findLostProtection(rule: ResponseElement, target: RemoteTarget | null, bucket: ScannedBucket): string | null {
+  const includesExisting = findElements(rule, 'ExistingObjectReplication').some(isEnabled);
+  const reasons = [
+    ...('object-lock' in bucket.settings ? [LOST_LOCKS] : []),
+    ...(target?.isSynchronous === true ? [LOST_SYNC] : []),
+    ...(bucket.hasBacklog === true && !includesExisting ? [LOST_BACKLOG] : []),
+  ];
   return reasons.length === 0 ? null : reasons.join('; ');
 }
 

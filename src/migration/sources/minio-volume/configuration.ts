@@ -47,6 +47,8 @@ const SWITCHED = /^(?:(?:notify|audit|logger|lambda)_|compression$|callhome$)/;
 const PROTECTIONS = [
   // dht would admit a request that MinIO refuses.
   /^(?:api (?:root_access|cors_allow_origin|object_max_versions)$|policy_)/,
+  // Events are delivered before the response, and idle uploads are kept for the stored time.
+  /^api (?:sync_events|stale_uploads_expiry)$/,
   // The users on the drives are not the ones that MinIO uses.
   /^(?:etcd|identity_(?!openid|tls))/,
   // Audit trails, encryption, the console's security headers, and parity.

@@ -148,6 +148,8 @@ export interface MinioVersion {
   readonly storageClass: string;
   /** By header name, such as "x-amz-checksum-crc32". A composite checksum ends in "-COUNT". */
   readonly checksums: Readonly<Record<string, string>>;
+  /** Set if MinIO has yet to replicate it. No digest covers this. */
+  readonly awaitsReplication?: true;
   /** Null if the version is readable, as far as can be told without reading its data. */
   readonly problem: VolumeProblem | null;
   /**

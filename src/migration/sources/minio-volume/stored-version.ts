@@ -62,16 +62,25 @@ export const bytesSchema = z
 /** @param record - Null if it cannot be decoded. */
 export function describeVersion(id: string, modifiedNs: bigint, record: VersionRecord | null): StoredVersion {
   try {
-    if (record?.Type === OBJECT) return describeObject(id, record);
+    if (record?.Type === OBJECT) return markBacklog(describeObject(id, record), record);
     if (record?.Type === DELETE_MARKER) {
       const { MTime, MetaSys } = record;
-      return createVersion({ ...createAttributes(id, MTime), isDeleteMarker: true }, MTime, isHidden(MetaSys));
+      const marker = createVersion({ ...createAttributes(id, MTime), isDeleteMarker: true }, MTime, isHidden(MetaSys));
+      return markBacklog(marker, record);
     }
   } catch (error) {
     catchDamage(error);
   }
   const problem = describeDamage('its metadata is malformed or has a legacy format', IMPORT_ADVICE);
   return createDamagedVersion(id, modifiedNs, problem);
+}
+
+/** The status is "ARN=STATUS;" for each target. Releases before late 2021 have one target, and store only its status. */
+function markBacklog(version: StoredVersion, { MetaSys, MetaUsr }: VersionRecord): StoredVersion {
+  const name = 'x-amz-replication-status';
+  const status = MetaSys.get(`${INTERNAL}replication-status`) ?? MetaSys.get(name) ?? MetaUsr.get(name) ?? '';
+  if (!/(?:^|=)(?:PENDING|FAILED)(?:;|$)/.test(status)) return version;
+  return { ...version, attributes: { ...version.attributes, awaitsReplication: true } };
 }
 
 export function createCopy(version: StoredVersion, record: VersionRecord | null): VersionCopy {

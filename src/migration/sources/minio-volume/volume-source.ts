@@ -36,6 +36,8 @@ export interface ScannedBucket extends MinioBucket {
   /** Whether any version needs versioning, or Object Lock. */
   readonly hasVersionIds: boolean;
   readonly hasLocks: boolean;
+  /** Whether MinIO has yet to replicate any current version. */
+  readonly hasBacklog?: boolean;
   readonly remoteTargets?: readonly RemoteTarget[];
 }
 

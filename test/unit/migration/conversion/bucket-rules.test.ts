@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { createLostRuleWarnings } from '../../../../src/api/admin/bucket-status.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { MinioVolumeBuilder } from '../../../support/minio-volume-builder.ts';
+import { MinioVolumeBuilder, type VersionOptions } from '../../../support/minio-volume-builder.ts';
 import { ROOT_KEY, S3Gateway } from '../../../support/s3-gateway.ts';
 import { importBuiltVolume } from '../../../support/volume-importer.ts';
 
@@ -9,14 +9,19 @@ const ROOT_TOKEN = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 const ENABLED = '<Status>Enabled</Status>';
 
 let gateway: S3Gateway;
-beforeEach(async () => void (gateway = await S3Gateway.start()));
+/** Of the volume's only object. */
+let objectOptions: VersionOptions;
+beforeEach(async () => {
+  gateway = await S3Gateway.start();
+  objectOptions = {};
+});
 afterEach(() => gateway.stop());
 
 /** Returns the settings that need acceptance, and the logged differences. */
 async function convert(documents: Record<string, string> = {}): Promise<{ lost: unknown[]; text: string }> {
   const builder = new MinioVolumeBuilder();
   builder.putBucket('bucket', documents);
-  builder.putObject('bucket', 'key', 'data');
+  builder.putObject('bucket', 'key', 'data', objectOptions);
   const result = await importBuiltVolume(gateway, builder);
   return { lost: result.uncarried.map(({ setting }) => setting), text: JSON.stringify(result) };
 }
@@ -179,6 +184,21 @@ describe('replication rules', () => {
     expect((await convertRules([['plain', 'first']], ROOT_KEY.secret, {}, true)).lost).toEqual([
       'replication rule plain',
     ]);
+  });
+
+  const withStatus = (status: string): VersionOptions => ({
+    systemMetadata: { 'x-minio-internal-replication-status': status },
+  });
+  test.each<[string, VersionOptions, string, number]>([
+    ['pending', withStatus('first=PENDING;'), 'Disabled', 1],
+    ['failed', withStatus('second=COMPLETED;first=FAILED;'), 'Disabled', 1],
+    ['pending in an old release', { metadata: { 'X-Amz-Replication-Status': 'PENDING' } }, 'Disabled', 1],
+    ['replicated', withStatus('first=COMPLETED;'), 'Disabled', 0],
+    ['pending', withStatus('first=PENDING;'), 'Enabled', 0],
+  ])('need acceptance only if they would skip a backlog: %s (%#)', async (_name, options, status, count) => {
+    objectOptions = options;
+    const existing = `<ExistingObjectReplication><Status>${status}</Status></ExistingObjectReplication>`;
+    expect((await convertRules([['plain', 'first', existing]])).lost).toHaveLength(count);
   });
 
   test('are lost if the remote target rejects its key', async () => {

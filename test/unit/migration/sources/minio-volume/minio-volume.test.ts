@@ -599,6 +599,8 @@ test.each<[string, Record<string, string>, Record<string, string>, Record<string
     { 'api root_access': true, 'api requests_max': false },
   ],
   ['api', { root_access: 'off' }, { MINIO_API_ROOT_ACCESS: 'on' }, {}],
+  ['api', { sync_events: 'on' }, {}, { 'api sync_events': true }],
+  ['api', { stale_uploads_expiry: '720h' }, {}, { 'api stale_uploads_expiry': true }],
   ['policy_plugin', { url: 'http://opa', auth_token: 'secret' }, {}, { policy_plugin: true }],
   ['etcd', { endpoints: 'http://etcd' }, {}, { etcd: true }],
   ['identity_ldap', { server_addr: 'ldap' }, {}, { identity_ldap: true }],
