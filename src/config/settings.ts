@@ -156,10 +156,11 @@ export const settingsSchema = z.object({
       'It can stay set. See docs/reference/minio-conversion.md.',
     isEnvironmentOnly: true,
   }),
-  minioFiles: setting(defineEnum('MODE', ['keep', 'delete']), 'keep', {
+  minioFiles: setting(defineEnum('MODE', ['keep', 'delete', 'force-delete']), 'keep', {
     help:
       'For "dht server" on a volume of MinIO: "delete" deletes the files of each key once it is converted, so that a ' +
-      'nearly full volume fits. There is then no way back to MinIO. See docs/reference/minio-conversion.md.',
+      'nearly full volume fits. There is then no way back to MinIO. "force-delete" also confirms that MinIO has ' +
+      'stopped, if it has left no record of that. See docs/reference/minio-conversion.md.',
     isEnvironmentOnly: true,
   }),
   replicas: setting(integer(1, MAX_REPLICATION_FACTOR), 3, {

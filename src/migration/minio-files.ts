@@ -15,6 +15,8 @@ export interface MinioFilesRequest {
   readonly drives: { readonly id: string; readonly directories: readonly string[] };
   readonly cluster: ServingCluster;
   readonly isDryRun: boolean;
+  /** The operator confirms that MinIO has stopped. */
+  readonly isForced: boolean;
   /** Called before each batch. Rejects unless the cluster is healthy, and still the same. */
   readonly requireHealth: () => Promise<void>;
   /** A client of that cluster's S3 API. */

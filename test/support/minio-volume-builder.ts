@@ -11,7 +11,7 @@ import {
   type ReadOnlyFile,
   type ReadOnlyFiles,
 } from '../../src/common/ports/read-only-files.ts';
-import { QUIET_MS } from '../../src/migration/conversion/deletion/deletion-guard.ts';
+import { QUIET_MS, SHUTDOWN_FILE } from '../../src/migration/conversion/deletion/deletion-guard.ts';
 import { fromByteString, loadCodecs, toByteString } from '../../src/migration/sources/minio-volume/codecs.ts';
 import type { MinioVolume } from '../../src/migration/sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../../src/migration/sources/minio-volume/open-volume.ts';
@@ -23,10 +23,15 @@ const MAX_INLINE_BYTES = 128 * 1024;
 const START_MS = Date.UTC(2025, 0, 1);
 const TRASH = '/.minio.sys/tmp/.trash';
 
-/** Leaves the trace of a run of MinIO that ended so long ago that dht does not wait for it. */
+/** Leaves the trace of a run of MinIO that shut down so long ago that dht does not wait for it. */
 export function markPastRun(drives: readonly string[]): void {
   const time = new Date(Date.now() - 2 * QUIET_MS);
-  for (const drive of drives) utimesSync(`${drive}/.minio.sys/tmp`, time, time);
+  for (const drive of drives) {
+    const stamp = path.join(drive, SHUTDOWN_FILE);
+    mkdirSync(path.dirname(stamp), { recursive: true });
+    writeFileSync(stamp, '');
+    for (const file of [stamp, `${drive}/.minio.sys/tmp`]) utimesSync(file, time, time);
+  }
 }
 
 /** Directories exist while they hold something, or if they are listed explicitly. */

@@ -87,7 +87,7 @@ function toStoreTuning(settings: NodeSettings, isConverting: boolean): typeof NO
     space: {
       ...NODE_TUNING.store.space,
       reserveMib: settings.diskReserve,
-      lendsReserve: isConverting && settings.minioFiles === 'delete',
+      lendsReserve: isConverting && settings.minioFiles !== 'keep',
       directoryCount: settings.directoryCount ?? 1,
     },
   };

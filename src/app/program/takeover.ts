@@ -31,7 +31,7 @@ export interface PreparedSettings {
  */
 export async function prepareTakeover(plan: ServerPlan, settings: NodeSettings, log: Log): Promise<PreparedSettings> {
   if (settings.kubernetesSecret === null) return { serving: settings, converting: settings };
-  if (isAttached(plan) && settings.minioFiles === 'delete')
+  if (isAttached(plan) && settings.minioFiles !== 'keep')
     rejectSetting("remove DHT_MINIO_FILES: deleting MinIO's files frees no space on the pod's own volume");
   const scope = new TaskScope(new NodeClock(), log);
   try {

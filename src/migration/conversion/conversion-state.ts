@@ -54,6 +54,8 @@ const stateSchema = z.object({
   traces: z.array(z.string()).readonly(),
   /** Keeps the result of `getConvertedUntil` once `traces` no longer are those of the conversion. */
   convertedUntilMs: z.number().optional(),
+  /** Keeps the result of `readLastShutdown`, whose file is on only one drive. */
+  shutdownMs: z.number().optional(),
   /** Unset until the copy of objects begins. Until then, each start may as well begin anew. */
   hasObjects: z.boolean().default(true),
   /** The digest that has let the copy begin. It still does after DHT_MINIO_ACCEPT has changed to a longer list. */

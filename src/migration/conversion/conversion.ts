@@ -27,7 +27,7 @@ import {
 } from './conversion-rules.ts';
 import { createState, selectState, type ConversionState, type UncarriedSummary } from './conversion-state.ts';
 import { CopyTracker, sumCheckpoints } from './copy-tracker.ts';
-import { readLastActivity, requireStoppedMinio } from './deletion/deletion-guard.ts';
+import { readLastActivity, readLastShutdown, requireShutdown, requireStoppedMinio } from './deletion/deletion-guard.ts';
 import { KeyDeletion } from './deletion/key-deletion.ts';
 import { checkNoNestedVolume } from './deletion/nested-volume.ts';
 import { indexUncarried, listSystemReasons, markKept } from './deletion/reclaim.ts';
@@ -78,6 +78,12 @@ export async function convertVolume(
   if (previous === null) checkWholeVolume(volume, setup.options.volumes.length);
   await checkDrives(setup, previous === null);
   const hasDeleted = previous !== null && previous.deletion !== null;
+  const { minioFiles } = setup.settings;
+  // An interrupted deletion continues whatever the setting, and has passed this check unless MinIO has run since.
+  const needsShutdown = hasDeleted
+    ? await host.hasMinioRun(previous.traces)
+    : minioFiles === 'delete' && volume.format !== 'fs';
+  if (needsShutdown && minioFiles !== 'force-delete') await requireShutdown(host, 'set DHT_MINIO_FILES=force-delete');
   const resumed = previous && (await surveyRemainder(host, volume, previous, traces));
   const survey = { ...(resumed ?? (await surveyVolume(host, volume, previous))), traces, hasDeleted };
   checkNoNestedVolume(survey.nestedVolume);
@@ -99,7 +105,7 @@ async function surveyRemainder(
   traces: readonly string[],
 ): Promise<VolumeSurvey | null> {
   const { phase, checkpoints, minioBytes } = previous;
-  if (phase !== 'copying' || checkpoints.length === 0 || host.setup.settings.minioFiles === 'delete') return null;
+  if (phase !== 'copying' || checkpoints.length === 0 || host.setup.settings.minioFiles !== 'keep') return null;
   // Other programs can write objects as plain files, and leave no trace.
   if (volume.format === 'fs' || !isDeepStrictEqual(previous.traces, traces)) return null;
   const survey = await surveyVolume(host, volume, previous, { checkpoints });
@@ -119,6 +125,7 @@ async function convertLocked(host: MinioHost, survey: Survey, previous: Conversi
   await host.files.write({
     ...(survey.plan === null ? state : await decideSystemRemoval(host, state)),
     phase: 'converted',
+    shutdownMs: await readLastShutdown(survey.volume.drives),
     checkpoints: [],
   });
 }

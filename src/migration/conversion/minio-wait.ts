@@ -1,15 +1,10 @@
 /** Keeps dht from serving beside a running MinIO, whose later writes it would lack. */
 import { sleep, type Clock } from '../../common/ports/clock.ts';
-import { MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
 import { findMinioProcess } from '../../platform/runtime/conversion/minio-activity.ts';
-import { NodeReadOnlyFiles } from '../../platform/runtime/conversion/node-read-only-files.ts';
-import { QUIET_MS, readLastActivity } from './deletion/deletion-guard.ts';
+import { QUIET_MS, readLastActivity, readLastShutdown, SHUTDOWN_MS } from './deletion/deletion-guard.ts';
 import type { MinioHost } from './minio-host.ts';
 
 const POLL_MS = 1_000;
-/** Recent releases save their queue of heals there as the first step of a shutdown, and then cancel all requests. */
-const SHUTDOWN_FILE = `${MINIO_DIRECTORY}/buckets/.heal/mrf/list.bin`;
-const SHUTDOWN_MS = 5_000;
 const ADVICE =
   'Stop MinIO; dht then continues by itself. In Kubernetes, give the Deployment the strategy "Recreate", because a ' +
   'rolling update keeps the old pod until the new one is ready';
@@ -34,12 +29,6 @@ export function watchMinio(host: MinioHost): MinioWatch {
       shutdownMs: await readLastShutdown(listDrives()),
     }),
   };
-}
-
-async function readLastShutdown(directories: readonly string[]): Promise<number> {
-  const files = new NodeReadOnlyFiles();
-  const statuses = await Promise.all(directories.map((it) => files.stat(it, SHUTDOWN_FILE).catch(() => null)));
-  return Math.max(0, ...statuses.map((status) => status?.modifiedMs ?? 0));
 }
 
 /**

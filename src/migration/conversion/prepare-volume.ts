@@ -65,7 +65,7 @@ async function prepare(host: MinioHost, deps: ConversionDeps, scope: TaskScope):
   if (isSlow) await withPorts(() => scanning);
   if (isRemovingSystem(check.state)) await finishSystemRemoval(host, drives, check.state);
   void check.watch().catch(deps.stopServing);
-  if (!isConverting && setup.settings.minioFiles === 'delete' && check.state.minioBytes > 0 && !check.state.deletion)
+  if (!isConverting && setup.settings.minioFiles !== 'keep' && check.state.minioBytes > 0 && !check.state.deletion)
     log.warn('DHT_MINIO_FILES applies only during the conversion', { advice: `run "${DELETE_COMMAND}"` });
   const minioDrives = {
     id: check.state.fingerprint.identities,

@@ -9,6 +9,7 @@ import {
   encodeState,
   type ConversionState,
 } from '../../../src/migration/conversion/conversion-state.ts';
+import { SHUTDOWN_FILE } from '../../../src/migration/conversion/deletion/deletion-guard.ts';
 import { scanVolume } from '../../../src/migration/conversion/volume-scan.ts';
 import { openMinioVolume } from '../../../src/migration/sources/minio-volume/open-volume.ts';
 import { NodeReadOnlyFiles } from '../../../src/platform/runtime/conversion/node-read-only-files.ts';
@@ -75,6 +76,8 @@ async function replaceCluster(): Promise<() => void> {
   return swap;
 }
 
+const removeShutdownRecord = (): void => fs.rmSync(path.join(directory, 'd0', SHUTDOWN_FILE));
+
 function runMinio(key: string): void {
   const other = new MinioVolumeBuilder(builder.drives);
   other.putObject('photos', key, 'from MinIO', { modifiedMs: Date.UTC(2025, 6) });
@@ -113,6 +116,65 @@ test(
     const server = start(DELETE);
     await server.waitFor(() => Promise.resolve(server.program.stderr.includes('Stop MinIO')));
     expect(list('photos')).toEqual(['a', 'z']);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  'the setting needs a confirmation if MinIO is silent, but has not shut down',
+  async () => {
+    createVolume(1, false);
+    removeShutdownRecord();
+    const refused = start(DELETE);
+    expect([await refused.program.exit, list('photos')]).toEqual([1, ['a', 'z']]);
+    expect(refused.program.stderr).toContain('set DHT_MINIO_FILES=force-delete');
+    await start({ DHT_MINIO_FILES: 'force-delete' }).waitUntilReady();
+    expect(list()).toEqual(['.dht']);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  'an interrupted deletion needs no new confirmation, unless MinIO has run since',
+  async () => {
+    createVolume(1, true);
+    removeShutdownRecord();
+    const blocked = start();
+    await blocked.program.exit;
+    editState({ phase: 'copying', deletion: { journal: [], isRemovingSystem: false } });
+    const resumed = start(DELETE);
+    await resumed.program.exit;
+    expect([resumed.getDigest(), list('photos')]).toEqual([blocked.getDigest(), ['z']]);
+    runMinio('b');
+    removeShutdownRecord();
+    const refused = start();
+    await refused.program.exit;
+    expect(refused.program.stderr).toContain('no record of a shutdown');
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  'the command needs a confirmation if MinIO has not shut down',
+  async () => {
+    createVolume(1, false);
+    removeShutdownRecord();
+    const server = start();
+    await server.waitUntilReady();
+    expect([await runCommand(server), list('photos')]).toEqual([expect.stringMatching(/^3 .*--force/s), ['a', 'z']]);
+    expect([await runCommand(server, '--force'), list()]).toEqual([expect.stringMatching(/^0 /), ['.dht']]);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  'the command needs no confirmation if the record of the shutdown is lost after the conversion',
+  async () => {
+    createVolume(1, false);
+    const server = start();
+    await server.waitUntilReady();
+    removeShutdownRecord();
+    expect(await runCommand(server)).toMatch(/^0 /);
   },
   TIMEOUT_MS,
 );

@@ -33,10 +33,13 @@ export function registerMinioFilesCommand(program: Command, context: CommandCont
     .command('delete')
     .description("permanently delete MinIO's files of all that was converted; run it on the server's host")
     .option('--dry-run', 'check everything and show the result, but delete nothing')
-    .action(({ dryRun = false }: { readonly dryRun?: boolean }) => deleteFiles(context, dryRun));
+    .option('--force', 'confirm that MinIO has stopped, if it has left no record of a shutdown')
+    .action(({ dryRun = false, force = false }: { readonly dryRun?: boolean; readonly force?: boolean }) =>
+      deleteFiles(context, dryRun, force),
+    );
 }
 
-async function deleteFiles(context: CommandContext, isDryRun: boolean): Promise<void> {
+async function deleteFiles(context: CommandContext, isDryRun: boolean, isForced: boolean): Promise<void> {
   const { deps } = context;
   const client = new NodeClient(context);
   const readHealthyRing = async (): Promise<RingJson> => {
@@ -56,7 +59,7 @@ async function deleteFiles(context: CommandContext, isDryRun: boolean): Promise<
   };
   const report = await deps
     .deleteMinioFiles({
-      ...{ drives, cluster, isDryRun, target, requireHealth },
+      ...{ drives, cluster, isDryRun, isForced, target, requireHealth },
       onProgress: (text) => printNotice(deps.terminal, text),
     })
     .catch((error: unknown) => {

@@ -16,7 +16,7 @@ import { selectState, type ConversionState } from '../conversion-state.ts';
 import { MinioDrives } from '../minio-host.ts';
 import { getDataDirectory, type StateFiles } from '../state-files.ts';
 import { readRecordedList } from '../uncarried-list.ts';
-import { requireStoppedMinio } from './deletion-guard.ts';
+import { requireShutdown, requireStoppedMinio } from './deletion-guard.ts';
 import { reclaim, type KeyComparison, type ReclaimDeps } from './reclaim.ts';
 
 const PROGRESS_INTERVAL_MS = 2_000;
@@ -42,6 +42,7 @@ export async function deleteMinioFiles(request: MinioFilesRequest): Promise<Mini
     if (await host.hasMinioRun(state.traces))
       rejectConversion('MinIO has used this volume since the server checked it. Stop MinIO, and try again');
     const requireSameTraces = await requireStoppedMinio(host, traces, request.onProgress);
+    if (traces.length > 0 && !request.isForced) await requireShutdown(host, 'add --force', state.shutdownMs);
     const { drives, withState } = await findWorkingDrives(files, isDryRun ? null : state);
     for (const directory of files.directories.filter((it) => !drives.includes(it)))
       request.onProgress(`skipping ${directory}, which is not readable or not writable; run this again if it returns`);

@@ -1,14 +1,37 @@
 /** Keeps deletions away from a MinIO that is running. */
 import { sleep } from '../../../common/ports/clock.ts';
+import { MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import { findMinioProcess } from '../../../platform/runtime/conversion/minio-activity.ts';
 import { NodeReadOnlyFiles } from '../../../platform/runtime/conversion/node-read-only-files.ts';
 import { findLatestStaging } from '../../sources/minio-volume/activity-trace.ts';
 import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import type { MinioDrives } from '../minio-host.ts';
 
-/** Even an idle MinIO leaves a trace every minute. */
+/** An idle MinIO leaves a trace every minute, unless its scanner is set to "slowest". */
 export const QUIET_MS = 70_000;
 const POLL_MS = 1_000;
+/** Recent releases save their queue of heals there as the first step of a shutdown, and delete it when they start. */
+export const SHUTDOWN_FILE = `${MINIO_DIRECTORY}/buckets/.heal/mrf/list.bin`;
+/** The rest of a shutdown, which cancels all requests. */
+export const SHUTDOWN_MS = 5_000;
+
+/**
+ * Silence does not show that MinIO has stopped, because it may be paused, or scan only every half hour.
+ *
+ * @param confirmation - How the operator can skip this check.
+ * @param recordedMs - An earlier result of `readLastShutdown`.
+ * @throws DhtError unless MinIO's last activity has ended in a shutdown.
+ */
+export async function requireShutdown({ files }: MinioDrives, confirmation: string, recordedMs = 0): Promise<void> {
+  const directories = files.directories.filter((directory) => !files.isStalled(directory));
+  const shutdownMs = Math.max(recordedMs, await readLastShutdown(directories));
+  if ((await readLastActivity(directories)) > shutdownMs + SHUTDOWN_MS)
+    rejectConversion(
+      'MinIO has left no record of a shutdown, so it may still be running, and its files are not deleted. It leaves ' +
+        'none if it is killed, and old releases never do. Stop MinIO. If you are sure that it is not running in any ' +
+        `container or on any host, ${confirmation}`,
+    );
+}
 
 /**
  * Returns a function that rejects if MinIO has run since `traces` were read.
@@ -45,5 +68,12 @@ export async function requireStoppedMinio(
 export async function readLastActivity(directories: readonly string[]): Promise<number> {
   const files = new NodeReadOnlyFiles();
   const statuses = await Promise.all(directories.map((it) => findLatestStaging(files, it).catch(() => null)));
+  return Math.max(0, ...statuses.map((status) => status?.modifiedMs ?? 0));
+}
+
+/** Returns when MinIO last began a shutdown, in Unix milliseconds, or 0 if that is unknown. */
+export async function readLastShutdown(directories: readonly string[]): Promise<number> {
+  const files = new NodeReadOnlyFiles();
+  const statuses = await Promise.all(directories.map((it) => files.stat(it, SHUTDOWN_FILE).catch(() => null)));
   return Math.max(0, ...statuses.map((status) => status?.modifiedMs ?? 0));
 }

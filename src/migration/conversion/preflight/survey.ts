@@ -42,8 +42,8 @@ export async function surveyVolume(
   { onKey, checkpoints = [] }: SurveyOptions = {},
 ): Promise<Survey> {
   const { setup, progress, clock, log } = host;
-  const deletes = setup.settings.minioFiles === 'delete' && volume.format !== 'fs';
-  if (!deletes && setup.settings.minioFiles === 'delete')
+  const deletes = setup.settings.minioFiles !== 'keep' && volume.format !== 'fs';
+  if (!deletes && setup.settings.minioFiles !== 'keep')
     log.warn("DHT_MINIO_FILES has no effect on MinIO's file system mode", {
       advice: `run "${DELETE_COMMAND}" after the conversion`,
     });
