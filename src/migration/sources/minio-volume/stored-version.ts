@@ -75,7 +75,7 @@ export function describeVersion(id: string, modifiedNs: bigint, record: VersionR
   return createDamagedVersion(id, modifiedNs, problem);
 }
 
-/** The status is "ARN=STATUS;" for each target. Releases before late 2021 have one target, and store only its status. */
+/** The status is "ARN=STATUS;" for each target. Old releases have one target, and store only its status. */
 function markBacklog(version: StoredVersion, { MetaSys, MetaUsr }: VersionRecord): StoredVersion {
   const name = 'x-amz-replication-status';
   const status = MetaSys.get(`${INTERNAL}replication-status`) ?? MetaSys.get(name) ?? MetaUsr.get(name) ?? '';
