@@ -5,10 +5,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/iam/access/minio/resources.ts',
     ['test/unit/iam/access/minio/translation.test.ts'],
-    [
-      ['an Allow of objects changes the bucket', 'implied.length === actions.length', 'true'],
-      ['an exception for objects changes the bucket', ', ...add(stillDenied, resources.names)', ''],
-    ],
+    [['an exception for objects changes the bucket', ', ...add(stillDenied, resources.names)', '']],
   ),
   ...createMutants(
     'src/compat/minio/admin/admin-api.ts',
@@ -98,14 +95,22 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
+    'src/iam/access/minio/evaluation.ts',
+    ['test/unit/compat/minio/admin/policy-meaning.test.ts'],
+    [
+      ['an Allow of objects changes the bucket', 'IMPLIED_ACTIONS.has(request.action)', 'true'],
+      ['a listing through BUCKET/* escapes its Deny', '(isDeny || isMinio === true)', 'isMinio === true'],
+    ],
+  ),
+  ...createMutants(
     'src/iam/access/decision.ts',
     ['test/unit/compat/minio/admin/policy-meaning.test.ts'],
     [
       ["a policy with AWS's semantics gains MinIO's", 'policy.filter(({ isMinio }) => isMinio)', 'policy'],
       [
         'an implied action escapes its own Deny',
-        "result === 'none' ? evaluatePolicy(minioAllows",
-        "result !== 'allow' ? evaluatePolicy(minioAllows",
+        "result === 'none' ? evaluateAsMinio(minioAllows",
+        "result !== 'allow' ? evaluateAsMinio(minioAllows",
       ],
       ['an implied action escapes the Deny of the action that implies it', "standIn.kind !== 'granted'", 'false'],
     ],

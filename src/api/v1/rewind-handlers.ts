@@ -136,7 +136,13 @@ async function authorizeKey(
   if (bucket.access.publicAccessBlock?.blockPublicAcls === true && isPublicAcl(acl)) return null;
   const isShared = !isPrivateAcl(acl, owner ?? bucket.owner, bucket.owner);
   const reads: Action[] = tags.length > 0 ? ['s3:GetObjectVersionTagging'] : [];
-  const read: AccessQuery = { ...caller, action: 's3:GetObjectVersion', effects: reads, versionId: source.id };
+  const read: AccessQuery = {
+    ...caller,
+    action: 's3:GetObjectVersion',
+    effects: reads,
+    minioAction: 's3:GetObject',
+    versionId: source.id,
+  };
   const mayRead = (): boolean => authorizer.authorizeVersion(read, bucket, key, source) !== null;
   if (!(await runInSlice(context.clock, mayRead, context.client.key))) return null;
   const copyValues = describeCopy(formatName(bucket.name, key), source);

@@ -10,7 +10,8 @@ import { aclAllows, BUCKET_PERMISSIONS, isPublicAcl, OBJECT_PERMISSIONS, type Ac
 import { getResourceType, type Action } from './actions.ts';
 import { appliesToAllActions } from './condition-keys.ts';
 import { BUILT_IN_BUCKET_NAME, expandGrants, splitResource } from './grants.ts';
-import { findMinioAction } from './minio/actions.ts';
+import { listMinioActions } from './minio/actions.ts';
+import { evaluateAsMinio } from './minio/evaluation.ts';
 import {
   evaluatePolicy,
   isPublicPolicy,
@@ -233,21 +234,26 @@ function toResource(action: Action, { bucket, prefix }: Scope): Pick<PolicyReque
   return getResourceType(action) === 'object' ? { bucket, key: prefix, isPrefix: true } : { bucket, key: null };
 }
 
-/**
- * An Allow that was written for MinIO also allows the requests that MinIO authorizes with its actions. The caller needs
- * that action in every respect, so that no Deny or limit loses its effect.
- */
+/** An Allow that was written for MinIO also allows the requests that MinIO authorizes with it. */
 function decideAction(request: AccessRequest): Decision {
   const decision = decideWith(request, evaluatePolicy);
   if (decision.kind !== 'denied' || !hasMinioAllow(request.principal)) return decision;
-  const action = request.minioAction ?? findMinioAction(request.action, request.mode === 'upload-option');
-  if (action === null) return decision;
-  const standIn = decideWith({ ...request, action, primaryAction: getPrimaryAction(request) }, evaluatePolicy);
-  if (standIn.kind !== 'granted') return standIn.kind === 'denied' ? decision : standIn;
+  const { minioAction, mode } = request;
+  for (const action of minioAction ? [minioAction] : listMinioActions(request.action, mode === 'upload-option')) {
+    const inMinio = decideAsMinio(request, action);
+    if (inMinio.kind !== 'denied') return inMinio;
+  }
+  return decision;
+}
+
+/** The caller needs MinIO's action in every respect, so that no Deny or limit loses its effect. */
+function decideAsMinio(request: AccessRequest, action: Action): Decision {
+  const standIn = decideWith({ ...request, action, primaryAction: getPrimaryAction(request) }, evaluateAsMinio);
+  if (standIn.kind !== 'granted' || action === request.action) return standIn;
   return decideWith(request, (policy, policyRequest) => {
-    const result = evaluatePolicy(policy, policyRequest);
+    const result = evaluateAsMinio(policy, policyRequest);
     const minioAllows = policy.filter(({ isMinio }) => isMinio);
-    return result === 'none' ? evaluatePolicy(minioAllows, { ...policyRequest, action }) : result;
+    return result === 'none' ? evaluateAsMinio(minioAllows, { ...policyRequest, action }) : result;
   });
 }
 

@@ -29,7 +29,7 @@ import {
 import { parsePattern, type Pattern } from './wildcard.ts';
 
 export const MAX_IDENTITY_POLICY_BYTES = 20 * 1024;
-/** The translation of a policy that was written for MinIO can name each resource twice. */
+/** The translation of a policy that was written for MinIO is longer, most of all that of a Deny. */
 const MAX_TRANSLATION_BYTES = 48 * 1024;
 
 /**
@@ -91,7 +91,7 @@ function parseStatement(value: unknown, hasVariables: boolean, expandAction: Act
   const isMinio = !isDeny && elements['Sid'] === MINIO_SID;
   return {
     isDeny,
-    ...(isMinio && { isMinio }),
+    ...(isMinio && { isMinio, readsCurrent: !isNotAction && names.includes('s3:GetObjectVersion') }),
     principals: ['*'],
     actions,
     isNotAction,

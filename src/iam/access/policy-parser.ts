@@ -24,6 +24,8 @@ export interface Statement {
   readonly conditions: readonly Condition[];
   /** Only in identity policies. See MINIO_SID. */
   readonly isMinio?: boolean;
+  /** Whether such an Allow names s3:GetObjectVersion, which then covers s3:GetObject. A wildcard for it does not. */
+  readonly readsCurrent?: boolean;
   /** Only in identity policies. Statements with the same source have the same effect. */
   readonly source?: string;
   /** Only in identity policies. The services other than S3 of which the statement denies an action. */

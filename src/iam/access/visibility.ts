@@ -70,10 +70,14 @@ function hasResourceAction(statement: Statement): boolean {
 export function listNamedFolders(user: User, bucket: string, conditionValues: ConditionValues): readonly string[] {
   const request = { principal: user, action: 's3:ListBucket', bucket, key: null, conditionValues } as const;
   const budget = { steps: MAX_EVALUATION_STEPS };
-  const isOnBucket = ({ isDeny, resources }: Statement): boolean =>
+  const isOnBucket = ({ isDeny, isMinio, resources }: Statement): boolean =>
     !isDeny &&
     budget.steps >= 0 &&
-    resolvePatterns(resources, request).some((pattern) => matchesWildcard(pattern, ARN_PREFIX + bucket, budget));
+    resolvePatterns(resources, request).some((pattern) =>
+      (isMinio === true ? [bucket, `${bucket}/`] : [bucket]).some((name) =>
+        matchesWildcard(pattern, ARN_PREFIX + name, budget),
+      ),
+    );
   const patterns = [user.policy ?? [], expandGrants(user.grants), ...listLimitPolicies(user)]
     .flat()
     .filter(isOnBucket)

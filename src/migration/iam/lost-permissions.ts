@@ -8,10 +8,11 @@
 import { getResourceType, type Action } from '../../iam/access/actions.ts';
 import { ADMIN_ACTIONS } from '../../iam/access/decision.ts';
 import { SETTING_READS } from '../../iam/access/minio/actions.ts';
+import { evaluateAsMinio } from '../../iam/access/minio/evaluation.ts';
 import { PROTECTED_ACTIONS } from '../../iam/access/minio/resources.ts';
 import type { Condition } from '../../iam/access/policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from '../../iam/access/policy-parser.ts';
-import { evaluatePolicy, type PolicyResult } from '../../iam/access/policy.ts';
+import { evaluatePolicy, type PolicyRequest, type PolicyResult } from '../../iam/access/policy.ts';
 import type { User } from '../../iam/access/principal.ts';
 import type { Budget, Pattern } from '../../iam/access/wildcard.ts';
 
@@ -238,7 +239,7 @@ class Sampler {
   #evaluate(policy: Policy, name: string, { bucket, key }: Resource, bucketKey: '' | null = null): PolicyResult {
     this.#budget.steps -= STEPS_PER_CALL;
     if (this.isExhausted) return 'unknown';
-    const result = evaluatePolicy(policy, {
+    const request: PolicyRequest = {
       principal: this.#principal,
       // Actions are matched by name, so one that only MinIO has works too.
       action: name as Action,
@@ -246,7 +247,9 @@ class Sampler {
       key: getResourceType(name) === 'object' ? key : bucketKey,
       conditionValues: () => [FILLER],
       sharedBudget: this.#budget,
-    });
+    };
+    const onAws = evaluatePolicy(policy, request);
+    const result = onAws === 'none' ? evaluateAsMinio(policy, request) : onAws;
     return this.#budget.steps < 0 ? 'unknown' : result;
   }
 }

@@ -31,19 +31,20 @@ const MINIO_ACTIONS_BY_ACTION = new Map<Action, Action>([
   ['s3:GetObjectVersionTagging', 's3:GetObjectTagging'],
   ['s3:PutObjectVersionTagging', 's3:PutObjectTagging'],
   ['s3:DeleteObjectVersionTagging', 's3:DeleteObjectTagging'],
-  ['s3:ListBucketVersions', 's3:ListBucket'],
   ...SETTING_READS.map((action) => [action, 's3:GetBucketPolicy'] as const),
 ]);
 const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectTagging', 's3:PutObjectLegalHold'];
 
 /**
- * Returns the other action with which MinIO authorizes a request, or null.
+ * Returns the actions of which any one authorizes a request in MinIO.
  *
  * @param isUploadOption - Whether the action sets an attribute of the object that is being uploaded.
  */
-export function findMinioAction(action: Action, isUploadOption: boolean): Action | null {
-  if (isUploadOption) return UPLOAD_OPTIONS.includes(action) ? 's3:PutObject' : null;
-  return MINIO_ACTIONS_BY_ACTION.get(action) ?? null;
+export function listMinioActions(action: Action, isUploadOption: boolean): readonly Action[] {
+  if (isUploadOption) return UPLOAD_OPTIONS.includes(action) ? ['s3:PutObject'] : [];
+  return action === 's3:ListBucketVersions'
+    ? [action, 's3:ListBucket']
+    : [MINIO_ACTIONS_BY_ACTION.get(action) ?? action];
 }
 
 /** Extends the actions that a statement denies or excepts from an Allow. Returns it and the statements to add. */
@@ -71,12 +72,6 @@ export function listAdminDenials({ isDeny, actions, resources }: Statement): rea
     covers(resources, `${ARN_PREFIX}/`) &&
     (actions.isNegated ? covers(actions, 'admin:*') : actions.names.includes('*'));
   return isDenied ? [{ isDeny, actions: select(['admin:*']), resources: select([]), tests: [] }] : [];
-}
-
-export function allowCurrentReads(allow: Statement): Statement {
-  const { actions } = allow;
-  const isMissing = coversInMinio(actions, 's3:GetObject') && !covers(actions, 's3:GetObject');
-  return isMissing ? { ...allow, actions: extendSelection(actions, ['s3:GetObject']) } : allow;
 }
 
 /**

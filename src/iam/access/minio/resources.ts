@@ -2,8 +2,8 @@
  * In an identity policy, MinIO matches the resources of a bucket-level action against "BUCKET/", so that "BUCKET/*"
  * also covers the bucket. dht follows AWS, where it does not. MinIO's bucket policies follow AWS too.
  *
- * The translation follows MinIO wherever that denies more. It also allows more, but only `IMPLIED_PATTERNS`: a
- * key for a bucket's objects could otherwise publish the bucket, and that would outlast the key.
+ * The translation follows MinIO wherever that denies more. An Allow gains only `IMPLIED_ACTIONS` (evaluation.ts): a key
+ * for a bucket's objects could otherwise publish the bucket, and that would outlast the key.
  */
 import { getResourceType, KNOWN_ACTIONS, RESOURCE_ACTIONS } from '../actions.ts';
 import { ARN_PREFIX } from '../policy-parser.ts';
@@ -11,28 +11,26 @@ import { covers, createActionMatcher, removeActions } from './actions.ts';
 import { extendSelection, select, type Statement } from './statement.ts';
 
 const BUCKET_ACTIONS = [...KNOWN_ACTIONS, 's3:HeadBucket'].filter((action) => getResourceType(action) !== 'object');
-/** The bucket-level actions that an Allow of "BUCKET/*" covers. Wildcards keep a policy small. */
-const IMPLIED_PATTERNS = [
+const isImplied = createActionMatcher([
   's3:CreateBucket',
   's3:Get*Configuration',
   's3:GetBucket*',
   's3:HeadBucket',
   's3:List*Bucket*',
   's3:PutBucketTagging',
-].map((pattern) => ({ pattern, actions: BUCKET_ACTIONS.filter(createActionMatcher([pattern])) }));
-const IMPLIED_ACTIONS = new Set(IMPLIED_PATTERNS.flatMap(({ actions }) => actions));
+]);
+/** The bucket-level actions that an Allow of "BUCKET/*" covers. */
+export const IMPLIED_ACTIONS: ReadonlySet<string> = new Set(BUCKET_ACTIONS.filter(isImplied));
 /** They change a bucket's access or protection, or delete it. A new action is protected unless it is implied. */
 export const PROTECTED_ACTIONS = RESOURCE_ACTIONS.filter(
   (action) => getResourceType(action) === 'bucket' && !IMPLIED_ACTIONS.has(action),
 );
 const ALL_BUCKETS = select([`${ARN_PREFIX}*`]);
 
-/** Adds the bucket ARNs that MinIO implies to the statements of an identity policy. */
+/** Adds the bucket ARNs that MinIO implies to the Deny statements and exceptions of an identity policy. */
 export function addBucketResources(statements: readonly Statement[]): readonly Statement[] {
   const translations = statements.map((statement) =>
-    statement.isDeny || statement.isMinio === true || statement.resources.isNegated
-      ? translateStatement(statement)
-      : ([statement] as const),
+    statement.isDeny || statement.resources.isNegated ? translateStatement(statement) : ([statement] as const),
   );
   const added = mergeResources(translations.flatMap(([, ...rest]) => rest));
   return [...translations.map(([extended]) => extended), ...added];
@@ -94,24 +92,12 @@ function translateStatement(statement: Statement): readonly [Statement, ...State
     names.length === 0 || arns.length === 0
       ? []
       : [{ ...statement, actions: select(names), resources: select(arns, resources.isNegated) }];
-  const implied = actions.filter((action) => IMPLIED_ACTIONS.has(action));
-  if (resources.isNegated) {
-    // Excluding too much from an Allow is safe, and so is excluding too little from a Deny.
-    if (!isDeny) return [extend([...exact, ...wildcard])];
-    if (implied.length === 0 || exact.length === 0) return [statement];
-    const stillDenied = PROTECTED_ACTIONS.filter((action) => actions.includes(action));
-    return [extend(exact), ...add(stillDenied, resources.names)];
-  }
-  if (isDeny || implied.length === actions.length) return [extend(exact), ...add(actions, wildcard)];
-  return [statement, ...add(abbreviate(implied), buckets)];
-}
-
-function abbreviate(impliedActions: readonly string[]): readonly string[] {
-  const names = IMPLIED_PATTERNS.flatMap(({ pattern, actions }) => {
-    const named = actions.filter((action) => impliedActions.includes(action));
-    return named.length === actions.length ? pattern : named;
-  });
-  return [...new Set(names)];
+  if (!resources.isNegated) return [extend(exact), ...add(actions, wildcard)];
+  // Excluding too much from an Allow is safe, and so is excluding too little from a Deny.
+  if (!isDeny) return [extend([...exact, ...wildcard])];
+  if (exact.length === 0 || !actions.some((action) => IMPLIED_ACTIONS.has(action))) return [statement];
+  const stillDenied = PROTECTED_ACTIONS.filter((action) => actions.includes(action));
+  return [extend(exact), ...add(stillDenied, resources.names)];
 }
 
 /** Merges the statements that differ only in their Resource, because policies and session tokens have a size limit. */

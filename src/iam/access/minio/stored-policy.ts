@@ -86,10 +86,10 @@ export function translateWrite(
     const { document, error } = translatePolicy(text, options);
     return error ?? pairWithText(document ?? EMPTY_BUCKET_POLICY, text);
   }
+  if (options.bucket !== undefined || !lacksMinioMeaning(existing)) return pairWithText(existing.document, text);
   // The record does not say whether a conversion has restricted it, so it gains only what MinIO allows.
-  const isOutdated = options.bucket === undefined && lacksMinioMeaning(existing);
-  const extended = isOutdated ? translatePolicy(text, { ...ON_IMPORT, previous: existing.document }).document : null;
-  return pairWithText(extended ?? existing.document, text);
+  const { document, error } = translatePolicy(text, { ...ON_IMPORT, previous: existing.document });
+  return error ?? pairWithText(document ?? existing.document, text);
 }
 
 /** Whether an identity policy was translated by release 0.6.0 or earlier, whose Allow statements allow less. */

@@ -7,13 +7,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { isJsonObject } from '../../../common/domain/http/json-values.ts';
 import { parseIdentityPolicy } from '../identity-policy.ts';
 import { parsePolicy, toStrings } from '../policy-parser.ts';
-import {
-  allowCurrentReads,
-  confineVersionActions,
-  extendExcludedActions,
-  listAdminDenials,
-  removeActions,
-} from './actions.ts';
+import { confineVersionActions, extendExcludedActions, listAdminDenials, removeActions } from './actions.ts';
 import { removeInapplicable } from './applicability.ts';
 import { findLaxKey, listNewTagDenials, renameUserKeys, translateConditions } from './conditions.ts';
 import { addBucketResources, confineToObjects } from './resources.ts';
@@ -113,7 +107,6 @@ function translateStatements(statements: readonly Statement[], options: Translat
   }
   if (bucket === undefined) {
     items = applyStep(items, (it) => translateResources(it, options));
-    items = applyStep(items, (it) => [it.isMinio === true ? allowCurrentReads(it) : it]);
     items = [
       ...addBucketResources(items.filter(isStatement)),
       ...originals.filter(isStatement).flatMap(listAdminDenials),

@@ -127,7 +127,8 @@ test('the built-in policy writeonly uploads with tags', async () => {
 
 test('a policy is accepted although its translation exceeds the size limit', async () => {
   const Resource = [...OBJECTS.Resource, ...Array.from({ length: 700 }, (_, i) => `arn:aws:s3:::team-${i}/*`)];
-  const policy = createPolicy(createStatement('Allow', ['s3:*'], { Resource }));
+  const denial = createStatement('Deny', ['s3:*'], { Resource: Resource.slice(1) });
+  const policy = createPolicy(allow('s3:*'), denial);
   const user = await addUser(policy);
   expect(await isAllowed(await addServiceAccount(user, policy), ['GET /photos'])).toBe(true);
 });
@@ -159,4 +160,20 @@ describe('writing a policy that release 0.6.0 stored again', () => {
     expect(await isAllowed(user, ['DELETE /photos?policy'])).toBe(false);
     expect(await isAllowed(user, ['DELETE /photos/absent?versionId=null'])).toBe(false);
   });
+});
+
+test.each<[allowed: string, denied: string, resource: string, probe: string]>([
+  ['s3:*', 's3:*', 'photos/*', 'GET /photos'],
+  ['s3:*', 's3:*', 'photos/*', 'GET /photos?uploads'],
+  ['s3:ListBucket', 's3:ListBucket', 'photos/*', 'GET /photos?versions'],
+  ['s3:GetObjectVersion', 's3:GetObjectVersion', 'photos/a', 'GET /photos/a'],
+  ['s3:*', 's3:GetBucketPolicy', 'photos', 'GET /photos?acl'],
+])("what %s gains from MinIO's meaning obeys any Deny of %s on %s: %s", async (allowed, denied, resource, probe) => {
+  const user = await addUser(createPolicy(allow(allowed)));
+  expect(await isAllowed(user, [probe])).toBe(true);
+  const name = `deny-${user.id}`;
+  const denial = createStatement('Deny', [denied], { Resource: [`arn:aws:s3:::${resource}`] });
+  await api.identities.policies.save({ name, document: JSON.stringify(createPolicy(denial)) });
+  await api.call('POST idp/builtin/policy/attach', { body: { policies: [name], user: user.id } });
+  expect(await isAllowed(user, [probe])).toBe(false);
 });

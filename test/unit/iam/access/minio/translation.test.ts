@@ -2,13 +2,15 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Action } from '../../../../../src/iam/access/actions.ts';
 import { deniesService, parseStoredIdentityPolicy } from '../../../../../src/iam/access/identity-policy.ts';
+import { evaluateAsMinio } from '../../../../../src/iam/access/minio/evaluation.ts';
 import {
   ON_IMPORT,
   ON_SERVER,
   translatePolicy,
   type TranslationOptions,
 } from '../../../../../src/iam/access/minio/translation.ts';
-import { evaluatePolicy, parseStoredPolicy } from '../../../../../src/iam/access/policy.ts';
+import type { Policy } from '../../../../../src/iam/access/policy-parser.ts';
+import { evaluatePolicy, parseStoredPolicy, type PolicyRequest } from '../../../../../src/iam/access/policy.ts';
 import { ANONYMOUS, createAdminUser, type Principal } from '../../../../../src/iam/access/principal.ts';
 
 const ARN = 'arn:aws:s3:::';
@@ -31,6 +33,11 @@ interface Probe {
   readonly principal?: Principal;
 }
 
+function allows(policy: Policy, request: PolicyRequest): boolean {
+  const result = evaluatePolicy(policy, request);
+  return (result === 'none' ? evaluateAsMinio(policy, request) : result) === 'allow';
+}
+
 /** By default, the caller is anonymous for a bucket policy, and reads photos/a. */
 function isAllowed(options: TranslationOptions, statements: readonly object[], probe: Probe = {}): boolean {
   const { document, error } = translatePolicy(toText(...statements), options);
@@ -42,7 +49,7 @@ function isAllowed(options: TranslationOptions, statements: readonly object[], p
     options.bucket === undefined ? parseStoredIdentityPolicy(document) : parseStoredPolicy(document, 'photos');
   const [bucket = '', key = null] = path.split('/');
   const conditionValues = (name: string): readonly string[] => values[name] ?? [];
-  return evaluatePolicy(policy, { principal, action, bucket, key, conditionValues }) === 'allow';
+  return allows(policy, { principal, action, bucket, key, conditionValues });
 }
 
 const PATHS = ['/photos', '/photos/a', '/other', '/other/photos'];
@@ -99,7 +106,7 @@ describe("the actions that change a bucket's access or protection, or delete it"
   const filterAllowed = (actions: readonly Action[], text: string): readonly Action[] => {
     const request = { principal: createAdminUser('photos'), bucket: 'photos', key: null, conditionValues: () => [] };
     const policy = parseStoredIdentityPolicy(text);
-    return actions.filter((action) => evaluatePolicy(policy, { ...request, action }) === 'allow');
+    return actions.filter((action) => allows(policy, { ...request, action }));
   };
 
   describe.each<[string, object[]]>([
@@ -131,11 +138,6 @@ describe("the actions that change a bucket's access or protection, or delete it"
 
   test.each(['photos/*', '*tos/*'])('are denied by a Deny of %s', (resource) => {
     expect(filterAllowed(PROTECTED, translate(ALLOW_ALL, on('Deny', resource)))).toEqual([]);
-  });
-
-  test('are left out of a single added statement, however many buckets a policy has', () => {
-    const statements = Array.from({ length: 20 }, (_, i) => on('Allow', `bucket-${i}/*`));
-    expect(parseStoredIdentityPolicy(translate(...statements))).toHaveLength(21);
   });
 
   test('keep the condition of their statement', () => {
