@@ -1,7 +1,7 @@
 /** Keeps dht from serving beside a running MinIO, whose later writes it would lack. */
 import { sleep, type Clock } from '../../common/ports/clock.ts';
 import { findMinioProcess } from '../../platform/runtime/conversion/minio-activity.ts';
-import { QUIET_MS, readLastActivity, readLastShutdown, SHUTDOWN_MS } from './deletion/deletion-guard.ts';
+import { hasShutDown, QUIET_MS, readLastActivity, readLastShutdown, SHUTDOWN_MS } from './deletion/deletion-guard.ts';
 import type { MinioHost } from './minio-host.ts';
 
 const POLL_MS = 1_000;
@@ -71,5 +71,8 @@ export async function waitForStoppedMinio(
 /** Returns the time of MinIO's last sign of life, and how long a running one could go without another. */
 async function readLastSign(watch: MinioWatch): Promise<{ readonly timeMs: number; readonly quietMs: number }> {
   const { activeMs, shutdownMs } = await watch.readTimes();
-  return { timeMs: Math.max(activeMs, shutdownMs), quietMs: shutdownMs > activeMs ? SHUTDOWN_MS : QUIET_MS };
+  return {
+    timeMs: Math.max(activeMs, shutdownMs),
+    quietMs: hasShutDown(activeMs, shutdownMs) ? SHUTDOWN_MS : QUIET_MS,
+  };
 }

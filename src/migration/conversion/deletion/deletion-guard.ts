@@ -15,6 +15,11 @@ export const SHUTDOWN_FILE = `${MINIO_DIRECTORY}/buckets/.heal/mrf/list.bin`;
 /** The rest of a shutdown, which cancels all requests. */
 export const SHUTDOWN_MS = 5_000;
 
+/** Whether MinIO's last activity belongs to its last shutdown. Times are in Unix milliseconds, or 0 if unknown. */
+export function hasShutDown(activeMs: number, shutdownMs: number): boolean {
+  return activeMs <= shutdownMs + SHUTDOWN_MS;
+}
+
 /**
  * Silence does not show that MinIO has stopped, because it may be paused, or scan only every half hour.
  *
@@ -25,7 +30,7 @@ export const SHUTDOWN_MS = 5_000;
 export async function requireShutdown({ files }: MinioDrives, confirmation: string, recordedMs = 0): Promise<void> {
   const directories = files.directories.filter((directory) => !files.isStalled(directory));
   const shutdownMs = Math.max(recordedMs, await readLastShutdown(directories));
-  if ((await readLastActivity(directories)) > shutdownMs + SHUTDOWN_MS)
+  if (!hasShutDown(await readLastActivity(directories), shutdownMs))
     rejectConversion(
       'MinIO has left no record of a shutdown, so it may still be running, and its files are not deleted. It leaves ' +
         'none if it is killed, and old releases never do. Stop MinIO. If you are sure that it is not running in any ' +

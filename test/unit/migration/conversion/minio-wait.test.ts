@@ -46,7 +46,8 @@ test.each<[string, Minio, number]>([
   ['is hidden and idle, until it is killed', { writes: [-50, 10, 70, 130] }, 200],
   ['is hidden, until it shuts down', { writes: [-50, 10], shutdown: 20 }, 25],
   ['has been started again after a shutdown', { writes: [-10], shutdown: -20 }, 60],
-  ['writes during its shutdown', { writes: [-10, 4], shutdown: 1 }, 74],
+  ['writes during its shutdown', { writes: [-10, 4], shutdown: 1 }, 9],
+  ['writes long after a shutdown began', { writes: [-10, 4, 8], shutdown: 1 }, 78],
   ['has left a time in the future', { writes: [-1], skew: 3600 }, 70],
   ['writes to a drive whose clock is behind', { writes: [-1, 30], skew: -30 }, 100],
 ])('the wait for a MinIO that %s', async (_name, minio, expectedSeconds) => {
