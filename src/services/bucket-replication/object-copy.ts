@@ -118,12 +118,12 @@ export function getLeadSeconds(object: TargetHeaders, { modifiedMs }: ObjectVers
   return Date.parse(object.get('last-modified') ?? '') / 1000 - Math.floor(modifiedMs / 1000);
 }
 
-/** Whether the object has user metadata or content headers that a copy of the version would lack. */
+/** Whether the object has other user metadata or content headers than a copy of the version would. */
 export function hasOtherMetadata(object: TargetHeaders, bucket: Bucket, version: ObjectVersion): boolean {
   const copy = buildCopyHeaders(bucket, version);
   const isMetadata = (name: string): boolean =>
     name.startsWith(META_PREFIX) ? !RESERVED_HEADERS.includes(name) : CONTENT_HEADERS.includes(name);
-  return [...object].some(([name, value]) => isMetadata(name) && copy[name] !== value);
+  return [...object.keys(), ...Object.keys(copy)].some((name) => isMetadata(name) && copy[name] !== object.get(name));
 }
 
 /**

@@ -318,9 +318,10 @@ async function hasNewerWrite(
   return deletion.deletedMs >= version.modifiedMs;
 }
 
-/** Whether the target's object, which has `count` tags, has any but these. Without permission, compares the counts. */
+/** Whether the target's object, which has `count` tags, has others than these. Without permission, compares the counts. */
 async function hasOtherTags(client: TargetClient, key: string, count: number, tags: Tags): Promise<boolean> {
-  if (count === 0 || count > tags.length) return count > 0;
+  if (count !== tags.length) return true;
+  if (count === 0) return false;
   const found = await client.getTags(key).catch((error: unknown) => {
     if (error instanceof S3ClientError && error.status === 403) return [];
     throw error;

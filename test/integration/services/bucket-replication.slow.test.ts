@@ -792,6 +792,7 @@ describe('a backfill to a target that has another writer', () => {
     ['change of metadata', importOld, () => write('ours', { 'x-amz-meta-color': 'red' }), 'outdated'],
     ['tag of a replica', importOld, () => tagReplica('keep'), 'outdated'],
     ['value of a tag', () => importOld().then(() => tag(source, 'old')), () => tagReplica('new'), 'outdated'],
+    ['removal of a tag', () => importOld().then(() => tag(source, 'old')), () => write('ours'), 'outdated'],
     ['delete marker', putOld, writeAndRemove, 'missing'],
     ['copy of another cluster, for an imported object', importOld, () => write('theirs', OTHER_CLUSTER), 'outdated'],
     ['delete of another cluster, for an imported object', importOld, () => writeAndRemove(OTHER_CLUSTER), 'missing'],
