@@ -1,7 +1,7 @@
 /**
  * The index of Paxos registers. It maps each key (the 20-byte hash of an object name) to its promised and accepted
  * ballots and its log positions, and lists the accepted registers by name. Both orders are tables on disk
- * (row-format.ts). Only the totals, the hash tree and the held entries are always in memory.
+ * (row-format.ts). Only the totals, the hash tree, the held entries and a cache of pending work are in memory.
  *
  * A change needs the previous entry, for the totals and for pins. So that replay reads no tables, the first change to
  * an existing key after a flush logs its row, the *base entry*. To replay, a key without one did not exist.
@@ -33,6 +33,7 @@ import {
   writeValueStart,
   type StoredEntry,
 } from './row-format.ts';
+import { WorkCache } from './work-cache.ts';
 
 export type { EntryView };
 export type EntryVisitor = (entry: EntryView) => 'continue' | 'stop';
@@ -54,6 +55,7 @@ export class KeyIndex {
   readonly tree = new HashTree();
   readonly partialBuckets = new PartialBuckets();
   readonly discards = new Discards();
+  readonly workCache = new WorkCache();
   readonly nodeIds = new NodeIdTable();
   /** Must append a `base-entry` record. `value` is valid only during the call. */
   logBaseEntry: ((key: ObjectKey, value: Buffer) => void) | null = null;
@@ -292,7 +294,12 @@ export class KeyIndex {
     if (entry.kind === 'tombstone' || entry.isHidden)
       for (let i = 0; i < DIGEST_WORDS; i++, valueBytes += 4) setU32(VALUE, valueBytes, DIGEST[i] ?? 0);
     this.#byName.put(NAME, NAME.write(name), VALUE, valueBytes);
-    if (entry.hasWork) this.#byName.put(NAME, encodeWorkName(name), VALUE, valueBytes);
+    if (!entry.hasWork) return;
+    this.#byName.put(NAME, encodeWorkName(name), VALUE, valueBytes);
+    const { accepted, size, isHidden, recordAt, recordBytes } = entry;
+    const [key, version] = [KEY.toString('hex') as ObjectKey, entry.version ?? accepted];
+    const location = { key, recordAt, recordBytes };
+    this.workCache.put({ ...location, name, accepted, version, kind: 'object', size, hasWork: true, isHidden });
   }
 
   /** Removes the rows that `next` does not replace. */
@@ -300,7 +307,9 @@ export class KeyIndex {
     if (name === '') return;
     const isKept = next?.name === name;
     if (!isKept) this.#byName.remove(NAME, NAME.write(name));
-    if (entry.hasWork && !(isKept && next.entry.hasWork)) this.#byName.remove(NAME, encodeWorkName(name));
+    if (!entry.hasWork || (isKept && next.entry.hasWork)) return;
+    this.#byName.remove(NAME, encodeWorkName(name));
+    this.workCache.remove(name);
   }
 }
 

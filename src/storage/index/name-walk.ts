@@ -34,9 +34,13 @@ export function scanNames(
 }
 
 export function scanWork(index: KeyIndex, afterName: string | null, limit: number): Promise<NamedPage> {
-  if (index.totals.registersWithWork === 0) return Promise.resolve({ entries: [], isLast: true });
+  const { totals, workCache, discards } = index;
+  if (totals.registersWithWork === 0) return Promise.resolve({ entries: [], isLast: true });
+  // The cache does not know which entries are discarded.
+  if (workCache.size === totals.registersWithWork && discards.spans.length === 0)
+    return Promise.resolve(workCache.readPage(afterName, limit));
   const start = Buffer.concat([Buffer.of(WORK_PREFIX), Buffer.from(afterName === null ? '' : `${afterName}\0`)]);
-  return readPage(index, start, null, limit, SKIP_GAPS);
+  return workCache.fillFrom(() => readPage(index, start, null, limit, SKIP_GAPS));
 }
 
 async function readPage(

@@ -1,8 +1,11 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import { MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { computeObjectKey } from '../../../../src/common/domain/cluster/hasher.ts';
+import { LsmTable } from '../../../../src/storage/tables/lsm-table.ts';
+import { MAX_CACHED_WORK } from '../../../../src/storage/index/work-cache.ts';
+import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import {
   ballot,
   bodyId,
@@ -62,6 +65,47 @@ test('a name may have the maximum length, and a cursor may exceed it', async () 
   await store.accept(hashName(name), name, ballot(1), { ...buildLiveRecord(ballot(1), bodyId(1), 0), hasWork: true });
   const { entries } = await store.scanNames('', { name: 'z'.repeat(5000), isInclusive: false }, 2);
   expect([...entries, ...(await store.scanWork(null, 2)).entries]).toMatchObject([{ name }, { name }]);
+});
+
+describe('a scan for work', () => {
+  const write = (store: LocalStore, name: string, round: number, hasWork: boolean): Promise<unknown> =>
+    store.accept(hashName(name), name, ballot(round), { ...buildLiveRecord(ballot(round), bodyId(round), 0), hasWork });
+
+  async function expectWorkFromMemory(store: LocalStore, name: string): Promise<void> {
+    const { entries } = await store.scanNames(name, null, 1);
+    const scan = jest.spyOn(LsmTable.prototype, 'scan');
+    try {
+      expect(await store.scanWork(null, 10)).toEqual({ entries, isLast: true });
+      expect(scan).not.toHaveBeenCalled();
+    } finally {
+      scan.mockRestore();
+    }
+  }
+
+  test('does not pass the markers of finished tasks, even after a backlog that exceeded the cache', async () => {
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
+    const names = Array.from({ length: MAX_CACHED_WORK }, (_, i) => `finished/${i}`);
+    await Promise.all(names.map((name) => write(store, name, 1, true)));
+    await write(store, 'pending', 1, true);
+    expect((await store.scanWork(null, Infinity)).entries).toHaveLength(MAX_CACHED_WORK + 1);
+    await Promise.all(names.map((name) => write(store, name, 2, false)));
+    expect((await store.scanWork(null, 10)).entries).toMatchObject([{ name: 'pending' }]);
+    await expectWorkFromMemory(store, 'pending');
+    await write(store, 'pending', 2, true);
+    await expectWorkFromMemory(store, 'pending');
+  });
+
+  test('finds the work from before a restart beside new work', async () => {
+    const disk = createTestDisk('1');
+    const first = await openStoreOrThrow(disk.boot());
+    await write(first, 'old', 1, true);
+    await first.close();
+    const store = await openStoreOrThrow(disk.boot());
+    await write(store, 'new', 1, true);
+    expect((await store.scanWork(null, 10)).entries).toMatchObject([{ name: 'new' }, { name: 'old' }]);
+    await write(store, 'new', 2, false);
+    await expectWorkFromMemory(store, 'old');
+  });
 });
 
 describe('store listings', () => {
