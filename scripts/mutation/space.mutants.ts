@@ -83,9 +83,9 @@ export const MUTANTS: readonly Mutant[] = [
     [['a search for a body misses its links', 'BODY_TAG_OFFSET = 4', 'BODY_TAG_OFFSET = 8']],
   ),
   ...createMutants(
-    'src/storage/log/log-maintenance.ts',
+    'src/storage/log/compaction-policy.ts',
     ['test/simulation/cluster/environment/full-volume.slow.test.ts'],
-    [['pressure compacts only sparse segments', 'RECLAIM_LIVE_FRACTION = 0.97', 'RECLAIM_LIVE_FRACTION = 0.5']],
+    [['pressure compacts only sparse segments', 'MAX_LIVE_FRACTION = 0.97', 'MAX_LIVE_FRACTION = 0.5']],
   ),
   ...createMutants(
     'src/storage/log/log-maintenance.ts',
@@ -107,27 +107,21 @@ export const MUTANTS: readonly Mutant[] = [
     [['runs pile up on a full disk', '  return best;', '  return null;']],
   ),
   ...createMutants(
-    'src/storage/log/log-maintenance.ts',
-    ['test/unit/storage/log/shrink.test.ts'],
-    [['churn shrinks the log after every burst', ' && !mustWaitForQuiet(recentBytes, log.bytes, quietIntervals)', '']],
-  ),
-  ...createMutants(
-    'src/storage/log/compaction-debt.ts',
+    'src/storage/log/compaction-policy.ts',
     [SHRINK],
-    [
-      ['a few deletes compact all garbage', 'Math.min(this.#garbageBytes, this.#allowanceBytes)', 'this.#garbageBytes'],
-      ['a smaller overwrite returns no deleted bytes', 'ALLOWANCE_FACTOR = 3', 'ALLOWANCE_FACTOR = 1'],
-    ],
+    [['a few deletes compact dense segments', 'missingBytes > 0 ?', 'true ?']],
   ),
   ...createMutants(
     'src/storage/checkpoint/checkpoint-reader.ts',
     [SHRINK],
-    [['a restart forgets the deleted bytes', 'target.state.debt.load(debt)', '']],
+    [['a restart forgets the deleted bytes', 'target.state.debt.bytes = debtBytes', '']],
   ),
   ...createMutants(
     'src/storage/volume/space-guard.ts',
     ['test/unit/storage/volume/full-volume.slow.test.ts'],
     [
+      ['a past shortage compacts dense segments', 'Math.max(0, goalBytes - this.freeBytes)', 'goalBytes'],
+      ['an empty store gets the whole ballast', 'BALLAST_STEP_BYTES = 4', 'BALLAST_STEP_BYTES = 256'],
       ['no space is kept for checkpoints', 'this.#reclaimer?.estimateHeadroomBytes() ?? 0', '0'],
       ['the whole ballast is released at once', 'RELEASE_FRACTION = 1 / 16', 'RELEASE_FRACTION = 1'],
       ['an upload may use up the reserve', "if (source === 'frees-space') return MIN", 'return MIN'],

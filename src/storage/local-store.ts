@@ -855,6 +855,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#spaceGuard.view();
   }
 
+  /** The log's garbage, which is the most that compaction could free. */
+  get reclaimableBytes(): number {
+    return Math.max(0, this.#log.bytes - this.#state.index.totals.logBytes);
+  }
+
   get isReserveExhausted(): boolean {
     return this.#spaceGuard.isReserveExhausted;
   }

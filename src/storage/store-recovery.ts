@@ -212,9 +212,7 @@ async function checkMissingSegments(
   segments: LogSegments,
   present: ReadonlySet<number | null>,
 ): Promise<number | null> {
-  const missing = start?.segments.filter(({ number }) => !present.has(number)) ?? [];
-  if (missing.length === 0) return null;
-  for (const { position, end } of missing) state.debt.onSegmentRemoved(end - position);
+  if (start?.segments.every(({ number }) => present.has(number)) ?? true) return null;
   return (await measureSegmentUsage(state, segments, 0)).danglingPosition;
 }
 

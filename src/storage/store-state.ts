@@ -164,11 +164,9 @@ export class StoreState {
         return;
       case 'move-record':
         this.index.moveRecord(record.key, record.from, at.recordAt, at.recordBytes);
-        this.debt.onCopied(at.recordBytes);
         return;
       case 'move-body':
         this.#moveBody(record, at.bodyAt);
-        this.debt.onCopied(at.recordBytes + bodyBytes);
         return;
       case 'stage':
         this.stagedMarks.delete(record.bodyId);

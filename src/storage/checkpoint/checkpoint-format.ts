@@ -4,7 +4,7 @@
  *
  *   file        = header (64) block*                    the last block has type `end`
  *   header      = magic 8 | crc 4 | version 4 | key bits 4 | log position 8 | sequence 8 | nodeId 16 | debt
- *   debt        = (garbage bytes + 1) 6 | allowance bytes 6     see compaction-debt.ts
+ *   debt        = (bytes + 1) 6 | bytes 6                      the lower one counts; see compaction-debt.ts
  *   block       = crc 4 | type 1 | payload length 4 | payload
  *
  *   records     = (type 1 | length 4 | log record)*     node state and pins, as log records
@@ -26,7 +26,6 @@
 import { crc32 } from '../../common/encoding/crc32.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import type { DebtSnapshot } from '../log/compaction-debt.ts';
 
 export const CHECKPOINT_FORMAT_VERSION = 4;
 export const CHECKPOINT_HEADER_BYTES = 64;
@@ -60,7 +59,7 @@ export interface CheckpointHeader {
   readonly position: number;
   readonly sequence: number;
   readonly nodeId: string;
-  readonly debt: DebtSnapshot;
+  readonly debtBytes: number;
 }
 
 export type CheckpointHeaderOutcome =
@@ -77,7 +76,7 @@ export function encodeCheckpointHeader(header: CheckpointHeader, salt: Buffer): 
   writer.u64(header.position);
   writer.u64(header.sequence);
   writer.hex(header.nodeId, 16);
-  writer.raw(encodeDebt(header.debt));
+  writer.raw(encodeDebt(header.debtBytes));
   writer.patchU32(CRC_DATA_OFFSET - 4, crc32(writer.view(CRC_DATA_OFFSET), crc32(salt)));
   return writer.finish();
 }
@@ -92,23 +91,29 @@ export function parseCheckpointHeader(bytes: Buffer, salt: Buffer): CheckpointHe
   const reader = new BinaryReader(bytes, CRC_DATA_OFFSET, CHECKPOINT_HEADER_BYTES);
   const version = reader.u32();
   if (version > CHECKPOINT_FORMAT_VERSION) return { kind: 'unsupported-version', version };
-  const debt = parseDebt(bytes.subarray(DEBT_OFFSET));
+  const debtBytes = parseDebt(bytes.subarray(DEBT_OFFSET));
   return {
     kind: 'header',
-    header: { keyBits: reader.u32(), position: reader.u64(), sequence: reader.u64(), nodeId: reader.hex(16), debt },
+    header: {
+      keyBits: reader.u32(),
+      position: reader.u64(),
+      sequence: reader.u64(),
+      nodeId: reader.hex(16),
+      debtBytes,
+    },
   };
 }
 
-function encodeDebt(debt: DebtSnapshot): Buffer {
+function encodeDebt(debtBytes: number): Buffer {
   const bytes = Buffer.alloc(2 * DEBT_FIELD_BYTES);
-  bytes.writeUIntBE(debt.garbageBytes + 1, 0, DEBT_FIELD_BYTES);
-  bytes.writeUIntBE(debt.allowanceBytes, DEBT_FIELD_BYTES, DEBT_FIELD_BYTES);
+  bytes.writeUIntBE(debtBytes + 1, 0, DEBT_FIELD_BYTES);
+  bytes.writeUIntBE(debtBytes, DEBT_FIELD_BYTES, DEBT_FIELD_BYTES);
   return bytes;
 }
 
-function parseDebt(bytes: Buffer): DebtSnapshot {
-  const garbageBytes = bytes.readUIntBE(0, DEBT_FIELD_BYTES) - 1;
-  return { garbageBytes, allowanceBytes: bytes.readUIntBE(DEBT_FIELD_BYTES, DEBT_FIELD_BYTES) };
+/** Release 0.6.0 stores the log's garbage first, and then how much of it to return. */
+function parseDebt(bytes: Buffer): number {
+  return Math.min(bytes.readUIntBE(0, DEBT_FIELD_BYTES) - 1, bytes.readUIntBE(DEBT_FIELD_BYTES, DEBT_FIELD_BYTES));
 }
 
 /** Starts a block and returns its offset, to be passed to `endBlock`. */

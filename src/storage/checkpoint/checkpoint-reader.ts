@@ -63,7 +63,7 @@ export function loadCheckpoint(
   const parsed = parseCheckpointHeader(bytes, salt);
   if (parsed.kind === 'unsupported-version') return parsed;
   if (parsed.kind === 'invalid') return toCorruption(0, 'invalid header');
-  const { position, sequence, debt } = parsed.header;
+  const { position, sequence, debtBytes } = parsed.header;
   if (parsed.header.keyBits !== keyBits) return toCorruption(0, 'the checkpoint belongs to another store');
   const loader = new BlockLoader(target);
   let offset = CHECKPOINT_HEADER_BYTES;
@@ -84,7 +84,7 @@ export function loadCheckpoint(
     isLast = header.kind === 'end';
   }
   if (offset !== bytes.length) return toCorruption(offset, 'data follows the last block');
-  target.state.debt.load(debt);
+  target.state.debt.bytes = debtBytes;
   const { measuredPosition, segments } = loader;
   return { kind: 'valid', position, sequence, bytes: bytes.length, measuredPosition, segments };
 }

@@ -11,7 +11,6 @@ import { runInSlices } from '../../common/pacing/time-slice.ts';
 import type { Steps } from '../../common/domain/steps.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { CompactionDebt } from '../log/compaction-debt.ts';
 import { encodeBodyPosition } from '../log/log-format.ts';
 import { getRecordTypeNumber, writeLogRecord, type LogRecord } from '../log/log-record.ts';
 import type { LogSegments, Segment } from '../log/log-segments.ts';
@@ -85,12 +84,9 @@ class CheckpointEncoder {
   constructor(state: StoreState, { nodeId, keyBits, salt }: CheckpointWriterOptions, request: CheckpointRequest) {
     const { index } = state;
     const { position, sequence } = request;
-    const debt = new CompactionDebt();
-    debt.load(state.debt.snapshot());
-    for (const segment of request.obsoleteSegments) debt.onSegmentRemoved((segment.end ?? position) - segment.position);
     this.#salt = salt;
     this.#request = request;
-    this.#chunks = [encodeCheckpointHeader({ keyBits, position, sequence, nodeId, debt: debt.snapshot() }, salt)];
+    this.#chunks = [encodeCheckpointHeader({ keyBits, position, sequence, nodeId, debtBytes: state.debt.bytes }, salt)];
     this.#records = [...state.node.toLogRecords(), ...state.snapshotPins()];
     this.#watermarks = state.watermarks.runs();
     this.#staged = state.snapshotStaged();

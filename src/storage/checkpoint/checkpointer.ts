@@ -220,12 +220,9 @@ export class Checkpointer {
 
   /** Also deletes the files that an earlier process left out of its checkpoint. */
   async #deleteSegments(obsolete: readonly Segment[]): Promise<void> {
-    const { disk, log, state } = this.#deps;
+    const { disk, log } = this.#deps;
     const { directory } = this.#options;
-    for (const { number, position, end } of obsolete) {
-      await log.segments.remove(number);
-      state.debt.onSegmentRemoved((end ?? position) - position);
-    }
+    for (const { number } of obsolete) await log.segments.remove(number);
     for (const name of await this.#listLeftovers()) await disk.remove(`${directory}/${name}`);
     await disk.syncDirectory(directory);
   }

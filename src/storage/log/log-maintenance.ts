@@ -10,18 +10,17 @@
  * One round runs at a time. It is throttled to protect client I/O, unless the log is oversized or changes wait
  * for it. Shutdown aborts it. The checkpoints that bound memory and replay do not wait for a round (checkpointer.ts).
  *
- * Deletes barely grow the log, so a *shrink round* starts once they have subsided (shrink-policy.ts). It compacts until
- * the deleted bytes are returned (compaction-debt.ts). No timer runs while there are none to return. Unless most of
- * the log was deleted, the round also waits for writes to pause.
+ * Deletes barely grow the log, so a *shrink round* starts once they have subsided (compaction-debt.ts). No timer runs
+ * while there are none.
  *
  * A nearly full volume rejects client writes, so its log would never grow by `checkpointBytes`, and deleted inline
- * bodies would stay forever. Under such pressure, rounds also start after any growth (`onSpaceSample`), and compact
- * every segment that yields a gain, a few at a time. Changes that outpace that must wait (deletion-budget.ts). A round
+ * bodies would stay forever. While uploads lack space, rounds also start after any growth (`onSpaceSample`), and
+ * compact denser segments too (compaction-policy.ts). Changes that outpace that must wait (deletion-budget.ts). A round
  * that runs out of space or fails to read is aborted and retried later. Any other failed write is fatal.
  *
  * Cost: the interval between rounds is at least the size of the key table, so passes read no more than the log
- * grows. Compaction copies at most one byte per byte reclaimed, or 32 after deletes or
- * under pressure. Log size is bounded by `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written
+ * grows. Compaction copies at most one byte per byte reclaimed, or 32 while uploads
+ * lack space. Log size is bounded by `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written
  * during a round, and the segments that pinned records keep (C9).
  *
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
@@ -36,14 +35,8 @@ import { Checkpointer, type CheckpointerDeps, type CheckpointerOptions } from '.
 import type { Checkpoint } from '../checkpoint/checkpoint-writer.ts';
 import { compactSegments } from './log-compaction.ts';
 import type { Segment } from './log-segments.ts';
-import { computeLiveFraction, INDEX_ROW_BYTES, measureSegmentUsage, SegmentUsage } from './segment-usage.ts';
-import {
-  computeShrinkThreshold,
-  haveDeletesSettled,
-  isLogQuiet,
-  mustWaitForQuiet,
-  selectShrinkSegments,
-} from './shrink-policy.ts';
+import { INDEX_ROW_BYTES, measureSegmentUsage, SegmentUsage } from './segment-usage.ts';
+import { computeShrinkThreshold, haveDeletesSettled, selectSegments } from './compaction-policy.ts';
 import { MAX_SPACE_FRACTION } from '../tables/table-directory.ts';
 import { computeFloorBytes, DeletionBudget, type BudgetSample, type BudgetState } from '../volume/deletion-budget.ts';
 import type { SpaceGuard } from '../volume/space-guard.ts';
@@ -63,6 +56,7 @@ export interface LogMaintenanceDeps extends CheckpointerDeps {
   readonly space: Pick<
     SpaceGuard,
     | 'isUnderPressure'
+    | 'shortfallBytes'
     | 'freeBytes'
     | 'ballastBytes'
     | 'availableBytes'
@@ -128,8 +122,6 @@ const MARGIN_FACTOR = 3;
 const MAX_CATCH_UP_WAIT_MS = 1_000;
 /** After deletes and under pressure, the index is merged if this fraction of it is obsolete. */
 const OBSOLETE_ROW_FRACTION = 1 / 32;
-/** Under pressure, segments with at most this live fraction are compacted. */
-const RECLAIM_LIVE_FRACTION = 0.97;
 /** A checkpoint frees the compacted segments once the copies are this many times its cost. */
 const RECLAIM_COPY_FACTOR = 4;
 /** A shrink round ends after this many passes in a row that remove nothing. The active segment needs two. */
@@ -243,6 +235,10 @@ export class LogMaintenance {
     return DELETION_LOG_FACTOR * this.#deps.log.bytes;
   }
 
+  getStoredBytes(): number {
+    return this.#deps.state.index.totals.bodyBytes;
+  }
+
   /** Starts a round or a checkpoint if one is due. Called after each durable batch. */
   onBatchDurable(): void {
     this.#scheduleShrink();
@@ -318,7 +314,7 @@ export class LogMaintenance {
     this.#budget.recordSample(this.#budgetSample);
     // Once per compaction, because another program may take whatever is released.
     if (this.#copiedBytes !== this.#copiedBytesAtMerge) void this.#makeRoomForMerge();
-    if (this.#task === null && this.#isReclaimDue()) this.#startReclaim();
+    if (this.#task === null && space.shortfallBytes > 0 && this.#isReclaimDue()) this.#startReclaim();
     this.#lastReclaim ??= { bytes: this.#usedBytes, at: clock.monotonicNow() };
   }
 
@@ -396,7 +392,7 @@ export class LogMaintenance {
     // Each pass needs a new checkpoint to refresh segment usage, or it would select the same segments again.
     while (await this.#collectSegments()) {
       const budgetBytes = this.#deps.space.freeBytes * MAX_COPY_FRACTION;
-      const segments = this.#fitSegments(this.#listSparseSegments(this.#options.minLiveFraction), budgetBytes);
+      const segments = this.#fitSegments(this.#selectClosedSegments(0), budgetBytes);
       const reclaimedBytes = await this.#compact(segments, (bytes) => this.#throttle(bytes));
       if (reclaimedBytes < this.#intervalBytes) return;
     }
@@ -458,25 +454,22 @@ export class LogMaintenance {
     return computeShrinkThreshold(this.#deps.log.segmentBytes, this.#collectionBytes);
   }
 
-  #scheduleShrink(quietIntervals = 0): void {
+  #scheduleShrink(): void {
     const { clock, log, space, state } = this.#deps;
     if (this.#shrinkTimer !== null || this.#isStopping || log.failure !== null) return;
     const startBytes = state.debt.recentBytes;
     if (startBytes < this.#shrinkThreshold && !this.#isShrinkUnfinished && this.#pinnedSegments.length === 0) return;
-    const { writtenBytes } = state.debt;
     this.#shrinkTimer = clock.after(this.#options.settleMs, () => {
       this.#shrinkTimer = null;
-      const intervals = isLogQuiet(state.debt.writtenBytes - writtenBytes, startBytes) ? quietIntervals + 1 : 0;
-      if (!space.isUnderPressure && this.#isShrinkDue(startBytes, intervals)) this.#startRound(() => this.#shrink());
-      this.#scheduleShrink(intervals);
+      if (space.shortfallBytes === 0 && this.#isShrinkDue(startBytes)) this.#startRound(() => this.#shrink());
+      this.#scheduleShrink();
     });
   }
 
-  #isShrinkDue(startBytes: number, quietIntervals: number): boolean {
+  #isShrinkDue(startBytes: number): boolean {
     const { log, state } = this.#deps;
     const { recentBytes } = state.debt;
-    if (recentBytes >= this.#shrinkThreshold)
-      return haveDeletesSettled(startBytes, recentBytes) && !mustWaitForQuiet(recentBytes, log.bytes, quietIntervals);
+    if (recentBytes >= this.#shrinkThreshold) return haveDeletesSettled(startBytes, recentBytes);
     if (this.#isShrinkUnfinished || this.#pinnedSegments.length === 0) return this.#isShrinkUnfinished;
     const pins = new SegmentUsage(log.segments);
     for (const pin of state.listPins()) pins.addPin(pin);
@@ -487,7 +480,7 @@ export class LogMaintenance {
     );
   }
 
-  /** Alternates checkpoints and compaction until the deleted bytes are returned. */
+  /** Alternates checkpoints and compaction until no sparse segment is left. */
   async #shrink(): Promise<void> {
     const { log, space, state } = this.#deps;
     this.#isShrinkUnfinished = true;
@@ -497,34 +490,18 @@ export class LogMaintenance {
     let passesWithoutRemoval = 0;
     for (;;) {
       const removedSegments = this.#removedSegments;
-      if (space.isUnderPressure || !(await this.#collectSegments())) return;
+      if (space.shortfallBytes > 0 || !(await this.#collectSegments())) return;
       passesWithoutRemoval = this.#removedSegments > removedSegments ? 0 : passesWithoutRemoval + 1;
-      const segments = this.#planShrink(endPosition);
+      const segments = this.#selectSegments(({ position }) => position < endPosition, 0);
       this.#pinnedSegments = segments.filter(({ number }) => this.#usage.isPinned(number));
       if (passesWithoutRemoval > MAX_PASSES_WITHOUT_REMOVAL || !(await this.#runShrinkPass(segments))) break;
     }
     this.#isShrinkUnfinished = false;
     state.index.requestMerge(OBSOLETE_ROW_FRACTION);
-    if (state.debt.bytes < this.#shrinkThreshold || this.#planShrink(Infinity).length > 0) return;
-    // Otherwise every start would pass over the index, only to find the garbage too scattered.
-    state.debt.expireAllowance(this.#shrinkThreshold / 2);
+    if (this.#pinnedSegments.length > 0) return;
+    // Otherwise the next start would repeat the round.
+    state.debt.bytes = state.debt.recentBytes;
     await this.checkpointer.write();
-  }
-
-  /** Returns the segments to give up, among those that start before the position. May include the active one. */
-  #planShrink(endPosition: number): readonly Segment[] {
-    const { log, state } = this.#deps;
-    // What was appended after segment usage was measured is not known to be garbage.
-    const measuredPosition = this.#usage.position;
-    const costs = log.segments
-      .all()
-      .filter((segment) => segment.position < endPosition && !this.#isKeptByDamage(segment))
-      .map((segment) => ({
-        segment,
-        bytes: Math.min(segment.end ?? Infinity, measuredPosition) - segment.position,
-        copyBytes: this.#usage.copyBytes(segment.number),
-      }));
-    return selectShrinkSegments(costs, state.debt.bytes).map(({ segment }) => segment);
   }
 
   /** Compacts the leading segments. Returns false if another checkpoint would free nothing. */
@@ -579,7 +556,7 @@ export class LogMaintenance {
     return canCompact || log.durablePosition > this.#usage.position;
   }
 
-  /** Alternates checkpoints and compaction for as long as the log shrinks and the pressure lasts. */
+  /** Alternates checkpoints and compaction for as long as the log shrinks and uploads lack space. */
   async #reclaimSpace(): Promise<void> {
     const { log, space } = this.#deps;
     await space.makeRoom((bytes) => this.#canCheckpoint(bytes));
@@ -590,7 +567,7 @@ export class LogMaintenance {
       log.append(NO_OP, null, 'none');
     }
     let previousBytes = Infinity;
-    while ((await this.#collectSegments()) && log.bytes < previousBytes && space.isUnderPressure) {
+    while ((await this.#collectSegments()) && log.bytes < previousBytes && space.shortfallBytes > 0) {
       previousBytes = log.bytes;
       if (!(await this.#compactUnderPressure())) return;
     }
@@ -629,7 +606,7 @@ export class LogMaintenance {
   #planReclaim(freeBytes: number): readonly Segment[] {
     // Only a merge frees the index rows that moves replace. Until then, a segment can cost more than it frees.
     let spareBytes = (freeBytes - this.#mergeRoomBytes) * MAX_COPY_FRACTION;
-    const segments = this.#listSparseSegments(RECLAIM_LIVE_FRACTION).filter((segment) => {
+    const segments = this.#selectClosedSegments(this.#deps.space.shortfallBytes).filter((segment) => {
       const lostBytes = this.#usage.requiredBytes(segment.number) - sumSegmentBytes([segment]);
       return lostBytes <= 0 || (spareBytes -= lostBytes) >= 0;
     });
@@ -659,7 +636,7 @@ export class LogMaintenance {
     if (!(await this.checkpointer.write({ obsoleteSegments, measuredPosition: usage.position }))) return false;
     this.#usage = usage;
     this.#measuredGarbageBytes = garbageBytes - sumSegmentBytes(obsoleteSegments);
-    if (space.isUnderPressure) state.index.requestMerge(OBSOLETE_ROW_FRACTION);
+    if (space.shortfallBytes > 0) state.index.requestMerge(OBSOLETE_ROW_FRACTION);
     this.#removedSegments += obsoleteSegments.length;
     this.#nextRoundPosition = usage.position + this.#intervalBytes;
     this.#collectionMs = elapsedMs(start, clock.monotonicNow());
@@ -698,18 +675,26 @@ export class LogMaintenance {
     return sumSegmentBytes(segments.filter(({ number }) => !corrupt.has(number))) - copiedBytes;
   }
 
-  /** Returns the segments with at most this live fraction, sparsest first. */
-  #listSparseSegments(maxLiveFraction: number): readonly Segment[] {
-    const { log } = this.#deps;
+  /** Returns the segments that the policy selects among the candidates, sparsest first. */
+  #selectSegments(isCandidate: (segment: Segment) => boolean, shortfallBytes: number): readonly Segment[] {
     const usage = this.#usage;
-    return log.segments
+    const costs = this.#deps.log.segments
       .all()
-      .filter(({ end }) => end !== null && end <= usage.position)
-      .filter((segment) => !this.#isKeptByDamage(segment) && !this.#holdsOnlyPins(segment))
-      .map((segment) => ({ segment, liveFraction: computeLiveFraction(segment, usage) }))
-      .filter(({ liveFraction }) => liveFraction <= maxLiveFraction)
-      .sort((a, b) => a.liveFraction - b.liveFraction)
-      .map(({ segment }) => segment);
+      .filter((segment) => isCandidate(segment) && !this.#isKeptByDamage(segment))
+      .map((segment) => ({
+        segment,
+        // What was appended after segment usage was measured is not known to be garbage.
+        bytes: Math.min(segment.end ?? Infinity, usage.position) - segment.position,
+        copyBytes: usage.copyBytes(segment.number),
+      }));
+    const { minLiveFraction } = this.#options;
+    return selectSegments(costs, { minLiveFraction, shortfallBytes }).map(({ segment }) => segment);
+  }
+
+  #selectClosedSegments(shortfallBytes: number): readonly Segment[] {
+    const isCandidate = (segment: Segment): boolean =>
+      segment.end !== null && segment.end <= this.#usage.position && !this.#holdsOnlyPins(segment);
+    return this.#selectSegments(isCandidate, shortfallBytes);
   }
 
   /** Returns the leading segments whose copies fit in the budget. */

@@ -8,7 +8,6 @@
  *
  * What a pin holds is not live, so compaction does not copy it. Its segment stays until the pin has ended.
  */
-import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { PinnedShard } from '../bodies/staged-bodies.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { IndexEntry } from '../index/entry-format.ts';
@@ -185,12 +184,4 @@ export async function measureSegmentUsage(
   for (const { at, size } of state.snapshotStaged().locations) usage.addBody(at, size);
   for (const pin of state.listPins()) usage.addPin(pin);
   return usage;
-}
-
-/** Returns the size of the copies that compacting a closed segment would write, as a fraction of its size. */
-export function computeLiveFraction(segment: Segment, usage: SegmentUsage): number {
-  return (
-    usage.copyBytes(segment.number) /
-    Math.max(1, assertDefined(segment.end, 'end of a closed segment') - segment.position)
-  );
 }

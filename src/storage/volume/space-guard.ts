@@ -8,7 +8,7 @@
  * retried until it succeeds, with no restart needed.
  *
  * The ballast is filled with incompressible data, because a sparse file reserves nothing. What the stored keys need is
- * written immediately, and the rest after a delay so as not to slow startup. Ballast that is not yet written already
+ * written immediately. It then grows with the stored bytes, after a delay so as not to slow startup. Ballast that is not yet written already
  * counts as used space.
  *
  * Cost: one `statfs` per `sampleMs`, and fewer while an ample volume gets no writes. Preallocating log segments was
@@ -65,6 +65,8 @@ export interface SpaceReclaimer {
   estimateBacklogBytes(): number;
   /** Returns the bytes that deleting every key would write. */
   estimateDeletionBytes(): number;
+  /** Returns the size of the stored objects. */
+  getStoredBytes(): number;
 }
 
 export interface SpaceTuning {
@@ -75,7 +77,7 @@ export interface SpaceTuning {
   /** Size of each ballast write, and the delay between writes. */
   readonly ballastChunkBytes: number;
   readonly ballastPauseMs: number;
-  /** Delay before the full ballast is written, after startup or after it was deleted. */
+  /** Delay before the ballast grows beyond what the stored keys need. */
   readonly ballastDelayMs: number;
   /** Retry interval for a log write that is out of space. */
   readonly retryMs: number;
@@ -113,6 +115,13 @@ const TINY_BALLAST = { divisor: 16, maxBytes: 16 * 2 ** 20 };
 /** A release frees this fraction of the ballast, and at least one chunk. */
 const RELEASE_FRACTION = 1 / 16;
 const MIB = 2 ** 20;
+/** On tmpfs, the ballast takes memory, so an empty store has only this much. It grows in steps of the same size. */
+const BALLAST_STEP_BYTES = 4 * MIB;
+/**
+ * The free space that compaction restores under pressure, in multiples of the reserve. It is higher after a rejected
+ * write, whose size is unknown.
+ */
+const FREE_SPACE_GOAL = { usual: 5 / 4, afterRejection: 2 };
 /** How many of each the ballast must hold. Compaction needs room for one segment, also once most of it is gone. */
 const UNITS_PER_BALLAST = { segment: 8, memtable: 4 };
 const MIN_UNIT_BYTES = 256 * 1024;
@@ -218,6 +227,14 @@ export class SpaceGuard {
     return this.#pressureAt !== null;
   }
 
+  /** The bytes that compaction should free for uploads, however much it must copy. */
+  get shortfallBytes(): number {
+    if (!this.isUnderPressure) return 0;
+    const factor = this.#findRejection(PRESSURE_LINGER_MS) === null ? 'usual' : 'afterRejection';
+    const goalBytes = FREE_SPACE_GOAL[factor] * Math.max(this.#reserveBytes, MIN_RESERVE_BYTES) + this.#committedBytes;
+    return Math.max(0, goalBytes - this.freeBytes);
+  }
+
   get ballastBytes(): number {
     return this.#ballastBytes;
   }
@@ -266,15 +283,12 @@ export class SpaceGuard {
 
   view(): SpaceView {
     const { bytes, inodes } = this.#levels;
-    const rejection = this.#lastRejection;
-    const isRecent =
-      rejection !== null && elapsedMs(rejection.at, this.#deps.clock.monotonicNow()) < REJECTION_REPORT_TTL_MS;
     return {
       ...this.#space,
       level: this.level,
       reserveBytes: Math.ceil(this.#reserveBytes + this.#committedBytes),
       limitingResource: isAtLeast(bytes, inodes) ? 'bytes' : 'inodes',
-      lastRejection: isRecent ? rejection.detail : null,
+      lastRejection: this.#findRejection(REJECTION_REPORT_TTL_MS),
       isStalled: this.isStalled,
       ballastBytes: this.#ballastBytes,
     };
@@ -378,6 +392,14 @@ export class SpaceGuard {
     await this.#ballastWrite;
   }
 
+  /** Returns the details of the last rejection, or null if it is older. */
+  #findRejection(maxAgeMs: number): string | null {
+    const rejection = this.#lastRejection;
+    return rejection !== null && elapsedMs(rejection.at, this.#deps.clock.monotonicNow()) < maxAgeMs
+      ? rejection.detail
+      : null;
+  }
+
   get #path(): string {
     return getBallastPath(this.#options.directory);
   }
@@ -464,7 +486,7 @@ export class SpaceGuard {
     const neededBytes = this.neededBallastBytes;
     this.#updateCopyBudget(neededBytes / 2);
     this.#startBallastWrite(Math.floor(neededBytes / MIB) * MIB, 0);
-    if (missingBallastBytes > 0) this.#scheduleBallastWrite();
+    if (this.#ballastBytes < this.#getWantedBallastBytes()) this.#scheduleBallastWrite();
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
@@ -500,6 +522,11 @@ export class SpaceGuard {
     return Math.min(this.#options.ballastBytes, getMaxBallastBytes(this.#space.totalBytes, this.#reserveBytes));
   }
 
+  #getWantedBallastBytes(): number {
+    const bytes = Math.max(this.neededBallastBytes, this.#reclaimer?.getStoredBytes() ?? 0, 1);
+    return Math.min(this.#getBallastTarget(), Math.ceil(bytes / BALLAST_STEP_BYTES) * BALLAST_STEP_BYTES);
+  }
+
   /** A shared volume may stay full permanently, and needs the ballast most then. Compaction must keep its room. */
   #getBallastRoom(): number {
     if (this.#isLogOutOfSpace || this.isStalled || this.#ballastRelease !== null) return 0;
@@ -516,7 +543,7 @@ export class SpaceGuard {
   }
 
   #startBallastWrite(maxBytes = Infinity, pauseMs = this.#options.ballastPauseMs): void {
-    const targetBytes = Math.min(maxBytes, this.#getBallastTarget(), this.#ballastBytes + this.#getBallastRoom());
+    const targetBytes = Math.min(maxBytes, this.#getWantedBallastBytes(), this.#ballastBytes + this.#getBallastRoom());
     if (this.#isClosed || this.#ballastWrite !== null || this.#ballastBytes >= targetBytes) return;
     this.#ballastWrite = this.#writeBallast(targetBytes, pauseMs)
       .catch((error: unknown) => {

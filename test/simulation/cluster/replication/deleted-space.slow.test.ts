@@ -48,7 +48,7 @@ test.each([1, 2, 3, 4, 5, 6])('deleted bytes return despite crashes (seed %i)', 
   const random = new SimRandom(`seed ${seed}`);
   const steps: Parameters<typeof runOnNodes>[1] = async (scenario, nodes) => {
     const measureFreedBytes = await fill(scenario, nodes);
-    const deleted = NAMES.filter(() => random.intBelow(seed) === 0);
+    const deleted = NAMES.filter(() => random.intBelow(4 * seed) > 0 || seed === 1);
     for (const name of deleted) await scenario.remove(pick(random, nodes), name);
     for (let crashes = 0; crashes < 4; crashes++) {
       await scenario.sleep(random.intBelow(1_500));
@@ -69,7 +69,7 @@ test.each([1, 2, 3, 4, 5, 6])('deleted bytes return despite crashes (seed %i)', 
 test('bytes that a snapshot restore may need return when their pins end, and not before', () =>
   runOnThreeNodes(async (scenario, nodes) => {
     const measureFreedBytes = await fill(scenario, nodes);
-    const emptied = NAMES.filter((_, n) => n % 3 === 0);
+    const emptied = NAMES.filter((_, n) => n % 3 !== 0);
     for (const name of emptied) await scenario.put(nodes[0], name, '');
     await scenario.sleep(RETENTION_MS / 2);
     expect(measureFreedBytes()).toBeLessThanOrEqual(0);

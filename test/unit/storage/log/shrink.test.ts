@@ -1,4 +1,4 @@
-/** Deleted bytes must return without further writes, at a bounded cost, and overwrites must cost nothing extra. */
+/** With room to spare, half-dead segments must return without further writes, and no others may be copied. */
 import { describe, expect, test } from '@jest/globals';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
@@ -22,6 +22,7 @@ const { segmentBytes: SEGMENT_BYTES } = storeOptions;
 const KEYS = Array.from({ length: 600 }, (_, n) => buildKeyAt((n * 0x1234_5678_9ab) % 2 ** 48, n));
 
 const selectEvery = (step: number): readonly ObjectKey[] => KEYS.filter((_, n) => n % step === 0);
+const selectAllBut = (step: number): readonly ObjectKey[] => KEYS.filter((_, n) => n % step !== step - 1);
 
 class Fixture {
   onOperation: ((operation: string) => void) | null = null;
@@ -79,20 +80,19 @@ class Fixture {
 
 describe('the log shrinks', () => {
   test.each([
-    [1, 1024],
-    [2, 1024],
-    [1, BODY_BYTES],
+    [Infinity, 1024],
+    [3, 1024],
+    [Infinity, BODY_BYTES],
     [3, BODY_BYTES],
-    [5, BODY_BYTES],
-    [10, BODY_BYTES],
-    [25, 4 * BODY_BYTES],
-  ])('after 1 in %i objects of %i bytes is deleted, and then stays unchanged', async (step, bytes) => {
+    [10, 4 * BODY_BYTES],
+  ])('after all but 1 in %d objects of %i bytes are deleted, and then stays unchanged', async (step, bytes) => {
     const fixture = await Fixture.fill(bytes);
     const usedBytes = fixture.disk.usedBytes();
-    await fixture.delete(selectEvery(step));
+    const deleted = selectAllBut(step);
+    await fixture.delete(deleted);
     const dump = await dumpStore(fixture.store);
     await fixture.wait();
-    expect(usedBytes - fixture.disk.usedBytes()).toBeGreaterThan((0.9 * bytes * KEYS.length) / step);
+    expect(usedBytes - fixture.disk.usedBytes()).toBeGreaterThan(0.9 * bytes * deleted.length);
     await fixture.expectNoWrites();
     fixture.disk.crash();
     fixture.disk.loseFile(`${DIRECTORY}/log/index/manifest.a`);
@@ -103,13 +103,13 @@ describe('the log shrinks', () => {
   test('after overwrites by smaller objects, during a trickle of writes and deletes', async () => {
     const fixture = await Fixture.fill();
     const usedBytes = fixture.disk.usedBytes();
-    await fixture.put(selectEvery(3), BODY_BYTES / 2);
-    for (let n = 1; n < 30; n += 3) {
+    await fixture.put(selectAllBut(3), BODY_BYTES / 2);
+    for (let n = 2; n < 60; n += 6) {
       await fixture.put(KEYS.slice(n, n + 1));
-      await fixture.delete(KEYS.slice(n + 1, n + 2));
+      await fixture.delete(KEYS.slice(n + 3, n + 4));
       await fixture.wait(1);
     }
-    expect(usedBytes - fixture.disk.usedBytes()).toBeGreaterThan((0.9 * BODY_BYTES * KEYS.length) / 6 - SEGMENT_BYTES);
+    expect(usedBytes - fixture.disk.usedBytes()).toBeGreaterThan((0.9 * BODY_BYTES * KEYS.length) / 3 - SEGMENT_BYTES);
   });
 
   test('again after tombstones are purged, and so does the index', async () => {
@@ -125,8 +125,8 @@ describe('the log shrinks', () => {
 
   test('after a restart at any stage', async () => {
     const fixture = await Fixture.fill();
-    const maxBytes = fixture.disk.usedBytes() - (0.9 * BODY_BYTES * KEYS.length) / 5;
-    await fixture.delete(selectEvery(5));
+    const maxBytes = fixture.disk.usedBytes() - 0.9 * BODY_BYTES * selectAllBut(3).length;
+    await fixture.delete(selectAllBut(3));
     const snapshots: DiskSnapshot[] = [];
     let operations = 0;
     fixture.onOperation = () => {
@@ -174,27 +174,13 @@ describe('write amplification', () => {
     expect(await measure(SETTLE_MS)).toBeLessThan(1.03 * (await measure(Infinity)));
   });
 
-  test('of alternating deletes and writes is zero, and the space returns once they end', async () => {
+  test.each([20, 3])('of deleting 1 in %i objects is below one, and the rest counts as reclaimable', async (step) => {
     const fixture = await Fixture.fill();
-    for (let burst = 0; burst < 6; burst++) {
-      const keys = KEYS.filter((_, n) => n % 13 === burst);
-      await fixture.delete(keys);
-      await fixture.wait(4);
-      await fixture.put(keys);
-    }
-    expect(fixture.store.maintenanceStats().copiedBytes).toBe(0);
-    const usedBytes = fixture.disk.usedBytes();
-    await fixture.delete(selectEvery(3));
+    const deletedBytes = selectEvery(step).length * BODY_BYTES;
+    await fixture.delete(selectEvery(step));
     await fixture.wait();
-    expect(usedBytes - fixture.disk.usedBytes()).toBeGreaterThan((0.9 * BODY_BYTES * KEYS.length) / 3);
-  });
-
-  test('of a few deletes depends on their size, not on the garbage of earlier overwrites', async () => {
-    const fixture = await Fixture.fill();
-    await fixture.put(selectEvery(5));
-    await fixture.delete(selectEvery(61));
-    await fixture.wait();
-    expect(fixture.store.maintenanceStats().copiedBytes).toBeLessThan(16 * selectEvery(61).length * BODY_BYTES);
+    expect(fixture.store.maintenanceStats().copiedBytes).toBeLessThan(Math.min(deletedBytes, SEGMENT_BYTES));
+    expect(fixture.store.reclaimableBytes).toBeGreaterThan(deletedBytes - SEGMENT_BYTES);
     await fixture.store.close();
     await fixture.open();
     await fixture.expectNoWrites();

@@ -140,6 +140,34 @@ describe('a shared volume', () => {
     expect(store.spaceView().ballastBytes).toBe(2 * MIB);
   });
 
+  test('gets a small ballast while it stores little', async () => {
+    const { store, clock } = await openShared(100_000, { ballastBytes: 256 * MIB, ballastChunkBytes: MIB });
+    await put(store, 1, 1000);
+    await passTime(clock);
+    expect(store.spaceView().ballastBytes).toBe(4 * MIB);
+    for (let n = 2; n < 8; n++) await putFile(store, n, MIB);
+    await passTime(clock);
+    expect(store.spaceView().ballastBytes).toBe(8 * MIB);
+  });
+
+  test.each([
+    ['room to spare', 8192, false],
+    ['enough for uploads', 1500, false],
+    ['too little for uploads', 900, true],
+  ])('that was full and then has %s compacts dense segments only for uploads', async (_, freeMib, isCompacted) => {
+    const { store, space, clock } = await openShared(8192);
+    for (let n = 1; n <= 200; n++) await put(store, n, 4000);
+    space.freeBytes = 500 * MIB;
+    await passTime(clock);
+    space.freeBytes = freeMib * MIB;
+    await passTime(clock);
+    const { copiedBytes } = store.maintenanceStats();
+    for (let n = 5; n <= 200; n += 5)
+      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+    for (let i = 0; i < 3; i++) await passTime(clock);
+    expect(store.maintenanceStats().copiedBytes - copiedBytes > 200_000).toBe(isCompacted);
+  });
+
   test('that has no space for the lock gives up a part of the ballast to start', async () => {
     const clock = createTestClock();
     const disk = createDisk(256 * MIB).boot();
