@@ -291,6 +291,10 @@ export class FakeNode implements NodeService {
     return Promise.resolve({ requests: [], backlogs, webhookBacklogs, missingNodes: [] });
   }
 
+  fetchReclaimableBytes(): Promise<number> {
+    return Promise.resolve(0);
+  }
+
   fetchUnusedSpace(): ReturnType<NodeService['fetchUnusedSpace']> {
     return Promise.resolve({ unreferencedBytes: 7, setAsideBytes: 0, missingNodes: [] });
   }

@@ -67,12 +67,13 @@ export function implementStatus(services: StatusServices): Implementation[] {
         listLostRuleWarnings(showsNames),
         readMinioFiles?.(),
       ]);
-      await node().refreshReports();
+      const [reclaimableBytes] = await Promise.all([node().fetchReclaimableBytes(), node().refreshReports()]);
       const ring = node().ring();
       const lost = ring.lostItems !== 0 && maySeeObjectNames(context) ? await nameLostItems() : [];
       return {
         ...ring,
         offsiteCopies,
+        reclaimableBytes,
         ...(minioFiles && { minioFiles }),
         ...(minioDrives && { minioDrives }),
         warnings: [

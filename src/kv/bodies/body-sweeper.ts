@@ -56,6 +56,7 @@ export interface BodySweeperDeps {
     | 'hold'
     | 'hasBody'
     | 'measureUnusedSpace'
+    | 'reclaimableBytes'
     | 'getSummary'
     | 'findDisplacedBodies'
     | 'listDisplacedShards'
@@ -132,7 +133,9 @@ export class BodySweeper {
 
   async handle(request: SweeperRequest): Promise<PeerReply> {
     if (request.kind !== 'unused-space') return await this.#listClaims(request);
-    return { kind: 'unused-space-reply', ...(await this.#deps.store.measureUnusedSpace()) };
+    const { store } = this.#deps;
+    const files = request.skipsFiles ? { unreferencedBytes: 0, setAsideBytes: 0 } : await store.measureUnusedSpace();
+    return { kind: 'unused-space-reply', ...files, reclaimableBytes: store.reclaimableBytes };
   }
 
   /** @throws DhtError DHT_ERR_NOT_READY if this node's index may lack records, or its layout is not the sender's. */

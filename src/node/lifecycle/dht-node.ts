@@ -66,7 +66,7 @@ import type { LostItems } from '../../common/domain/status/lost-items.ts';
 import type { CachePeers } from '../../common/ports/cache-invalidation.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { DownloadProbe } from '../../common/ports/download-probe.ts';
-import { fetchUnusedSpace } from '../status/capacity/unused-space.ts';
+import { fetchReclaimableBytes, fetchUnusedSpace } from '../status/capacity/unused-space.ts';
 import { fetchActivity, type ClusterActivity } from '../status/events/activity.ts';
 import { fetchLostItems, type LostItemPage } from '../status/objects/lost-item-pages.ts';
 import { confirmNoDownloads } from './download-probe.ts';
@@ -473,6 +473,12 @@ export class DhtNode implements NodeService {
     const view = member.driver.current();
     if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node has not joined a cluster.');
     return await fetchUnusedSpace(caller, view);
+  }
+
+  async fetchReclaimableBytes(): Promise<number> {
+    const { member, caller } = this.#components;
+    const view = member.driver.current();
+    return view === null ? 0 : await fetchReclaimableBytes(caller, view);
   }
 
   readonly confirmNoDownloads: DownloadProbe = async (upload) => {

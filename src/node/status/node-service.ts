@@ -168,6 +168,8 @@ export interface NodeService extends ReplicaChecker {
   fetchLostItems(after: string, limit: number): Promise<LostItemPage>;
   /** Needs no quorum. */
   fetchUnusedSpace(): Promise<UnusedSpaceJson>;
+  /** Needs no quorum and never rejects. */
+  fetchReclaimableBytes(): Promise<number>;
   previewChange(change: ChangeRequest): Promise<ChangePreview>;
   /**
    * Resolves once the voters have decided the change. The rebalance follows, until `ring().isSettled`.

@@ -78,6 +78,7 @@ export type ReplyOf<K extends RequestKind> = ReplyByRequest[K] | FaultReply;
 export type PeerReply = ReplyOf<RequestKind>;
 
 export type CapacityReply = MessageByKind['capacity-reply'];
+export type UnusedSpaceReply = MessageByKind['unused-space-reply'];
 export type HistoryRequest = MessageByKind['history'];
 export type TimeReply = MessageByKind['time-reply'];
 export type HistoryReply = MessageByKind['history-reply'];

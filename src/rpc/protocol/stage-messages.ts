@@ -143,10 +143,18 @@ export const STAGE_MESSAGES = defineMessages({
     minVersion: CACHE_INVALIDATION_VERSION,
     fields: { epoch: field.u64, isConfirmed: field.bool },
   },
-  'unused-space': { type: 0xe8, channel: 'data', replies: ['unused-space-reply'], fields: {} },
+  /** With `skipsFiles`, only `reclaimableBytes` is reported, which needs no disk access. */
+  'unused-space': {
+    type: 0xe8,
+    channel: 'data',
+    replies: ['unused-space-reply'],
+    fields: {},
+    appendedFlag: 'skipsFiles',
+  },
   'unused-space-reply': {
     type: 0xe9,
     fields: { unreferencedBytes: field.u64, setAsideBytes: field.u64 },
+    appended: { reclaimableBytes: field.u64 },
   },
   /**
    * A body can be held, referenced, and have a damaged link, which is listed under its own ID. `isStored` is true for a

@@ -52,6 +52,7 @@ const statusSchema = ringSchema
     safety: z.string(),
     causes: z.array(z.object({ code: z.string().optional(), summary: z.string(), nextStep: z.string() })).optional(),
     usableCapacity: ringSchema.shape.usableCapacity.optional(),
+    reclaimableBytes: ringSchema.shape.reclaimableBytes,
     tolerance: ringSchema.shape.tolerance.optional(),
     coding: ringSchema.shape.coding,
     s3Profile: z.string().nullable().optional(),
@@ -296,6 +297,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
     `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
       `${ranges.unavailable} unavailable.`,
     ...formatUsableCapacity(capacity ? { ...capacity, limitedBy: getName(capacity.limitedBy) } : null),
+    ...formatReclaimableBytes(ring.reclaimableBytes ?? 0),
     ...(ring.phase === 'none' || ring.s3Profile === undefined ? [] : [formatS3Profile(ring.s3Profile)]),
     ...formatMinioFiles(ring.minioFiles),
     ...(ring.tolerance === undefined ? [] : formatTolerance(ring.tolerance)),
@@ -318,6 +320,12 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
   if (ring.removal !== undefined && drives.length === (hosts?.length ?? 0))
     lines.push(`Can this node be removed? ${ring.removal}`);
   return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
+}
+
+function formatReclaimableBytes(bytes: number): string[] {
+  // Every log has a little garbage.
+  if (bytes < 2 ** 20) return [];
+  return [`Reclaimable: up to ${formatBytes(bytes)} on all drives. It is freed when uploads need the space.`];
 }
 
 export function formatS3Profile(profile: string | null): string {

@@ -717,6 +717,9 @@ export const ringSchema = z.object({
     .nullable()
     .describe('Null if none is selected, so each node follows its start command.'),
   usableCapacity,
+  reclaimableBytes: int
+    .optional()
+    .describe('The most that compaction could free on the drives that replied. Only GetCluster returns it.'),
   tolerance: toleranceSchema.describe('What the worst token range can spare. A lower bound.'),
   coding: codingSchema.optional().describe('Absent unless the cluster uses erasure coding.'),
   ranges: z.object({ total: int, healthy: int, degraded: int, unavailable: int }).describe('Token ranges by health.'),

@@ -62,6 +62,7 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
         listDisplacedShards: () => Promise.resolve([]),
         shareRemains: () => Promise.resolve(true),
         dropDisplacedShards: () => Promise.resolve(),
+        reclaimableBytes: 0,
         measureUnusedSpace: () => Promise.resolve({ unreferencedBytes: 0, setAsideBytes: 0 }),
         ...conditions.store,
       },

@@ -569,11 +569,12 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     commandId: literal('0123456789abcdef'),
   }),
   'drive-claim-reply': fc.record({ kind: literal('drive-claim-reply'), members: fc.subarray(['a:7400', 'b:7401']) }),
-  'unused-space': fc.record({ kind: literal('unused-space') }),
+  'unused-space': fc.record({ kind: literal('unused-space'), skipsFiles: fc.constant(true as const) }),
   'unused-space-reply': fc.record({
     kind: literal('unused-space-reply'),
     unreferencedBytes: count,
     setAsideBytes: count,
+    reclaimableBytes: count,
   }),
   'stage-abort-reply': fc.record({ kind: literal('stage-abort-reply') }),
   list: fc.record({
