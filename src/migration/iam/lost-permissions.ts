@@ -101,7 +101,8 @@ const UNAVAILABLE_ACTIONS = (
 
 /** MinIO has no requests for the others. */
 const BUCKET_CHANGES = PROTECTED_ACTIONS.filter(
-  (action) => !ADMIN_ACTIONS.includes(action) && !/Acl|CORS|OwnershipControls|PublicAccessBlock|Website/.test(action),
+  (action) =>
+    !ADMIN_ACTIONS.includes(action) && !/Acl|CORS|OwnershipControls|PublicAccessBlock|Quota|Website/.test(action),
 );
 
 /** Stands for whatever a wildcard or variable matches. */

@@ -19,8 +19,10 @@ const isImplied = createActionMatcher([
   's3:List*Bucket*',
   's3:PutBucketTagging',
 ]);
-/** The bucket-level actions that an Allow of "BUCKET/*" covers. */
-export const IMPLIED_ACTIONS: ReadonlySet<string> = new Set(BUCKET_ACTIONS.filter(isImplied));
+/** The bucket-level actions that an Allow of "BUCKET/*" covers. MinIO shows a quota only to administrators. */
+export const IMPLIED_ACTIONS: ReadonlySet<string> = new Set(
+  BUCKET_ACTIONS.filter((action) => isImplied(action) && action !== 's3:GetBucketQuota'),
+);
 /** They change a bucket's access or protection, or delete it. A new action is protected unless it is implied. */
 export const PROTECTED_ACTIONS = RESOURCE_ACTIONS.filter(
   (action) => getResourceType(action) === 'bucket' && !IMPLIED_ACTIONS.has(action),

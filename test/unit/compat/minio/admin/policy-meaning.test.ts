@@ -1,7 +1,10 @@
 /** test/e2e/minio-volume/policies.release.ts checks the same rules against a real MinIO. */
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { NO_PERMISSIONS } from '../../../../../src/compat/minio/admin/accounts.ts';
-import { pairWithText } from '../../../../../src/iam/access/minio/stored-policy.ts';
+import type { Action } from '../../../../../src/iam/access/actions.ts';
+import { decide } from '../../../../../src/iam/access/decision.ts';
+import { parseStoredIdentityPolicy } from '../../../../../src/iam/access/identity-policy.ts';
+import { pairWithText, translateWrite, type StoredPolicy } from '../../../../../src/iam/access/minio/stored-policy.ts';
 import type { Credential } from '../../../../../src/iam/identity/identities.ts';
 import { createPolicy, createStatement, startAdminApi, type AdminFixture } from './admin-fixture.ts';
 
@@ -117,6 +120,21 @@ test('an ACL header that has no effect needs no permission, and never takes effe
   expect(await isAllowed(user, ['PUT /photos/c', { 'x-amz-grant-read': `id=${user.id}` }])).toBe(false);
   await api.gateway.send('DELETE', '/photos?publicAccessBlock');
   expect((await fetch(`http://${api.gateway.host}/photos/c`)).status).toBe(403);
+});
+
+test('a wildcard for the objects of all buckets reveals neither a quota nor the built-in bucket', () => {
+  const policy = createPolicy(createStatement('Allow', ['s3:*'], { Resource: ['arn:aws:s3:::*/*'] }));
+  const { document } = translateWrite(JSON.stringify(policy), null) as StoredPolicy;
+  const principal = {
+    ...NO_PERMISSIONS,
+    kind: 'user',
+    name: 'anna',
+    policy: parseStoredIdentityPolicy(document),
+  } as const;
+  const decideOn = (action: Action, bucket: string): string =>
+    decide({ principal, action, bucket, key: null, settings: null, conditionValues: () => [] }).kind;
+  expect(decideOn('s3:ListBucket', 'photos')).toBe('granted');
+  expect([decideOn('s3:GetBucketQuota', 'photos'), decideOn('s3:ListBucket', '')]).toEqual(['denied', 'denied']);
 });
 
 test('the built-in policy writeonly uploads with tags', async () => {
