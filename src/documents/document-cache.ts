@@ -1,6 +1,6 @@
 /**
- * A stale-while-revalidate cache for JSON metadata documents that every request needs, such as bucket settings. A change
- * through any node invalidates the entry. If the invalidation is lost, the change is visible within `maxAgeMs`.
+ * A stale-while-revalidate cache for JSON metadata documents that every request needs, such as bucket settings. A
+ * change through any node invalidates the entry. If the invalidation is lost, the change is visible within `maxAgeMs`.
  */
 import { LRUCache } from 'lru-cache';
 import { DhtError } from '../common/domain/errors/error-catalog.ts';

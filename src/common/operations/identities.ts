@@ -1,7 +1,7 @@
 /** Users, access keys, identity policies and groups. */
 import * as z from 'zod';
 import * as api from '../domain/http/api-types.ts';
-import { MAX_BUCKET_POLICY_BYTES, MAX_IAM_EXPORT_BYTES, MAX_WEB_IDENTITIES } from '../domain/limits.ts';
+import { MAX_IAM_EXPORT_BYTES, MAX_WEB_IDENTITIES } from '../domain/limits.ts';
 import { PROVIDER_NAME, RECORD_NAME, SUBJECT } from '../domain/identity/identity-names.ts';
 import { ROLES, USER_PERMISSIONS } from '../domain/identity/permissions.ts';
 import { dryRunQuery, MAX_CURSOR_BYTES, pageQuery, responseField, boundedText } from './inputs.ts';

@@ -33,8 +33,8 @@ export const MAX_IDENTITY_POLICY_BYTES = 20 * 1024;
 const MAX_TRANSLATION_BYTES = 48 * 1024;
 
 /**
- * Marks an Allow that was written for MinIO, where some actions also authorize the requests of others (minio/actions.ts).
- * Earlier releases ignore it, and so allow less.
+ * Marks an Allow that was written for MinIO, where some actions also authorize the requests of others
+ * (minio/actions.ts). Earlier releases ignore it, and so allow less.
  */
 export const MINIO_SID = 'dht:minio';
 

@@ -318,7 +318,7 @@ async function hasNewerWrite(
   return deletion.deletedMs >= version.modifiedMs;
 }
 
-/** Whether the target's object, which has `count` tags, has others than these. Without permission, compares the counts. */
+/** Whether the `count` tags of the target's object differ from these. Without permission, compares the counts. */
 async function hasOtherTags(client: TargetClient, key: string, count: number, tags: Tags): Promise<boolean> {
   if (count !== tags.length) return true;
   if (count === 0) return false;

@@ -1,4 +1,4 @@
-/** A cluster's layout names the profile from which every member takes its S3 defaults (model/buckets/s3-defaults.ts). */
+/** The layout names the profile from which every member takes its S3 defaults (model/buckets/s3-defaults.ts). */
 
 /** The order is part of the stored format. */
 export const S3_PROFILES = ['minio', 'aws'] as const;

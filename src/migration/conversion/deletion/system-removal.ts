@@ -27,7 +27,11 @@ const OBJECT_FILE = /\/(?:xl\.meta|part\.\d+)$/;
 
 type Format = ConversionState['fingerprint']['format'];
 
-/** Whether MinIO has certainly written this entry of .minio.sys, which is no directory. @param path - From the drive. */
+/**
+ * Whether MinIO has certainly written this entry of .minio.sys, which is no directory.
+ *
+ * @param path - Relative to the drive.
+ */
 function isSystemFile(path: string, kind: FileKind, format: Format): boolean {
   if (kind !== 'file' || !path.startsWith(`${MINIO_DIRECTORY}/`)) return false;
   const name = path.slice(MINIO_DIRECTORY.length + 1);

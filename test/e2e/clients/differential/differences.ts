@@ -126,7 +126,9 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: "An Allow of `BUCKET/*` in a user's, key's or session's policy",
-      dht: '[Never deletes the bucket or changes its access or protection](identity-policies.md#policies-written-for-minio)',
+      dht:
+        '[Never deletes the bucket or changes its access or protection]' +
+        '(identity-policies.md#policies-written-for-minio)',
       minio: 'Covers every action on the bucket',
       // IAM User Guide, "Actions, resources, and condition keys for Amazon S3"
       tolerances: [
@@ -207,7 +209,8 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     {
       subject: 'An upload with `x-amz-acl: public-read`',
       dht:
-        'The ACL is ignored, because new buckets have `IgnorePublicAcls`. After `aws s3api delete-public-access-block`, ' +
+        'The ACL is ignored, because new buckets have `IgnorePublicAcls`. After ' +
+        '`aws s3api delete-public-access-block`, ' +
         'new uploads are public.',
       minio: 'The ACL is ignored',
     },

@@ -36,8 +36,8 @@ export interface Presigning {
 }
 
 /**
- * Values by field: "status", "code", "body", "spelling", a header name, or the name of a top-level XML element. "document" is the
- * text of a bucket's configuration, and is not compared.
+ * Values by field: "status", "code", "body", "spelling", a header name, or the name of a top-level XML element.
+ * "document" is the text of a bucket's configuration, and is not compared.
  */
 export type Result = Record<string, string>;
 

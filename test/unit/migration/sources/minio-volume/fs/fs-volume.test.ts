@@ -213,7 +213,7 @@ describe('a volume', () => {
         const { uncarried, differences } = await importBuiltVolume(gateway, builder);
         const stale = differences.filter((text) => text.includes('ETag')).map((text) => text.split(':')[0]);
         expect(stale.map(String).sort()).toEqual(['bkt/parts-stale', 'bkt/stale']);
-        expect(uncarried).toMatchObject([{ setting: 'quota', reason: expect.stringContaining('FIFO') }]);
+        expect(uncarried).toMatchObject([{ setting: 'quota', reason: expect.stringContaining('FIFO') as unknown }]);
       }
       for (const [key, [etag, type, count]] of Object.entries(expected)) {
         const { headers } = await gateway.send('HEAD', `/bkt/${key}?partNumber=1`);
