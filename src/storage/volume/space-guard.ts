@@ -8,8 +8,8 @@
  * retried until it succeeds, with no restart needed.
  *
  * The ballast is filled with incompressible data, because a sparse file reserves nothing. What the stored keys need is
- * written immediately. It then grows with the stored bytes, after a delay so as not to slow startup. Ballast that is not yet written already
- * counts as used space.
+ * written immediately. It then grows with the stored bytes, after a delay so as not to slow startup. Ballast that is
+ * not yet written already counts as used space.
  *
  * Cost: one `statfs` per `sampleMs`, and fewer while an ample volume gets no writes. Preallocating log segments was
  * rejected because it protects only the active segment.
