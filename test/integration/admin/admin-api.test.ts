@@ -124,7 +124,11 @@ describe('admin API', () => {
   });
 
   test('returns the hash ring, and URL-decodes the lookup key exactly once', async () => {
-    expect(await (await fixture.fetchAdmin('/v1/ring')).json()).toEqual({ ...fixture.node.ring(), offsiteCopies: [] });
+    expect(await (await fixture.fetchAdmin('/v1/ring')).json()).toEqual({
+      ...fixture.node.ring(),
+      reclaimableBytes: 0,
+      offsiteCopies: [],
+    });
     expect(await (await fixture.fetchAdmin('/v1/ring/lookup?name=a%2525+b%2Fc')).json()).toMatchObject({
       name: 'a%25 b/c',
       key: 7,

@@ -210,7 +210,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       subject: 'An upload with `x-amz-acl: public-read`',
       dht:
         'The ACL is ignored, because new buckets have `IgnorePublicAcls`. After ' +
-        '`aws s3api delete-public-access-block`, ' +
+        '`aws s3api delete-public-access-block`, or a `put-public-access-block` that omits it, ' +
         'new uploads are public.',
       minio: 'The ACL is ignored',
     },
