@@ -4,11 +4,11 @@ import { createMutants, type Mutant } from './mutant.ts';
 const TESTS = ['test/simulation/cluster/environment/shared-volume.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/storage/volume/directory-guard.ts', TESTS, [
+  ...createMutants('src/storage/directory/directory-guard.ts', TESTS, [
     ['a late write is acknowledged', 'await (lease?.renew() ?? this.#verify());', ''],
     ['a file is deleted without the lock', 'this.#modify(() => disk.remove(path), path)', 'disk.remove(path)'],
   ]),
-  ...createMutants('src/storage/volume/lease.ts', TESTS, [
+  ...createMutants('src/storage/directory/lease.ts', TESTS, [
     ['a holder in standby is taken for dead', 'await challenge(disk, directory);', ''],
     [
       'a client is served on the strength of a cached poll',
@@ -19,11 +19,11 @@ export const MUTANTS: readonly Mutant[] = [
     ["a waiting successor deletes the holder's ballast", 'if (rivals.size === 0) throw error;', 'throw error;'],
   ]),
   ...createMutants(
-    'src/storage/volume/ownership-monitor.ts',
-    ['test/unit/storage/volume/ownership-monitor.test.ts'],
+    'src/storage/directory/ownership-monitor.ts',
+    ['test/unit/storage/directory/ownership-monitor.test.ts'],
     [['a takeover goes unnoticed during standby', 'id === this.#pinned?.id', 'this.#pinned !== null']],
   ),
-  ...createMutants('src/storage/volume/takeover.ts', TESTS, [
+  ...createMutants('src/storage/directory/takeover.ts', TESTS, [
     ['a late write reaches the log', 'if (isDirty || hasForeignSocket)', 'if (false)'],
     ['a process without a lease keeps writing', 'if (hasForeignSocket) await evict(deps, directory);', ''],
   ]),

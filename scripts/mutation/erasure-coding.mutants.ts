@@ -36,14 +36,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['C1 a damaged shard counts', 'if (!this.#bodies.has(key, bodyId)) return null;', ''],
     ['C3 a deferred discard is forgotten', 'this.#discardedPins.add(pin);', ';'],
   ]),
-  ...createMutants('src/storage/store-state.ts', STORE, [
+  ...createMutants('src/storage/index/store-state.ts', STORE, [
     ['C3 a checkpoint drops the pins', 'Array.from(this.#stagedBodies.listPins(), toPinRecord)', '[]'],
     ['C3 an accepted shard is pinned', 'if (this.hasAcceptedBody(pin.key, pin.bodyId)) return;', ''],
     ['C3 pins have no limit', 'pin === null ? !hasRoom :', 'pin === null ? false :'],
     ['C8 the pin of a previous replica is not retained', "release === 'retain' && this.#rules.keepPrevious", 'false'],
     ['C8 a checkpoint ends the retention', 'location, now, this.#rules.keepPrevious', 'location, now'],
   ]),
-  ...createMutants('src/storage/bodies/staged-bodies.ts', PINS, [
+  ...createMutants('src/storage/index/staged-bodies.ts', PINS, [
     ['C3 a pin goes with its register', 'if (pin.shard === undefined) this.drop', 'if (true) this.drop'],
     ['C3 storing a body again ends its pin', 'if (pin !== null && (shard', 'if (false && (shard'],
   ]),

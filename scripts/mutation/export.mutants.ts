@@ -3,7 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/recovery/offline-export.slow.test.ts'];
 const CODED_TESTS = ['test/simulation/cluster/erasure-coding/coded-export.slow.test.ts'];
-const SALVAGE_TESTS = ['test/unit/storage/salvage/salvage.slow.test.ts'];
+const SALVAGE_TESTS = ['test/unit/storage/directory/salvage/salvage.slow.test.ts'];
 const GAP_TESTS = ['test/simulation/cluster/damage/index-gaps.slow.test.ts'];
 const PIN_TESTS = ['test/unit/storage/pinned-records.test.ts'];
 
@@ -23,11 +23,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/offline/stopped-nodes.ts', CODED_TESTS, [
     ['an acknowledged coded write is skipped', 'behind.length >= majoritySize(old.length)', 'behind.length > 0'],
   ]),
-  ...createMutants('src/storage/salvage/index-refill.ts', SALVAGE_TESTS, [
+  ...createMutants('src/storage/directory/salvage/index-refill.ts', SALVAGE_TESTS, [
     ['index gap: an incomplete refill is used', 'if (isComplete)', 'if (true)'],
     ['index gap: a refill ignores moved bodies', 'if (parsed.isIntact)', 'if (false)'],
   ]),
-  ...createMutants('src/storage/store-recovery.ts', SALVAGE_TESTS, [
+  ...createMutants('src/storage/directory/store-recovery.ts', SALVAGE_TESTS, [
     ['index gap: a failed rebuild deletes the old files', 'await checkBeforeRebuild(deps, options)', 'null'],
   ]),
   ...createMutants('src/node/lifecycle/monitoring/index-gap-monitor.ts', GAP_TESTS, [

@@ -43,13 +43,13 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/storage/volume/space-guard.ts',
-    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    'src/storage/space/space-guard.ts',
+    ['test/unit/storage/space/full-volume.slow.test.ts'],
     [['copies of inline bodies take the whole ballast', 'this.#copyBudget.tryTake(bytes)', 'true']],
   ),
   ...createMutants(
-    'src/storage/volume/copy-budget.ts',
-    ['test/unit/storage/volume/copy-budget.test.ts'],
+    'src/storage/space/copy-budget.ts',
+    ['test/unit/storage/space/copy-budget.test.ts'],
     [
       ['no copy is admitted below the floor', 'floorBytes, total + bytes)', 'floorBytes)'],
       ['each sample renews the allowance for copies', 'space.isUnderPressure ? total : 0', '0'],

@@ -42,8 +42,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/storage/volume/disk-monitor.ts',
-    ['test/unit/storage/volume/disk-monitor.test.ts'],
+    'src/storage/directory/disk-monitor.ts',
+    ['test/unit/storage/directory/disk-monitor.test.ts'],
     [['an unmounted drive seems to have lost its files', "mode === 'read' && getErrnoCode", 'false && getErrnoCode']],
   ),
   ...createMutants('src/kv/repair/repair.ts', TESTS, [['dropped hints are forgotten', "reason !== 'left'", 'false']]),

@@ -14,7 +14,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a discard hides later writes', 'generation < span.generation', 'true'],
     ['a checkpoint forgets a discard', 'writer.list(this.#spans,', 'writer.list([],'],
   ]),
-  ...createMutants('src/storage/store-state.ts', TESTS, [
+  ...createMutants('src/storage/index/store-state.ts', TESTS, [
     [
       'a lost body has no base entry',
       'this.index.prepareChange(key); this.index.setBodyPosition',
@@ -29,21 +29,21 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/local-bodies.ts', TESTS, [
     ['a discarded body loses its damage mark', ' || state.index.discards.spans.length > 0', ''],
   ]),
-  ...createMutants('src/storage/log/segment-usage.ts', TESTS, [
+  ...createMutants('src/storage/maintenance/segment-usage.ts', TESTS, [
     ['the usage pass misses a concurrent accept', 'usage.keepEntry(entry)', 'entry'],
     ['the usage pass misses staged bodies', 'usage.addBody(at, size)', ''],
     ['the usage pass takes a gap for absence', 'position >= this.lostRowsEnd && ', ''],
   ]),
-  ...createMutants('src/storage/log/log-maintenance.ts', TESTS, [
+  ...createMutants('src/storage/maintenance/log-maintenance.ts', TESTS, [
     ['a second gap protects no newer segments', 'this.#lastLoss?.lostBlocks !== lostBlocks', 'this.#lastLoss === null'],
     ['a gap keeps every segment', 'usage.lostRowsEnd = this.#findLostRowsEnd()', ''],
   ]),
   ...createMutants(
-    'src/storage/log/log-compaction.ts',
+    'src/storage/maintenance/log-compaction.ts',
     ['test/integration/crash/index-model.slow.test.ts'],
     [['a move has no base entry', 'state.prepare(record);', '']],
   ),
-  ...createMutants('src/storage/checkpoint/checkpoint-writer.ts', TESTS, [
+  ...createMutants('src/storage/maintenance/checkpoint-writer.ts', TESTS, [
     ['a checkpoint is ahead of the log', 'await waitForLog();', ''],
   ]),
 ];

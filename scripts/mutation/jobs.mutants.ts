@@ -106,8 +106,8 @@ export const MUTANTS: readonly Mutant[] = [
     [['a recount trusts a stale record', 'isChosen ? local', 'local?.name === name ? local']],
   ),
   ...createMutants(
-    'src/storage/log/bulk-reader.ts',
-    ['test/unit/storage/log/bulk-reader.test.ts'],
+    'src/storage/index/bulk-reader.ts',
+    ['test/unit/storage/index/bulk-reader.test.ts'],
     [
       ['the log is read once per batch', 'Math.max(residentBytes, fileBytes)', 'residentBytes'],
       ['spools may use up the reserve', 'KEPT_RESERVE_FRACTION = 1 / 2', 'KEPT_RESERVE_FRACTION = 0'],
@@ -115,8 +115,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/storage/store-recovery.ts',
-    ['test/unit/storage/log/bulk-reader.test.ts'],
+    'src/storage/directory/store-recovery.ts',
+    ['test/unit/storage/index/bulk-reader.test.ts'],
     [
       ['spools outlive a restart', '|| isSpoolName(name)', ''],
       ['other files are deleted with the spools', '|| isSpoolName(name)', '|| true'],

@@ -4,11 +4,11 @@ import { createMutants, type Mutant } from './mutant.ts';
 const TESTS = ['test/unit/golden/converted-directory.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/storage/volume/identity-file.ts', TESTS, [
+  ...createMutants('src/storage/directory/identity-file.ts', TESTS, [
     ['an unconverted directory is opened', 'format < MIN_FORMAT_VERSION && !isUnused', 'false'],
     ['an identity that release 0.6.0 has renewed is refused', ' && !isUnused', ''],
   ]),
-  ...createMutants('src/storage/volume/older-directory.ts', TESTS, [
+  ...createMutants('src/storage/directory/older-directory.ts', TESTS, [
     ['an unconverted directory without an identity is salvaged', '.some(isOlderCheckpoint)', '.some(() => false)'],
   ]),
 ];

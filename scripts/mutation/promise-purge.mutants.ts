@@ -10,7 +10,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/storage/store-state.ts',
+    'src/storage/index/store-state.ts',
     ['test/unit/storage/bodies/shard-files.test.ts'],
     [
       ['a pin is ignored', 'this.#stagedBodies.getPinnedName(key) === null', 'true'],

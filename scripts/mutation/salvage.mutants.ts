@@ -1,23 +1,23 @@
 /** Mutants for `dht salvage` and the detection of log damage. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/unit/storage/salvage/salvage.slow.test.ts'];
+const TESTS = ['test/unit/storage/directory/salvage/salvage.slow.test.ts'];
 const SIMULATION = ['test/simulation/cluster/damage/salvage.slow.test.ts'];
 const ISOLATION = ['test/simulation/cluster/damage/damage-isolation.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/storage/log/log-recovery.ts',
+    'src/storage/directory/log-recovery.ts',
     ['test/unit/storage/crash.slow.test.ts'],
     [['a corrupt last batch is truncated', '!(await isTornWrite(source, offset, salt))', 'false']],
   ),
-  ...createMutants('src/storage/store-recovery.ts', TESTS, [
+  ...createMutants('src/storage/directory/store-recovery.ts', TESTS, [
     ['a shortened log is accepted', 'end.position < minEnd', 'false'],
   ]),
-  ...createMutants('src/storage/volume/log-end-file.ts', TESTS, [
+  ...createMutants('src/storage/directory/log-end-file.ts', TESTS, [
     ['a log that was shortened after a crash is accepted', 'isValid ? getU64(bytes, 0) : 0', '0'],
   ]),
-  ...createMutants('src/storage/volume/store-directory.ts', TESTS, [
+  ...createMutants('src/storage/directory/store-directory.ts', TESTS, [
     [
       'the body of a torn write is collected',
       'identity = { ...identity, ...(await keepTornTail(deps, options, previousIdentity, recovered)) };',
@@ -35,10 +35,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/log/damaged-batch.ts', TESTS, [
     ['the length of a damaged body is trusted', 'return fallback ?? ', 'return '],
   ]),
-  ...createMutants('src/storage/salvage/segment-scan.ts', TESTS, [
+  ...createMutants('src/storage/directory/salvage/segment-scan.ts', TESTS, [
     ['a copy of a batch is replayed', ' && header.position === this.#toPosition(offset)', ''],
   ]),
-  ...createMutants('src/storage/salvage/lossy-replay.ts', TESTS, [
+  ...createMutants('src/storage/directory/salvage/lossy-replay.ts', TESTS, [
     ['an older value passes for the current one', 'if (!isCopy) this.#markLost(key, name);', ''],
   ]),
   ...createMutants('src/kv/offline/salvage.ts', TESTS, [

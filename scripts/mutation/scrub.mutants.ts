@@ -3,8 +3,8 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/storage/scrub.ts',
-    ['test/unit/storage/scrub.test.ts'],
+    'src/storage/maintenance/scrub.ts',
+    ['test/unit/storage/maintenance/scrub.test.ts'],
     [
       [
         'reading does not count toward the schedule',

@@ -43,7 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['the deletion of a null version is not recorded', 'head.nullSeq) return true;', 'head.nullSeq) return false;'],
     ['the archiving of a null version is not recorded', '? false : head.isNullDeleted', '? null : head.isNullDeleted'],
   ]),
-  ...createMutants('src/storage/store-state.ts', REPLICATED_TESTS, [
+  ...createMutants('src/storage/index/store-state.ts', REPLICATED_TESTS, [
     ['a replicated cluster pins nothing', 'layout.members.length > 1 || ', ''],
   ]),
   ...createMutants('src/common/domain/cluster/restore.ts', REPLICATED_TESTS, [
@@ -58,7 +58,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/cluster/layout/restore-plan.ts', CLUSTER_TESTS, [
     ['a member that had not joined is awaited', ' && snapshots.get(member.nodeId)?.layout !== null', ''],
   ]),
-  ...createMutants('src/storage/node-state.ts', CLUSTER_TESTS, [
+  ...createMutants('src/storage/index/node-state.ts', CLUSTER_TESTS, [
     ['log positions survive a restore', 'this.#peers.clear();', ';'],
   ]),
   ...createMutants('src/node/lifecycle/startup/snapshot-restore.ts', CLUSTER_TESTS, [

@@ -2,7 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const SIMULATION = 'test/simulation/cluster/replication/body-sweeper.slow.test.ts';
-const SHRINK = 'test/unit/storage/log/shrink.test.ts';
+const SHRINK = 'test/unit/storage/maintenance/shrink.test.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
@@ -83,13 +83,13 @@ export const MUTANTS: readonly Mutant[] = [
     [['a search for a body misses its links', 'BODY_TAG_OFFSET = 4', 'BODY_TAG_OFFSET = 8']],
   ),
   ...createMutants(
-    'src/storage/log/compaction-policy.ts',
+    'src/storage/maintenance/compaction-policy.ts',
     ['test/simulation/cluster/environment/full-volume.slow.test.ts'],
     [['pressure compacts only sparse segments', 'MAX_LIVE_FRACTION = 0.97', 'MAX_LIVE_FRACTION = 0.5']],
   ),
   ...createMutants(
-    'src/storage/log/log-maintenance.ts',
-    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    'src/storage/maintenance/log-maintenance.ts',
+    ['test/unit/storage/space/full-volume.slow.test.ts'],
     [
       ['deletes outpace compaction and merges', 'this.#budget.getState(this.#usedBytes, hasPriority)', "'ample'"],
       ['compaction takes the room for merges', 'lostBytes <= 0 ||', 'true ||'],
@@ -97,8 +97,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/storage/volume/deletion-budget.ts',
-    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    'src/storage/space/deletion-budget.ts',
+    ['test/unit/storage/space/full-volume.slow.test.ts'],
     [['deletes that free nothing take the ballast', '(hasPriority ? LAST_FRACTION : 1)', '0']],
   ),
   ...createMutants(
@@ -107,18 +107,18 @@ export const MUTANTS: readonly Mutant[] = [
     [['runs pile up on a full disk', '  return best;', '  return null;']],
   ),
   ...createMutants(
-    'src/storage/log/compaction-policy.ts',
+    'src/storage/maintenance/compaction-policy.ts',
     [SHRINK],
     [['a few deletes compact dense segments', 'missingBytes > 0 ?', 'true ?']],
   ),
   ...createMutants(
-    'src/storage/checkpoint/checkpoint-reader.ts',
+    'src/storage/maintenance/checkpoint-reader.ts',
     [SHRINK],
     [['a restart forgets the deleted bytes', 'target.state.debt.bytes = debtBytes', '']],
   ),
   ...createMutants(
-    'src/storage/volume/space-guard.ts',
-    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    'src/storage/space/space-guard.ts',
+    ['test/unit/storage/space/full-volume.slow.test.ts'],
     [
       ['a past shortage compacts dense segments', 'Math.max(0, goalBytes - this.freeBytes)', 'goalBytes'],
       ['an empty store gets the whole ballast', 'BALLAST_STEP_BYTES = 4', 'BALLAST_STEP_BYTES = 256'],
@@ -129,15 +129,15 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/storage/local-store.ts',
-    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    ['test/unit/storage/space/full-volume.slow.test.ts'],
     [
       ['segments do not fit the volume', "space.fitSize('segment', options.segmentBytes)", 'options.segmentBytes'],
       ['a merge takes the space of a checkpoint', ' - this.#maintenance.claimedBytes', ''],
     ],
   ),
   ...createMutants(
-    'src/storage/log/segment-usage.ts',
-    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    'src/storage/maintenance/segment-usage.ts',
+    ['test/unit/storage/space/full-volume.slow.test.ts'],
     [['compaction counts its own overhead as a gain', 'MOVE_RECORD_BYTES = 64', 'MOVE_RECORD_BYTES = 0']],
   ),
   ...createMutants(

@@ -37,7 +37,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/storage/tables/twin-repair.ts',
-    ['test/unit/storage/checkpoint/checkpoint.slow.test.ts'],
+    ['test/unit/storage/maintenance/checkpoint.slow.test.ts'],
     [['a repaired copy is not durable', 'await directory.sync();', '']],
   ),
 ];

@@ -5,7 +5,7 @@ import { exitProcess } from '../platform/runtime/process/exit-process.ts';
 import { NodeClock } from '../platform/runtime/node-clock.ts';
 import { NodeDisk } from '../platform/runtime/disk/node-disk.ts';
 import { NodeRandom } from '../platform/runtime/secrets/node-random.ts';
-import { DirectoryGuard } from '../storage/volume/directory-guard.ts';
+import { DirectoryGuard } from '../storage/directory/directory-guard.ts';
 
 /** Returns the disk with which a conversion or a command locks `directory`. The process exits if it loses the lock. */
 export function createGuardedDisk(directory: string, onWait: () => void = () => undefined): Disk {

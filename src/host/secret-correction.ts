@@ -11,7 +11,7 @@ import type { StaticKey } from '../iam/identity/secret-encryption.ts';
 import { unwrapKeys, type StoredKeyring } from '../iam/identity/stored-keyring.ts';
 import { deriveWrappingKey } from '../platform/runtime/secrets/cluster-secret.ts';
 import { SECRET_FILE } from '../platform/runtime/disk/drive-files.ts';
-import { withFile } from '../storage/bodies/disk-errors.ts';
+import { withFile } from '../storage/io/disk-errors.ts';
 import { correctBit, type Correction } from '../storage/log/damaged-batch.ts';
 import { parseStoredSecret } from './stored-secret.ts';
 

@@ -45,23 +45,29 @@ import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import type { InventoryStatus } from './bodies/body-inventory.ts';
 import { listAtStartup, type StartupListing } from './bodies/body-listing.ts';
-import { isOutOfSpace, isResourceExhausted, toBodyWriteError } from './bodies/disk-errors.ts';
+import { isOutOfSpace, isResourceExhausted, toBodyWriteError } from './io/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
 import { isFullyStored, type BodyReference } from './bodies/body-references.ts';
 import { readListedRecords } from './log/listed-reader.ts';
 import { LogCache } from './log/log-cache.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
-import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './log/bulk-reader.ts';
+import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './index/bulk-reader.ts';
 import { findInlineBodies, LocalBodies } from './bodies/local-bodies.ts';
-import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from './volume/identity-file.ts';
+import {
+  isIdentityPresent,
+  raiseFormat,
+  type DirectoryFormat,
+  writeIdentity,
+  type Identity,
+} from './directory/identity-file.ts';
 import { WriteAheadLog } from './log/write-ahead-log.ts';
 import { getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
 import { ALL_POSITIONS, SKIP_GAPS } from './index/key-index.ts';
 import { scanSuspectBodies, type RecordLocation } from './index/range-walk.ts';
-import { closeRecovered } from './store-recovery.ts';
+import { closeRecovered } from './directory/store-recovery.ts';
 import type { TableSet } from './tables/table-set.ts';
 import { listRecordKeys, type LogRecord } from './log/log-record.ts';
-import { LogMaintenance, type LogMaintenanceTuning, type MaintenanceStats } from './log/log-maintenance.ts';
+import { LogMaintenance, type LogMaintenanceTuning, type MaintenanceStats } from './maintenance/log-maintenance.ts';
 import type {
   BodyBytes,
   BodyCheck,
@@ -79,18 +85,18 @@ import type {
   ShardPin,
   StoreTotals,
   UnreferencedBody,
-} from './register-store.ts';
-import { PromiseCeiling } from './promise-ceiling.ts';
-import { listSetAsideDirectories, sumFileSizes } from './volume/file-sizes.ts';
-import { LogEndFile } from './volume/log-end-file.ts';
-import { OwnershipMonitor } from './volume/ownership-monitor.ts';
-import { SpaceGuard, type SpaceTuning, type SpaceView } from './volume/space-guard.ts';
-import { setRecordAside } from './salvage/salvage-writer.ts';
-import type { ScrubThrottle, VerifyResult } from './scrub.ts';
-import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './volume/store-directory.ts';
-import { StoreState, type PinRules } from './store-state.ts';
+} from './io/register-store.ts';
+import { PromiseCeiling } from './index/promise-ceiling.ts';
+import { listSetAsideDirectories, sumFileSizes } from './io/file-sizes.ts';
+import { LogEndFile } from './directory/log-end-file.ts';
+import { OwnershipMonitor } from './directory/ownership-monitor.ts';
+import { SpaceGuard, type SpaceTuning, type SpaceView } from './space/space-guard.ts';
+import { setRecordAside } from './directory/salvage/salvage-writer.ts';
+import type { ScrubThrottle, VerifyResult } from './maintenance/scrub.ts';
+import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './directory/store-directory.ts';
+import { StoreState, type PinRules } from './index/store-state.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
-import { isUnreadable, readOrReport, readWithRetry, throwReadError } from './unreadable.ts';
+import { isUnreadable, readOrReport, readWithRetry, throwReadError } from './io/unreadable.ts';
 
 export interface LocalStoreDeps {
   readonly disk: Disk;
@@ -243,7 +249,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       const listing = await listAtStartup(deps.disk, options.directory);
       const corruptInline = await findInlineBodies(recovered.state, recovered.corruptBodies);
       const space = await SpaceGuard.open(
-        { ...deps, random: deps.random.fork('ballast') },
+        {
+          ...deps,
+          random: deps.random.fork('ballast'),
+          isPresent: () => isIdentityPresent(deps.disk, options.directory),
+        },
         { ...options.space, directory: options.directory },
       );
       const storeDeps = { ...deps, onFailure: reportOnce(deps.onFailure) };

@@ -14,7 +14,7 @@ import type { Log } from '../common/ports/log.ts';
 import type { SkippedLogRange } from '../common/ports/offline-salvage.ts';
 import { getWholeSize, listLinkIds, type BodyFileMetadata } from './bodies/body-format.ts';
 import { BodyVerifier } from './bodies/body-verifier.ts';
-import { isOutOfSpace, openIfExists } from './bodies/disk-errors.ts';
+import { isOutOfSpace, openIfExists } from './io/disk-errors.ts';
 import { openDisplacedFiles } from './bodies/displaced-shards.ts';
 import { listBodyFiles, type StoredFile } from './bodies/stored-files.ts';
 import type { IndexEntry } from './index/entry-format.ts';
@@ -22,12 +22,17 @@ import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
 import { verifyInlineBody } from './log/write-ahead-log.ts';
-import type { BodyIdentity, DamagedChunk, NamedPage, RegisterSummary } from './register-store.ts';
-import { findIdentityCorrection, findLogCorrections, toReadOnlyDisk, type Corrections } from './salvage/corrections.ts';
-import { replayLossily, type SalvagedLog } from './salvage/lossy-replay.ts';
-import { reconstructIdentity } from './salvage/lost-identity.ts';
-import { scanForGaps } from './salvage/index-refill.ts';
-import { removeScratch, ScratchFullError, type ScratchSpace } from './salvage/scratch-space.ts';
+import type { BodyIdentity, DamagedChunk, NamedPage, RegisterSummary } from './io/register-store.ts';
+import {
+  findIdentityCorrection,
+  findLogCorrections,
+  toReadOnlyDisk,
+  type Corrections,
+} from './directory/salvage/corrections.ts';
+import { replayLossily, type SalvagedLog } from './directory/salvage/lossy-replay.ts';
+import { reconstructIdentity } from './directory/salvage/lost-identity.ts';
+import { scanForGaps } from './directory/salvage/index-refill.ts';
+import { removeScratch, ScratchFullError, type ScratchSpace } from './directory/salvage/scratch-space.ts';
 import type { TableSet } from './tables/table-set.ts';
 import {
   closeRecovered,
@@ -35,13 +40,13 @@ import {
   type StoreRecoveryDeps,
   type StoreRecoveryOptions,
   type StoreRecoveryOutcome,
-} from './store-recovery.ts';
-import { StoreState } from './store-state.ts';
-import { SystemCopyFile } from './system-copy-file.ts';
-import { catchDamaged, catchUnreadable, readWithRetry } from './unreadable.ts';
-import { hasIdentityFile, readIdentity, type Identity } from './volume/identity-file.ts';
-import { readMinLogEnd } from './volume/log-end-file.ts';
-import { isOlderDirectory } from './volume/older-directory.ts';
+} from './directory/store-recovery.ts';
+import { StoreState } from './index/store-state.ts';
+import { SystemCopyFile } from './directory/system-copy-file.ts';
+import { catchDamaged, catchUnreadable, readWithRetry } from './io/unreadable.ts';
+import { hasIdentityFile, readIdentity, type Identity } from './directory/identity-file.ts';
+import { readMinLogEnd } from './directory/log-end-file.ts';
+import { isOlderDirectory } from './directory/older-directory.ts';
 
 export interface ReadOnlyStoreDeps {
   readonly disk: Disk;

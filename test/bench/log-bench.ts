@@ -10,7 +10,7 @@ import { monitorEventLoopDelay, performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
 import { NodeRandom } from '../../src/platform/runtime/secrets/node-random.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
-import type { LogMaintenanceTuning } from '../../src/storage/log/log-maintenance.ts';
+import type { LogMaintenanceTuning } from '../../src/storage/maintenance/log-maintenance.ts';
 import type { LocalStore } from '../../src/storage/local-store.ts';
 import type { Report } from './report.ts';
 import { makeBallot, makeBodyId, makeKey, makeRecord, openStore } from './disk-store.ts';

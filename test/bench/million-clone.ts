@@ -16,7 +16,7 @@ import type { LiveRecord } from '../../src/common/domain/registers/stored-object
 import { decodeRow } from '../../src/model/records/record-codec.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import type { LocalStore } from '../../src/storage/local-store.ts';
-import type { LoadedRecord } from '../../src/storage/register-store.ts';
+import type { LoadedRecord } from '../../src/storage/io/register-store.ts';
 import { openStore } from './disk-store.ts';
 
 export interface CloneTask {

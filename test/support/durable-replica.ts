@@ -1,7 +1,7 @@
 import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import { Replica } from '../../src/kv/replication/replica.ts';
-import { StoreOperationMetrics } from '../../src/storage/store-operations.ts';
+import { StoreOperationMetrics } from '../../src/storage/io/store-operations.ts';
 import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-store.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { createStreamOptions, type ReplicaCluster, type ReplicaNode } from './replica-cluster.ts';

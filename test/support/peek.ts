@@ -1,7 +1,7 @@
 /** Inspects a store synchronously, without holds and without any effect on a simulation. */
 import type { ObjectKey, TokenRange } from '../../src/common/domain/cluster/ring-position.ts';
-import type { NamedEntry, RegisterStore, ScanEntry } from '../../src/storage/register-store.ts';
-import type { StoreState } from '../../src/storage/store-state.ts';
+import type { NamedEntry, RegisterStore, ScanEntry } from '../../src/storage/io/register-store.ts';
+import type { StoreState } from '../../src/storage/index/store-state.ts';
 import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import type { Disk } from '../../src/common/ports/disk.ts';
 import { toNamedEntry } from '../../src/storage/index/name-walk.ts';

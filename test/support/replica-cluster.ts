@@ -22,7 +22,7 @@ import { PartialCopies } from '../../src/kv/bodies/partial-copies.ts';
 import { LostItems } from '../../src/common/domain/status/lost-items.ts';
 import { Sleeper } from '../../src/common/pacing/sleeper.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
-import { StoreOperationMetrics } from '../../src/storage/store-operations.ts';
+import { StoreOperationMetrics } from '../../src/storage/io/store-operations.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
 import { FaultyStore } from './faulty-store.ts';
 import { nodeId } from './register-replica.ts';

@@ -411,6 +411,14 @@ describe('import ranks', () => {
     expect(findCycles(edges.filter(([from, to]) => from !== to))).toEqual([]);
   });
 
+  test('the folders of src/storage import in one direction', () => {
+    // The files at the top come last.
+    const order = ['io', 'space', 'tables', 'log', 'index', 'bodies', 'maintenance', 'directory', ''];
+    const getRank = (file: string): number => order.indexOf(/^src\/storage\/(\w+)\//.exec(file)?.[1] ?? '');
+    const edges = fileEdges.filter((edge) => edge.every((file) => findModule(file) === 'storage'));
+    expect(edges.filter(([from, to]) => getRank(to) < 0 || getRank(to) > getRank(from))).toEqual([]);
+  });
+
   test('every source file belongs to a module', () => {
     expect(listSources('src').filter((file) => findModule(file) === undefined)).toEqual([]);
   });

@@ -14,7 +14,7 @@ import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
 import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
-import { hasIdentityFile } from '../../storage/volume/identity-file.ts';
+import { hasIdentityFile } from '../../storage/directory/identity-file.ts';
 import { listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { parseManifest } from '../../host/drives/drive-plan.ts';

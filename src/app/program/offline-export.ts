@@ -11,7 +11,7 @@ import { ServerEnvironment } from '../../compat/minio/server/server-environment.
 import { createOfflineRegisters } from '../../kv/offline/offline-registers.ts';
 import { salvageNode } from '../../kv/offline/salvage.ts';
 import { createRunningError, findDirectories, StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
-import type { ScratchSpace } from '../../storage/salvage/scratch-space.ts';
+import type { ScratchSpace } from '../../storage/directory/salvage/scratch-space.ts';
 import { Documents } from '../../documents/documents.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
 import { ExternalKey } from '../../model/encryption/external-key.ts';

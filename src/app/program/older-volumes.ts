@@ -13,8 +13,8 @@ import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import { listNodeDirectories, type DriveContents } from '../../platform/runtime/disk/drive-files.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { createOlderError } from '../../storage/volume/identity-file.ts';
-import { isOlderDirectory } from '../../storage/volume/older-directory.ts';
+import { createOlderError } from '../../storage/directory/identity-file.ts';
+import { isOlderDirectory } from '../../storage/directory/older-directory.ts';
 
 type ReadDrive = (directory: string) => Promise<DriveContents>;
 

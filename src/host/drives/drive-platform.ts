@@ -9,7 +9,7 @@ import {
 import { isDirectoryLocked, revalidate } from '../../platform/runtime/disk/directory-lock.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { SupervisedProcess } from '../../platform/runtime/process/supervised-process.ts';
-import { readIdentity } from '../../storage/volume/identity-file.ts';
+import { readIdentity } from '../../storage/directory/identity-file.ts';
 import { lockStartupDirectory } from '../startup-lock.ts';
 import type { NodeCommand, NodeReport } from './drive-state.ts';
 

@@ -6,8 +6,8 @@ import { LRUCache } from 'lru-cache';
 import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
-import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/corrupt-copy.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/io/corrupt-copy.ts';
+import type { RegisterStore } from '../../storage/io/register-store.ts';
 import type { PartialCopies } from './partial-copies.ts';
 
 export interface BodyHandoverDeps {

@@ -39,7 +39,7 @@ import type { PeerReply, ReplyOf, RequestOf } from '../../rpc/protocol/message.t
 import { MAX_CLAIM_BODIES, MAX_CLAIMS } from '../../rpc/protocol/stage-messages.ts';
 import { isFullyStored, type BodyReference } from '../../storage/bodies/body-references.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
-import type { UnreferencedBody } from '../../storage/register-store.ts';
+import type { UnreferencedBody } from '../../storage/io/register-store.ts';
 import type { BodyHolds } from './body-holds.ts';
 import { tryHold } from './try-hold.ts';
 

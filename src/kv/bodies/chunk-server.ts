@@ -3,8 +3,8 @@ import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { ABSENT_REPLY, type ChunkFetchReply, type ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';
-import type { BodyBytes, DamagedChunk, RegisterStore } from '../../storage/register-store.ts';
-import { readWithRetry } from '../../storage/unreadable.ts';
+import type { BodyBytes, DamagedChunk, RegisterStore } from '../../storage/io/register-store.ts';
+import { readWithRetry } from '../../storage/io/unreadable.ts';
 import type { LostBodies } from './lost-bodies.ts';
 
 interface ChunkServerDeps {

@@ -22,7 +22,7 @@ import { findMember, findReplicasOf, isRemoved } from '../../cluster/ring/placem
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import type { BodyStatesReply, BodyStatesRequest } from '../../rpc/protocol/message.ts';
-import type { BodyIdentity, RegisterStore } from '../../storage/register-store.ts';
+import type { BodyIdentity, RegisterStore } from '../../storage/io/register-store.ts';
 import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from './download.ts';
 import type { PartialCopies } from './partial-copies.ts';
 import { postponesShard } from './slow-replicas.ts';

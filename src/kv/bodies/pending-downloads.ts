@@ -13,7 +13,7 @@ import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import type { AcceptRequest } from '../../rpc/protocol/message.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import type { RegisterStore } from '../../storage/io/register-store.ts';
 import type { AwaitedBody, BodyDownloads } from './download.ts';
 import type { LostBodies } from './lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';

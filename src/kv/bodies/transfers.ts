@@ -9,7 +9,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import type { RegisterStore } from '../../storage/io/register-store.ts';
 import type { RemoteBodyReaderOptions } from './body-reader.ts';
 import { BodyDownloads, REBUILD_RESULTS, type BodyDownloadOptions } from './download.ts';
 import { LostBodies } from './lost-bodies.ts';

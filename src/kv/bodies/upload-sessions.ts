@@ -29,7 +29,7 @@ import type {
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/cluster/hasher.ts';
-import type { BodyWriter, RegisterStore, WriteOrigin } from '../../storage/register-store.ts';
+import type { BodyWriter, RegisterStore, WriteOrigin } from '../../storage/io/register-store.ts';
 import { BatchQueue } from './batch-queue.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';

@@ -25,21 +25,21 @@ import { getSlice, SLICE_COUNT, type SystemRecord } from '../../common/encoding/
 import type { DiskFile } from '../../common/ports/disk.ts';
 import type { SalvageFinding, SalvageOptions, SalvageResult } from '../../common/ports/offline-salvage.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { isOutOfSpace } from '../../storage/bodies/disk-errors.ts';
+import { setBodiesAside } from '../../storage/bodies/set-aside.ts';
+import { isOutOfSpace } from '../../storage/io/disk-errors.ts';
 import { BODY_IN_FILE, SALT_BYTES } from '../../storage/log/log-format.ts';
 import type { LogRecord } from '../../storage/log/log-record.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
-import type { NamedEntry } from '../../storage/register-store.ts';
-import { buildLostRecord } from '../../storage/salvage/lossy-replay.ts';
+import type { NamedEntry } from '../../storage/io/register-store.ts';
+import { buildLostRecord } from '../../storage/directory/salvage/lossy-replay.ts';
 import {
   correctFile,
   getSalvagedDirectory,
   LogRewriter,
   removeUnfinishedLog,
-  setBodiesAside,
-} from '../../storage/salvage/salvage-writer.ts';
-import { ScratchFullError } from '../../storage/salvage/scratch-space.ts';
-import { findUnexplainedBodies } from '../../storage/salvage/unexplained-bodies.ts';
+} from '../../storage/directory/salvage/salvage-writer.ts';
+import { ScratchFullError } from '../../storage/directory/salvage/scratch-space.ts';
+import { findUnexplainedBodies } from '../../storage/directory/salvage/unexplained-bodies.ts';
 import {
   raiseFormat,
   createOlderError,
@@ -47,9 +47,9 @@ import {
   hasIdentityFile,
   writeIdentity,
   type Identity,
-} from '../../storage/volume/identity-file.ts';
-import { rejectOlderDirectory } from '../../storage/volume/older-directory.ts';
-import { removeBallast } from '../../storage/volume/store-directory.ts';
+} from '../../storage/directory/identity-file.ts';
+import { rejectOlderDirectory } from '../../storage/directory/older-directory.ts';
+import { removeBallast } from '../../storage/directory/store-directory.ts';
 import { buildAuthRequiredRecord } from '../../common/encoding/auth-fallback.ts';
 import { addRecovery, findSoleLayout } from './salvaged-layout.ts';
 

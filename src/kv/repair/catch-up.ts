@@ -23,7 +23,7 @@ import {
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { NodeStateStore } from '../../storage/register-store.ts';
+import type { NodeStateStore } from '../../storage/io/register-store.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, getAllReplicaSets, toTarget } from '../../cluster/ring/placement.ts';
 import { getRangeShare } from '../../cluster/ring/shares.ts';

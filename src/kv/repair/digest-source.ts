@@ -10,7 +10,7 @@ import type { DigestsReply, DigestsRequest, StaleEpochReply } from '../../rpc/pr
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { DIGEST_WORDS } from '../../storage/index/hash-tree.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import type { RegisterStore } from '../../storage/io/register-store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
 
 export interface DigestSourceDeps {

@@ -9,7 +9,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import type { RegisterStore } from '../../storage/io/register-store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 
 export interface LostBodyRecheckDeps {

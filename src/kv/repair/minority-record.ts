@@ -19,7 +19,7 @@
  * Source: protocol#cleanup, R11, R13, R15.
  */
 import type { Layout } from '../../common/domain/cluster/layout.ts';
-import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
+import type { RegisterStore, ScanEntry } from '../../storage/io/register-store.ts';
 
 /**
  * `superseded`: the current replicas now hold a newer ballot. `droppable`: the record can be deleted. `kept`: the

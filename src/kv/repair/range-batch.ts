@@ -13,7 +13,7 @@ import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { isInTokenRange, type TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import type { RegisterStore } from '../../storage/io/register-store.ts';
 
 export interface RangeTask {
   readonly sets: ReplicaSets;

@@ -40,7 +40,7 @@ import { decideCatchUp, decideRepair, type CatchUpDecision } from '../register/c
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
-import { isBodyStored, type RegisterStore } from '../../storage/register-store.ts';
+import { isBodyStored, type RegisterStore } from '../../storage/io/register-store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import { matchesBody } from '../bodies/small-body-source.ts';
 

@@ -35,7 +35,7 @@ import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Standby } from '../../common/ports/standby.ts';
-import type { ScanEntry } from '../../storage/register-store.ts';
+import type { ScanEntry } from '../../storage/io/register-store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { RepairStore } from './repair.ts';
 import { getScanPauseMs } from './scan-pacing.ts';

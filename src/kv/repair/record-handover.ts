@@ -13,7 +13,7 @@ import type { LiveRecord } from '../../common/domain/registers/stored-object.ts'
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import { MAX_CORRUPT_KEYS } from '../../rpc/protocol/lost-body-messages.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import type { RegisterStore } from '../../storage/io/register-store.ts';
 import type { CorruptionRepair } from './corruption-repair.ts';
 import { isCopyOf, rewriteRecord } from './restore-record.ts';
 

@@ -32,7 +32,7 @@ import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
+import type { RegisterStore, ScanEntry } from '../../storage/io/register-store.ts';
 import type { BodySweeper } from '../bodies/body-sweeper.ts';
 import type { BodyRef, LostBodies } from '../bodies/lost-bodies.ts';
 import { getScanPauseMs } from './scan-pacing.ts';

@@ -10,7 +10,7 @@ import { isCorruptCopy, isLostRecord } from '../../common/domain/registers/lost-
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { LiveRecord, ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
-import type { RegisterStore, RegisterSummary } from '../../storage/register-store.ts';
+import type { RegisterStore, RegisterSummary } from '../../storage/io/register-store.ts';
 
 export interface RestoreRecordDeps {
   readonly caller: PeerCaller;

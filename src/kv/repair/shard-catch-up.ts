@@ -24,7 +24,7 @@ import type { RecordBody } from '../../common/domain/registers/stored-object.ts'
 import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import { findReplicasOf, isRemoved, isShardRecipient, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { MAX_KEY_NAMES } from '../../rpc/protocol/transfer-messages.ts';
-import { confirmAcceptedBodies } from '../../storage/register-store.ts';
+import { confirmAcceptedBodies } from '../../storage/io/register-store.ts';
 import { isFinalBallot } from '../register/copy-decision.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
 import type { MergedEntry, RangeSyncDeps } from './range-sync.ts';

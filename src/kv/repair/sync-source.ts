@@ -28,9 +28,9 @@ import {
   type LoadedRecord,
   type RegisterSummary,
   type RegisterStore,
-} from '../../storage/register-store.ts';
+} from '../../storage/io/register-store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
-import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/corrupt-copy.ts';
+import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/io/corrupt-copy.ts';
 
 export interface SyncSourceDeps {
   /** Charges outgoing bytes to the background rate limit. Resolves when they may be sent. */

@@ -28,7 +28,7 @@ import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { getDeletedMs, PurgeTally } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { KeyBallot, RegisterStore, TombstoneEntry } from '../../storage/register-store.ts';
+import type { KeyBallot, RegisterStore, TombstoneEntry } from '../../storage/io/register-store.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Standby } from '../../common/ports/standby.ts';

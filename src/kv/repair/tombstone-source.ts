@@ -27,7 +27,7 @@ import type { AcceptorState } from '../register/acceptor.ts';
 import { decidePurge, compareTombstone, getDeletedMs } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOf } from '../../cluster/ring/placement.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import type { RegisterStore } from '../../storage/io/register-store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
 import type { TombstoneGcOptions } from './tombstone-gc.ts';
 

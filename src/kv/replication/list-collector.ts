@@ -25,7 +25,7 @@ import type {
   ListWindowRequest,
   PeerListRequest,
 } from '../../rpc/protocol/message.ts';
-import type { NamedEntry, NameWalk, NameWalkResult, RegisterStore } from '../../storage/register-store.ts';
+import type { NamedEntry, NameWalk, NameWalkResult, RegisterStore } from '../../storage/io/register-store.ts';
 import { GroupDigests } from './replica-groups.ts';
 
 interface ListCollectorDeps {

@@ -25,8 +25,8 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import { runInSlice, yieldIfDue } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { NamedEntry, RegisterStore } from '../../storage/register-store.ts';
-import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
+import type { NamedEntry, RegisterStore } from '../../storage/io/register-store.ts';
+import type { StoreOperationMetrics } from '../../storage/io/store-operations.ts';
 import { ListCollector, type ListSourceOptions } from './list-collector.ts';
 
 export interface ListSourceDeps {

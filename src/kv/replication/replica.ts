@@ -60,9 +60,9 @@ import {
   type RegisterSummary,
   type RegisterStore,
   type WriteOrigin,
-} from '../../storage/register-store.ts';
-import { isUnreadable } from '../../storage/unreadable.ts';
-import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
+} from '../../storage/io/register-store.ts';
+import { isUnreadable } from '../../storage/io/unreadable.ts';
+import type { StoreOperationMetrics } from '../../storage/io/store-operations.ts';
 import type { AwaitedBody, BodyDownloads } from '../bodies/download.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -77,7 +77,7 @@ import { IndexLoads } from './index-loads.ts';
 import { TurnQueues } from './turn-queues.ts';
 import { PendingDownloads, type PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
 import { toFaultReply } from '../bodies/rejection.ts';
-import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/corrupt-copy.ts';
+import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/io/corrupt-copy.ts';
 
 export interface ReplicaDeps {
   readonly store: RegisterStore;

@@ -28,7 +28,7 @@ import type { SpaceLevel } from '../../common/domain/drives/space-level.ts';
 import { RetryQueue } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
-import type { RegisterStore, RegisterSummary, ShardPin } from '../../storage/register-store.ts';
+import type { RegisterStore, RegisterSummary, ShardPin } from '../../storage/io/register-store.ts';
 import { tryHold } from '../bodies/try-hold.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { isNoOpVersion } from '../register/proposal.ts';

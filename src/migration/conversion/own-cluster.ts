@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import { listRemoteBuckets } from '../../common/s3-client/listing.ts';
 import { listNodeDirectories } from '../../platform/runtime/disk/drive-files.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
-import { listLogs, readIdentity } from '../../storage/volume/identity-file.ts';
+import { listLogs, readIdentity } from '../../storage/directory/identity-file.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { findClusterRefusal, MOVE_ASIDE } from './conversion-rules.ts';

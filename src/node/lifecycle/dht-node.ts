@@ -27,8 +27,8 @@ import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
 import { getUploadWeight } from '../../kv/replication/body-stager.ts';
-import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
-import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
+import type { NodeStateStore, RegisterStore } from '../../storage/io/register-store.ts';
+import { renewIdentity } from '../../storage/directory/identity-renewal.ts';
 import type {
   CapacityView,
   ChangePreview,

@@ -25,7 +25,7 @@ import type { SystemRecordService } from '../../kv/repair/system/system-records.
 import { ShardSweeper } from '../../kv/replication/shard-sweeper.ts';
 import { Replication } from '../../kv/replication/replication.ts';
 import type { CapacityReply, PeersReply } from '../../rpc/protocol/message.ts';
-import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
+import type { StoreOperationMetrics } from '../../storage/io/store-operations.ts';
 import { CacheInvalidator } from './cache-invalidator.ts';
 import { ClockMonitor } from './monitoring/clock-monitor.ts';
 import { DriveAgent } from './administration/drive-agent.ts';

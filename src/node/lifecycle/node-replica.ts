@@ -25,11 +25,11 @@ import type {
   StateFile,
 } from '../../common/ports/local-replica.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
-import { openIfExists } from '../../storage/bodies/disk-errors.ts';
+import { openIfExists } from '../../storage/io/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
-import type { BulkEntry } from '../../storage/log/bulk-reader.ts';
-import type { NamedEntry } from '../../storage/register-store.ts';
-import { isUnreadable } from '../../storage/unreadable.ts';
+import type { BulkEntry } from '../../storage/index/bulk-reader.ts';
+import type { NamedEntry } from '../../storage/io/register-store.ts';
+import { isUnreadable } from '../../storage/io/unreadable.ts';
 import { indexReports, type ReportCollector } from '../status/report-collector.ts';
 import { computeScanPenalties, findScanOwner, type ScanPenalties } from './scan-owner.ts';
 

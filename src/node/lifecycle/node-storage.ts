@@ -5,11 +5,11 @@ import { isInUseError, LOCK_WAIT_REASON } from '../../common/domain/drives/lock-
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
-import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
+import { formatDiskError } from '../../storage/io/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
-import { StoreOperationMetrics } from '../../storage/store-operations.ts';
-import { DirectoryGuard } from '../../storage/volume/directory-guard.ts';
-import { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
+import { StoreOperationMetrics } from '../../storage/io/store-operations.ts';
+import { DirectoryGuard } from '../../storage/directory/directory-guard.ts';
+import { DiskMonitor } from '../../storage/directory/disk-monitor.ts';
 import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './metrics/node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';

@@ -1,7 +1,7 @@
 /** Builds the storage status of a node, with a description and remedy for each disk problem. */
 import type { SpaceLevel } from '../../common/domain/drives/space-level.ts';
 import type { IndexMemory } from '../../storage/local-store.ts';
-import { formatFreeSpace, type SpaceView } from '../../storage/volume/space-guard.ts';
+import { formatFreeSpace, type SpaceView } from '../../storage/space/space-guard.ts';
 import type { StorageView } from './node-service.ts';
 
 const LEVEL_MESSAGES: Readonly<Record<SpaceLevel, string>> = {

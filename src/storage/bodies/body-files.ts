@@ -32,7 +32,7 @@ import {
   isTransientDiskError,
   removeIfExists,
   withFile,
-} from './disk-errors.ts';
+} from '../io/disk-errors.ts';
 import {
   getBodiesDirectory,
   getBodyDirectory,
@@ -48,8 +48,8 @@ import {
 import { BodyDirectories } from './body-directories.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';
 import { BodyFileWriter, SYNC_INTERVAL_CHUNKS } from './body-writer.ts';
-import type { BodyCheck, BodyContent, BodyWriter, LinkOutcome } from '../register-store.ts';
-import type { StoreState } from '../store-state.ts';
+import type { BodyCheck, BodyContent, BodyWriter, LinkOutcome } from '../io/register-store.ts';
+import type { StoreState } from '../index/store-state.ts';
 
 export interface BodyFilesDeps {
   readonly disk: Disk;

@@ -36,7 +36,7 @@ import { formatDigest, getDigestAlgorithm, getDigestHex } from '../../common/enc
 import { checksumParts, CHECKSUM_BLOCK_BYTES } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { correctFrame } from '../log/damaged-batch.ts';
-import { catchUnreadable } from '../unreadable.ts';
+import { catchUnreadable } from '../io/unreadable.ts';
 
 export const BODY_FOOTER_BYTES = 80;
 /** Size of one entry in the checksum table. */

@@ -17,7 +17,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import type { BodyBytes } from '../register-store.ts';
+import type { BodyBytes } from '../io/register-store.ts';
 import {
   getBodyPath,
   getFileBytes,
@@ -28,8 +28,8 @@ import {
   type ReadableFile,
 } from './body-format.ts';
 import { BodyVerifier } from './body-verifier.ts';
-import { openIfExists, withFile } from './disk-errors.ts';
-import { catchUnreadable } from '../unreadable.ts';
+import { openIfExists, withFile } from '../io/disk-errors.ts';
+import { catchUnreadable } from '../io/unreadable.ts';
 
 export interface BodyHandlesDeps {
   readonly disk: Disk;

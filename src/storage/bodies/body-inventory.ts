@@ -31,15 +31,15 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { ALL_POSITIONS, type EntryView } from '../index/key-index.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
-import { setBodiesAside } from '../salvage/salvage-writer.ts';
-import type { StoreState } from '../store-state.ts';
-import { readWithRetry } from '../unreadable.ts';
+import { setBodiesAside } from './set-aside.ts';
+import type { StoreState } from '../index/store-state.ts';
+import { readWithRetry } from '../io/unreadable.ts';
 import type { BodyFiles } from './body-files.ts';
 import { getBodiesDirectory, getBodyPath, getDirectoryPrefix } from './body-format.ts';
 import { BodyIdSet } from './body-id-set.ts';
 import { listBodyDirectories, type StartupListing } from './body-listing.ts';
 import { walkPages, type BodyReference } from './body-references.ts';
-import { formatDiskError, isOutOfSpace, isResourceExhausted, withFile } from './disk-errors.ts';
+import { formatDiskError, isOutOfSpace, isResourceExhausted, withFile } from '../io/disk-errors.ts';
 import { MAX_SHARED_LINKS, type SharedFiles } from './shared-files.ts';
 
 export interface BodyInventoryDeps {

@@ -14,17 +14,17 @@ import { UNKNOWN_DIGEST } from '../../common/domain/registers/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
-import type { BodyContent, BodyIdentity, LinkOutcome, RegisterStore } from '../register-store.ts';
-import type { StoreState } from '../store-state.ts';
-import { catchUnreadable, readWithRetry } from '../unreadable.ts';
+import type { BodyContent, BodyIdentity, LinkOutcome, RegisterStore } from '../io/register-store.ts';
+import type { StoreState } from '../index/store-state.ts';
+import { catchUnreadable, readWithRetry } from '../io/unreadable.ts';
 import type { BodyFiles } from './body-files.ts';
 import { getWholeSize, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
 import type { BodyReference } from './body-references.ts';
 import { BodyVerifier } from './body-verifier.ts';
 import { CORRUPT, type DamageMark, type DamageMarks } from './damage-marks.ts';
-import { isOutOfSpace, withFile } from './disk-errors.ts';
+import { isOutOfSpace, withFile } from '../io/disk-errors.ts';
 import type { SharedFiles } from './shared-files.ts';
-import type { BodyLocation } from './staged-bodies.ts';
+import type { BodyLocation } from '../index/staged-bodies.ts';
 
 export interface BodyLinksDeps {
   readonly disk: Disk;

@@ -9,7 +9,7 @@
  * Source: protocol#body-files.
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
-import { catchUnreadable } from '../unreadable.ts';
+import { catchUnreadable } from '../io/unreadable.ts';
 import {
   CHUNK_CHECKSUM_BYTES,
   countChunks,

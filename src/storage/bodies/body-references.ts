@@ -18,7 +18,7 @@ import { Coalescer } from '../../common/pacing/coalescer.ts';
 import type { InclusiveSpan } from '../index/bucket-table.ts';
 import { getBodyTag } from '../index/entry-format.ts';
 import { ALL_POSITIONS, SKIP_GAPS, type EntryView, type EntryVisitor, type KeyIndex } from '../index/key-index.ts';
-import type { RegisterStore, UnreferencedBody } from '../register-store.ts';
+import type { RegisterStore, UnreferencedBody } from '../io/register-store.ts';
 
 export interface BodyReference {
   readonly bodyId: BodyId;

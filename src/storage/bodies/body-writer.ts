@@ -29,7 +29,13 @@ import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { checksum, getRunningChecksums } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { BodyDirectories, DirectorySync } from './body-directories.ts';
-import { toBodyWriteError, isOutOfSpace, isTransientDiskError, openIfExists, removeIfExists } from './disk-errors.ts';
+import {
+  toBodyWriteError,
+  isOutOfSpace,
+  isTransientDiskError,
+  openIfExists,
+  removeIfExists,
+} from '../io/disk-errors.ts';
 import {
   computeUnverifiedChecksum,
   getBodyDirectory,
@@ -41,7 +47,7 @@ import {
   CHUNK_CHECKSUM_BYTES,
   getChecksumsPath,
 } from './body-format.ts';
-import type { BodyCheck, BodyContent, BodyWriter, DamagedChunk, SyncScheduler } from '../register-store.ts';
+import type { BodyCheck, BodyContent, BodyWriter, DamagedChunk, SyncScheduler } from '../io/register-store.ts';
 
 export interface BodyFileWriterDeps {
   readonly disk: Disk;

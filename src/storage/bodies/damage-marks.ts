@@ -13,9 +13,9 @@
  */
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import type { DamageKind } from '../index/entry-format.ts';
+import type { DamageKind } from '../log/log-record.ts';
 import { getRepairDirectory } from './body-format.ts';
-import { removeIfExists } from './disk-errors.ts';
+import { removeIfExists } from '../io/disk-errors.ts';
 
 export interface DamageMark {
   readonly kind: DamageKind;

@@ -15,12 +15,12 @@ import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import type { UnreferencedBody } from '../register-store.ts';
-import { catchUnreadable, readWithRetry } from '../unreadable.ts';
+import type { UnreferencedBody } from '../io/register-store.ts';
+import { catchUnreadable, readWithRetry } from '../io/unreadable.ts';
 import { getBodyPath, getRepairDirectory } from './body-format.ts';
 import type { BodyReference } from './body-references.ts';
 import { BodyVerifier } from './body-verifier.ts';
-import { isLinkUnsupported, removeIfExists, withFile } from './disk-errors.ts';
+import { isLinkUnsupported, removeIfExists, withFile } from '../io/disk-errors.ts';
 import type { StoredFile } from './stored-files.ts';
 
 export interface DisplacedShardsDeps {

@@ -21,7 +21,7 @@ import { BodyHasher, computeBodyDigest, matchesDigest } from '../../common/encod
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { DamageKind, IndexEntry } from '../index/entry-format.ts';
+import type { IndexEntry } from '../index/entry-format.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles, type BodyWriteRequest } from './body-files.ts';
 import { getWholeSize, listLinkIds } from './body-format.ts';
@@ -34,7 +34,7 @@ import { CORRUPT, DamageMarks, MARKS, type DamageMark } from './damage-marks.ts'
 import { DisplacedShards } from './displaced-shards.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
-import type { LogRecord } from '../log/log-record.ts';
+import type { DamageKind, LogRecord } from '../log/log-record.ts';
 import { parseAcceptedRecord } from '../log/stored-record.ts';
 import type {
   BodyBytes,
@@ -44,12 +44,12 @@ import type {
   BodyWriter,
   DamagedChunk,
   RegisterStore,
-} from '../register-store.ts';
+} from '../io/register-store.ts';
 import { SharedFiles } from './shared-files.ts';
-import type { BodyLocation } from './staged-bodies.ts';
+import type { BodyLocation } from '../index/staged-bodies.ts';
 import { listBodyFiles, StoredFileReader, type BodyFilesQuery, type StoredFile } from './stored-files.ts';
-import type { StoreState } from '../store-state.ts';
-import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../unreadable.ts';
+import type { StoreState } from '../index/store-state.ts';
+import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../io/unreadable.ts';
 
 export interface LocalBodiesDeps extends Pick<BodyInventoryDeps, 'random' | 'onInventoryComplete' | 'clearTornWrite'> {
   readonly disk: Disk;

@@ -8,11 +8,11 @@ import { LRUCache } from 'lru-cache';
 import { isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import type { BodyBytes, DamagedChunk } from '../register-store.ts';
-import { catchUnreadable, isUnreadable, readWithRetry } from '../unreadable.ts';
+import type { BodyBytes, DamagedChunk } from '../io/register-store.ts';
+import { catchUnreadable, isUnreadable, readWithRetry } from '../io/unreadable.ts';
 import { getBodyPath, getQuarantinePath, getSetAsideDirectory, readBodyMetadata } from './body-format.ts';
 import { BodyVerifier, type ExpectedFile } from './body-verifier.ts';
-import { withFile } from './disk-errors.ts';
+import { withFile } from '../io/disk-errors.ts';
 
 export interface StoredFile {
   /** `set-aside`: by a salvage, or in quarantine. `displaced`: see C8. `link`: of another body with the same data. */

@@ -17,12 +17,10 @@ import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
+import type { DamageKind } from '../log/log-record.ts';
 import type { NodeIdTable } from './node-id-table.ts';
 
 export type RegisterKind = 'none' | 'object' | 'tombstone';
-
-/** `mismatch`: the chunk checksums match but the digest does not, so no chunk of the body can be trusted. */
-export type DamageKind = 'corrupt' | 'mismatch';
 
 export interface AcceptedEntry {
   readonly accepted: Ballot;

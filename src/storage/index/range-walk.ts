@@ -8,7 +8,7 @@ import type {
   RegisterSummary,
   ScanEntry,
   TombstoneEntry,
-} from '../register-store.ts';
+} from '../io/register-store.ts';
 import type { ScanOptions } from '../tables/table-set.ts';
 import { positionToBucket, type InclusiveSpan } from './bucket-table.ts';
 import type { IndexEntry } from './entry-format.ts';

@@ -31,9 +31,11 @@ import {
 } from '../../common/encoding/field-codecs.ts';
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
-import type { DamageKind } from '../index/entry-format.ts';
-import type { PinRelease } from '../register-store.ts';
+import type { PinRelease } from '../io/register-store.ts';
 import { decodeBodyPosition, encodeBodyPosition } from './log-format.ts';
+
+/** `mismatch`: the chunk checksums match but the digest does not, so no chunk of the body can be trusted. */
+export type DamageKind = 'corrupt' | 'mismatch';
 
 /** Maximum length of any list in a record. */
 const MAX_LIST_LENGTH = 1_000_000;

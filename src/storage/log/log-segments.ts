@@ -12,8 +12,8 @@
 import { assert, assertDefined } from '../../common/domain/errors/assert.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { openIfExists } from '../bodies/disk-errors.ts';
-import { readWithRetry } from '../unreadable.ts';
+import { openIfExists } from '../io/disk-errors.ts';
+import { readWithRetry } from '../io/unreadable.ts';
 import { deriveSalt } from './damaged-batch.ts';
 import {
   BATCH_HEADER_BYTES,

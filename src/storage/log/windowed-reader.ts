@@ -5,7 +5,7 @@
  * tracks such sectors because zeros can also mean unwritten space.
  */
 import type { DiskFile } from '../../common/ports/disk.ts';
-import { readWithRetry, catchUnreadable } from '../unreadable.ts';
+import { readWithRetry, catchUnreadable } from '../io/unreadable.ts';
 
 /** Size of each disk read. */
 export const WINDOW_BYTES = 4 * 1024 * 1024;

@@ -1,7 +1,7 @@
 /** Reads both manifests and selects the newest. */
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { withFile } from '../bodies/disk-errors.ts';
-import { readWithRetry } from '../unreadable.ts';
+import { withFile } from '../io/disk-errors.ts';
+import { readWithRetry } from '../io/unreadable.ts';
 import { NO_BYTES } from './key-buffer.ts';
 import { decodeTableManifest, type TableManifest } from './manifest-format.ts';
 import { MANIFEST_NAMES } from './table-directory.ts';

@@ -5,8 +5,8 @@
 import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
-import { isTransientDiskError, removeIfExists } from '../bodies/disk-errors.ts';
-import { readWithRetry } from '../unreadable.ts';
+import { isTransientDiskError, removeIfExists } from '../io/disk-errors.ts';
+import { readWithRetry } from '../io/unreadable.ts';
 import { NO_BYTES } from './key-buffer.ts';
 import { PageCache } from './page-cache.ts';
 import { PageCodec } from './page-format.ts';

@@ -5,7 +5,7 @@
  * Every file has a twin. If both copies of a block are bad, its key interval becomes a gap, in which reads fail instead
  * of reporting absence or an older value. Source: O'Neil et al., "The Log-Structured Merge-Tree" (1996).
  */
-import { removeIfExists } from '../bodies/disk-errors.ts';
+import { removeIfExists } from '../io/disk-errors.ts';
 import { Catalog, type CatalogChange, type NewFile } from './catalog.ts';
 import { NO_BYTES } from './key-buffer.ts';
 import type { LsmTable } from './lsm-table.ts';

@@ -1,7 +1,7 @@
 /** Reads verified pages from whichever copy has them, and records the damage that it finds. */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { isResourceExhausted } from '../bodies/disk-errors.ts';
-import { throwReadError } from '../unreadable.ts';
+import { isResourceExhausted } from '../io/disk-errors.ts';
+import { throwReadError } from '../io/unreadable.ts';
 import { NO_BYTES } from './key-buffer.ts';
 import type { Extent } from './page-format.ts';
 import type { PageRequest, RunReader } from './run-reader.ts';

@@ -9,7 +9,7 @@ import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../../src/platform/runtime/disk/node-disk.ts';
 import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
 import { LocalStore } from '../../../src/storage/local-store.ts';
-import { readIdentity } from '../../../src/storage/volume/identity-file.ts';
+import { readIdentity } from '../../../src/storage/directory/identity-file.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { parseToolArguments } from '../../support/tool-arguments.ts';
 import { createTestRandom } from '../../unit/storage/test-disk.ts';

@@ -9,7 +9,7 @@ import type { BodyId } from '../../../src/common/domain/ids.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../src/common/domain/registers/ballot.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import type { RegisterSummary } from '../../../src/storage/register-store.ts';
+import type { RegisterSummary } from '../../../src/storage/io/register-store.ts';
 import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { assertIndexConsistent } from '../../unit/storage/index/index-consistency.ts';
 import {

@@ -17,7 +17,7 @@ import { NodeLocalFiles } from '../../../src/platform/runtime/cli-files/node-loc
 import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
 import { loadLocalSecret } from '../../../src/platform/runtime/secrets/local-secret.ts';
 import { SettingFiles } from '../../../src/platform/runtime/settings/setting-files.ts';
-import { formatIdentity } from '../../../src/storage/volume/identity-file.ts';
+import { formatIdentity } from '../../../src/storage/directory/identity-file.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { HTTP_SERVER_OPTIONS } from '../../support/builders.ts';

@@ -26,7 +26,7 @@ import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../../src/platform/runtime/disk/node-disk.ts';
 import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import { SystemCopyFile } from '../../../src/storage/system-copy-file.ts';
+import { SystemCopyFile } from '../../../src/storage/directory/system-copy-file.ts';
 import { openStore } from '../../bench/disk-store.ts';
 import { buildLayout, buildMember } from '../../support/builders.ts';
 import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';

@@ -8,7 +8,7 @@ import { isDirectoryLocked } from '../../../src/platform/runtime/disk/directory-
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../../src/platform/runtime/disk/node-disk.ts';
 import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
-import { DirectoryGuard } from '../../../src/storage/volume/directory-guard.ts';
+import { DirectoryGuard } from '../../../src/storage/directory/directory-guard.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
 const NODE_DISK = path.resolve(import.meta.dirname, '../../../src/platform/runtime/disk/node-disk.ts');

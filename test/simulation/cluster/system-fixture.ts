@@ -5,7 +5,7 @@ import type { GetOutcome } from '../../../src/common/domain/registers/object-ope
 import { SYSTEM_PREFIX } from '../../../src/common/domain/registers/partition.ts';
 import { Documents } from '../../../src/documents/documents.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
-import { SYSTEM_COPY_NAME } from '../../../src/storage/system-copy-file.ts';
+import { SYSTEM_COPY_NAME } from '../../../src/storage/directory/system-copy-file.ts';
 import type { Scenario } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 

@@ -1,7 +1,7 @@
 /** One machine's mount of a network volume whose locks do not reach other machines, and the process that uses it. */
 import { LOCK_FILES } from '../../../src/common/domain/drives/lock-files.ts';
 import type { Disk, DiskLock } from '../../../src/common/ports/disk.ts';
-import { removeIfExists } from '../../../src/storage/bodies/disk-errors.ts';
+import { removeIfExists } from '../../../src/storage/io/disk-errors.ts';
 import { ProcessClock } from './process-clock.ts';
 import { ProcessDisk } from './process-disk.ts';
 import { ProcessGate } from './process-gate.ts';

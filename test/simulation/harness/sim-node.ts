@@ -17,7 +17,7 @@ import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { Log } from '../../../src/common/ports/log.ts';
 import type { Meter } from '../../../src/common/ports/meter.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import type { RegisterStore } from '../../../src/storage/register-store.ts';
+import type { RegisterStore } from '../../../src/storage/io/register-store.ts';
 import { checkBodies } from './checkers/bodies.ts';
 import { ProcessGate } from './process-gate.ts';
 import type { WallSkew } from './process-clock.ts';

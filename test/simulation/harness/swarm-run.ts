@@ -9,7 +9,7 @@ import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import { getCaseRules, type ClusterConfig, type RunCase } from './run-case.ts';
 import { drawRunScript } from './run-script.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
-import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
+import type { SpaceTuning } from '../../../src/storage/space/space-guard.ts';
 import { createDhtInstance } from './dht-program.ts';
 import { addTopologyChanges, type FaultPlanOptions } from './fault-plan.ts';
 import { SimRandom, pick } from './sim-random.ts';

@@ -15,7 +15,7 @@ import type { StoreView } from '../../support/peek.ts';
 import { RegisterChecker, type CheckedStore } from '../harness/checkers/registers.ts';
 import { checkReplicaSets } from '../harness/checkers/replica-sets.ts';
 import { LayoutChecker } from '../harness/checkers/layouts.ts';
-import type { RegisterSummary } from '../../../src/storage/register-store.ts';
+import type { RegisterSummary } from '../../../src/storage/io/register-store.ts';
 import { buildLayout, buildMember } from '../../support/builders.ts';
 
 const KEY_BITS = 48;

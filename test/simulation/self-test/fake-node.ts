@@ -34,7 +34,7 @@ import {
 import { computeNodeKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { LostItems } from '../../../src/common/domain/status/lost-items.ts';
 import type { NodeAdapters, SimNodeConfig, NodeInstance, StartInstance } from '../harness/sim-node.ts';
-import type { RegisterStore } from '../../../src/storage/register-store.ts';
+import type { RegisterStore } from '../../../src/storage/io/register-store.ts';
 import { buildLayout, buildMember, buildNodeView } from '../../support/builders.ts';
 import { buildReceipt } from '../../support/memory-objects.ts';
 

@@ -1,7 +1,7 @@
 /** A drive of `dht server`: the supervisor's files, which are always durable, and the disk of one node directory. */
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { DriveContents } from '../../../src/platform/runtime/disk/drive-files.ts';
-import { parseIdentity } from '../../../src/storage/volume/identity-file.ts';
+import { parseIdentity } from '../../../src/storage/directory/identity-file.ts';
 import { SimDisk } from '../harness/sim-disk.ts';
 import type { Simulation } from '../harness/simulation.ts';
 

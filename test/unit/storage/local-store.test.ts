@@ -5,8 +5,8 @@ import { ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES, STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import type { Position } from '../../../src/common/domain/cluster/ring-position.ts';
-import { readIdentity, writeIdentity } from '../../../src/storage/volume/identity-file.ts';
-import { renewIdentity } from '../../../src/storage/volume/identity-renewal.ts';
+import { readIdentity, writeIdentity } from '../../../src/storage/directory/identity-file.ts';
+import { renewIdentity } from '../../../src/storage/directory/identity-renewal.ts';
 import { MAX_LOG_BATCH_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import {

@@ -4,7 +4,7 @@ import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position
 import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import { EntryView } from '../../../src/storage/index/row-format.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import { isBodyStored } from '../../../src/storage/register-store.ts';
+import { isBodyStored } from '../../../src/storage/io/register-store.ts';
 import { dumpStore } from './store-dump.ts';
 import {
   ballot,

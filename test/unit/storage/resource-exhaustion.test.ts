@@ -7,7 +7,7 @@ import { expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import { NodeReplica } from '../../../src/node/lifecycle/node-replica.ts';
 import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
-import { DiskMonitor } from '../../../src/storage/volume/disk-monitor.ts';
+import { DiskMonitor } from '../../../src/storage/directory/disk-monitor.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import {
   createSmallLogOptions,

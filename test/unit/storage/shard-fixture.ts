@@ -6,7 +6,7 @@ import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position
 import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import { getBodyPath } from '../../../src/storage/bodies/body-format.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import type { BodyCheck, RegisterStore } from '../../../src/storage/register-store.ts';
+import type { BodyCheck, RegisterStore } from '../../../src/storage/io/register-store.ts';
 import { computeReferenceShard } from '../../support/reference-shards.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { ballot, buildLiveRecord, DIRECTORY, makeSingleNodeLayout, openStore } from './store-fixture.ts';

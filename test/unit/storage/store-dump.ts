@@ -2,7 +2,7 @@
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import type { NamedEntry } from '../../../src/storage/register-store.ts';
+import type { NamedEntry } from '../../../src/storage/io/register-store.ts';
 import { buildKeyAt, node } from './store-fixture.ts';
 import { peek } from '../../support/peek.ts';
 

@@ -19,7 +19,7 @@ import {
   type OpenOutcome,
 } from '../../../src/storage/local-store.ts';
 import { buildTableOptions } from '../../../src/storage/index/index-tables.ts';
-import { StoreState } from '../../../src/storage/store-state.ts';
+import { StoreState } from '../../../src/storage/index/store-state.ts';
 import { TableSet } from '../../../src/storage/tables/table-set.ts';
 import { createTestClock, createTestDisk, createTestRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';

@@ -20,7 +20,7 @@ import type { Meter } from '../../../common/ports/meter.ts';
 import type { VersionSpan } from '../../../common/domain/cluster/protocol-versions.ts';
 import type { Random } from '../../../common/ports/random.ts';
 import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
-import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
+import type { NodeStateStore, RegisterStore } from '../../../storage/io/register-store.ts';
 import { BootConfirmation } from './boot-confirmation.ts';
 import { registerFailureDetectorMetrics } from './failure-detector-metrics.ts';
 import { MembershipDriver, type MembershipDriverDeps, type MembershipDriverEvents } from './membership-driver.ts';

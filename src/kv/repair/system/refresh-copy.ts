@@ -13,7 +13,7 @@ import type { SliceDigest, SystemRecord } from '../../../common/encoding/system-
 import { majoritySize } from '../../../common/domain/cluster/quorum.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import { findReplicaSets } from '../../../cluster/ring/placement.ts';
-import type { CopySummary, SystemCopyFile } from '../../../storage/system-copy-file.ts';
+import type { CopySummary, SystemCopyFile } from '../../../storage/directory/system-copy-file.ts';
 import { fetchNewestRecords, findNewestEntries, SystemHolder, type HolderContext } from './system-holder.ts';
 
 interface ReplicaSummary extends CopySummary {

@@ -6,8 +6,8 @@
 import type { ClusterId } from '../../../common/domain/ids.ts';
 import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import { getSlice } from '../../../common/encoding/system-record-encoding.ts';
-import { isBodyStored, type RegisterStore } from '../../../storage/register-store.ts';
-import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
+import { isBodyStored, type RegisterStore } from '../../../storage/io/register-store.ts';
+import type { SystemCopyFile } from '../../../storage/directory/system-copy-file.ts';
 import { isCopyOf, rewriteRecord } from '../restore-record.ts';
 
 /**

@@ -11,7 +11,7 @@ import {
   type SystemEntry,
 } from '../../../common/encoding/system-record-encoding.ts';
 import type { Sleeper } from '../../../common/pacing/sleeper.ts';
-import type { RegisterStore } from '../../../storage/register-store.ts';
+import type { RegisterStore } from '../../../storage/io/register-store.ts';
 
 /** Names scanned between two turns of the event loop. */
 const SCAN_BATCH_SIZE = 2_048;

@@ -10,7 +10,7 @@ import type { Layout } from '../../../common/domain/cluster/layout.ts';
 import { AUTH_REQUIRED_NAME } from '../../../common/domain/registers/partition.ts';
 import { getSlice } from '../../../common/encoding/system-record-encoding.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
-import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
+import type { SystemCopyFile } from '../../../storage/directory/system-copy-file.ts';
 import { buildAuthRequiredRecord } from '../../../common/encoding/auth-fallback.ts';
 import { SystemHolder, type HolderContext } from './system-holder.ts';
 

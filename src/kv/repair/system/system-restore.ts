@@ -18,7 +18,7 @@ import type { Epoch } from '../../../common/domain/ids.ts';
 import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import type { SystemRecord } from '../../../common/encoding/system-record-encoding.ts';
 import type { ViewSource } from '../../../cluster/ring/cluster-view.ts';
-import { isBodyStored, type RegisterStore } from '../../../storage/register-store.ts';
+import { isBodyStored, type RegisterStore } from '../../../storage/io/register-store.ts';
 import {
   fetchNewestRecords,
   findNewestEntries,

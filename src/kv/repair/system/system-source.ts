@@ -22,14 +22,14 @@ import { COUNT_BYTES, measure } from '../../../rpc/protocol/message-fields.ts';
 import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import { getSystemRange } from '../../../cluster/ring/system-range.ts';
-import { describeCorruptRecord } from '../../../storage/corrupt-copy.ts';
+import { describeCorruptRecord } from '../../../storage/io/corrupt-copy.ts';
 import {
   isBodyStored,
   type LoadedRecord,
   type RegisterStore,
   type RegisterSummary,
-} from '../../../storage/register-store.ts';
-import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
+} from '../../../storage/io/register-store.ts';
+import type { SystemCopyFile } from '../../../storage/directory/system-copy-file.ts';
 import { checkEpochMismatch } from '../epoch-mismatch.ts';
 import type { SystemCatalog } from './system-catalog.ts';
 

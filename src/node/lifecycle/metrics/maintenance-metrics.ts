@@ -1,6 +1,6 @@
 /** Exports the store's checkpoint and compaction statistics as metrics and as a one-line summary. */
 import type { Meter } from '../../../common/ports/meter.ts';
-import type { MaintenanceStats } from '../../../storage/log/log-maintenance.ts';
+import type { MaintenanceStats } from '../../../storage/maintenance/log-maintenance.ts';
 
 const COUNTERS = [
   ['checkpoints', 'dht_storage_checkpoints_total', 'Checkpoints written.'],

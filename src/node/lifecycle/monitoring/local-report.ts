@@ -29,7 +29,7 @@ import {
 } from '../../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../../storage/local-store.ts';
-import type { Scrub } from '../../../storage/scrub.ts';
+import type { Scrub } from '../../../storage/maintenance/scrub.ts';
 import { findCountedRanges } from '../../status/health/affected-objects.ts';
 import { formatOutageWarning } from '../../status/health/dependency-health.ts';
 import { getWholeRingGap, summarizeGaps, toGaps } from '../../status/health/gaps.ts';

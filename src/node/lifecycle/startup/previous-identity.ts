@@ -7,7 +7,7 @@ import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { formatAddress, isSameAddress, parseAddress } from '../../../common/domain/cluster/node-address.ts';
 import { isSystemEntry } from '../../../common/domain/drives/system-entries.ts';
 import type { Disk } from '../../../common/ports/disk.ts';
-import { hasIdentityFile, readIdentity } from '../../../storage/volume/identity-file.ts';
+import { hasIdentityFile, readIdentity } from '../../../storage/directory/identity-file.ts';
 import type { NodeOptions } from '../node-options.ts';
 import { getNodeDirectory } from '../node-storage.ts';
 

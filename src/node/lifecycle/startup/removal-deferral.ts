@@ -11,7 +11,7 @@ import { getIncarnationBootCount } from '../../../cluster/liveness/incarnation.t
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { GossipEntry, NodeRef } from '../../../rpc/protocol/message.ts';
-import { readIdentity } from '../../../storage/volume/identity-file.ts';
+import { readIdentity } from '../../../storage/directory/identity-file.ts';
 import type { NodeDeps, NodeOptions } from '../node-options.ts';
 import { createAnonymousCaller } from '../node-peers.ts';
 

@@ -11,7 +11,7 @@ import { findOwner } from '../../../cluster/ring/owner.ts';
 import { findOrdinaryReplicas } from '../../../cluster/ring/placement.ts';
 import { findRangesReplicatedBy } from '../../../cluster/ring/replicated-ranges.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
-import type { RegisterStore, ScanEntry } from '../../../storage/register-store.ts';
+import type { RegisterStore, ScanEntry } from '../../../storage/io/register-store.ts';
 import type { FilesPage } from '../node-service.ts';
 
 const RECORD_LOAD_CONCURRENCY = 64;

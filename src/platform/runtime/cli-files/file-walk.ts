@@ -10,7 +10,7 @@ import type { FoundFile, SkippedFile } from '../../../common/ports/local-files.t
 import { isPartialDownloadName } from './part-file.ts';
 
 const NODE_DATA_REASON = "it belongs to a node's data directory";
-/** Matches two fields that `node.json` has in every format (storage/volume/identity-file.ts). */
+/** Matches two fields that `node.json` has in every format (storage/directory/identity-file.ts). */
 const IDENTITY_PATTERN = /^\{"format":\d+,.*"logSalt":"/;
 /** Includes the temporary copy that a crash can leave behind. */
 const SECRET_NAME_PATTERN = /^cluster-secret(\.\d+\.part)?$/;

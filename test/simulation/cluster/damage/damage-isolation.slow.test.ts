@@ -7,7 +7,7 @@ import { PARTITION_KEY_END, ROW_PREFIX } from '../../../../src/common/domain/reg
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { salvageNode } from '../../../../src/kv/offline/salvage.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
-import { CEILING_LEAD_MS } from '../../../../src/storage/promise-ceiling.ts';
+import { CEILING_LEAD_MS } from '../../../../src/storage/index/promise-ceiling.ts';
 import { decidePut } from '../../../support/conditional-writes.ts';
 import { KEY_BITS, Scenario } from '../../../support/scenario.ts';
 import { silentLog } from '../../../support/silent-log.ts';

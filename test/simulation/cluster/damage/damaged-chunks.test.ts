@@ -2,7 +2,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
-import { renewIdentity } from '../../../../src/storage/volume/identity-renewal.ts';
+import { renewIdentity } from '../../../../src/storage/directory/identity-renewal.ts';
 import type { Scenario } from '../../../support/scenario.ts';
 import { forgeShard } from '../../../support/shard-damage.ts';
 import { exportCopy } from '../../harness/offline-copy.ts';

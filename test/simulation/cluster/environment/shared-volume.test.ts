@@ -1,7 +1,7 @@
 /** Several machines start the same node on one network volume. No acknowledged write may be lost. */
 import { expect, test } from '@jest/globals';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
-import { DirectoryGuard } from '../../../../src/storage/volume/directory-guard.ts';
+import { DirectoryGuard } from '../../../../src/storage/directory/directory-guard.ts';
 import { buildPut } from '../../../support/builders.ts';
 import { put } from '../../../support/conditional-writes.ts';
 import { silentLog } from '../../../support/silent-log.ts';

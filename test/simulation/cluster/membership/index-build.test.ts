@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
-import { readIdentity, writeIdentity, type Identity } from '../../../../src/storage/volume/identity-file.ts';
+import { readIdentity, writeIdentity, type Identity } from '../../../../src/storage/directory/identity-file.ts';
 import { Scenario } from '../../../support/scenario.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { runOnNodes } from '../run-scenario.ts';

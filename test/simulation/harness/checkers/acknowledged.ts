@@ -8,7 +8,7 @@ import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { getNamePosition, objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
-import type { RegisterStore } from '../../../../src/storage/register-store.ts';
+import type { RegisterStore } from '../../../../src/storage/io/register-store.ts';
 
 export interface CheckedNode {
   readonly nodeId: NodeId;

@@ -10,7 +10,7 @@ import { getShardSize } from '../../../../src/common/domain/bodies/erasure-code.
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { matchesDigest } from '../../../../src/common/encoding/body-digest.ts';
-import type { RegisterStore } from '../../../../src/storage/register-store.ts';
+import type { RegisterStore } from '../../../../src/storage/io/register-store.ts';
 import { peek } from '../../../support/peek.ts';
 
 /** Maps disk I/O errors to null and rethrows all others. */

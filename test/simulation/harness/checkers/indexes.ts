@@ -3,7 +3,7 @@ import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { computeRegisterDigest, HashTree } from '../../../../src/storage/index/hash-tree.ts';
 import { IndexTotals } from '../../../../src/storage/index/index-totals.ts';
 import { LocalStore } from '../../../../src/storage/local-store.ts';
-import type { RegisterStore } from '../../../../src/storage/register-store.ts';
+import type { RegisterStore } from '../../../../src/storage/io/register-store.ts';
 import type { TableSet } from '../../../../src/storage/tables/table-set.ts';
 import { peekRows, type IndexRow } from '../../../support/peek.ts';
 

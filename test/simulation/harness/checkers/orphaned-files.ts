@@ -3,7 +3,7 @@
  * empty, and every file in `bodies/` and every body in the log must be referenced by an object record.
  */
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import type { RegisterStore } from '../../../../src/storage/register-store.ts';
+import type { RegisterStore } from '../../../../src/storage/io/register-store.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import type { SimNode } from '../sim-node.ts';
 import { peek } from '../../../support/peek.ts';

@@ -22,7 +22,7 @@ import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { getKeyPosition, type ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import type { RegisterStore } from '../../../../src/storage/register-store.ts';
+import type { RegisterStore } from '../../../../src/storage/io/register-store.ts';
 import { peek } from '../../../support/peek.ts';
 
 interface Sample {

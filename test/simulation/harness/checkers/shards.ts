@@ -16,7 +16,7 @@ import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { getKeyPosition, type ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { UNKNOWN_DIGEST } from '../../../../src/common/domain/registers/stored-object.ts';
 import { computeBodyDigest, getDigestAlgorithm } from '../../../../src/common/encoding/body-digest.ts';
-import type { RegisterStore, ScanEntry } from '../../../../src/storage/register-store.ts';
+import type { RegisterStore, ScanEntry } from '../../../../src/storage/io/register-store.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';
 import { CodingCoverage } from '../coding-coverage.ts';
 import type { ShardFile } from '../shard-files.ts';

@@ -38,13 +38,13 @@ import type {
   RegisterStore,
   ShardPin,
   StoreTotals,
-} from '../../../../src/storage/register-store.ts';
-import type { VerifyResult } from '../../../../src/storage/scrub.ts';
-import type { BodyLocation } from '../../../../src/storage/bodies/staged-bodies.ts';
-import { PromiseCeiling } from '../../../../src/storage/promise-ceiling.ts';
+} from '../../../../src/storage/io/register-store.ts';
+import type { VerifyResult } from '../../../../src/storage/maintenance/scrub.ts';
+import type { BodyLocation } from '../../../../src/storage/index/staged-bodies.ts';
+import { PromiseCeiling } from '../../../../src/storage/index/promise-ceiling.ts';
 import { scanSuspectBodies, type RecordLocation } from '../../../../src/storage/index/range-walk.ts';
 import { createMemoryState } from '../../../support/memory-state.ts';
-import type { StoreState, PinRules } from '../../../../src/storage/store-state.ts';
+import type { StoreState, PinRules } from '../../../../src/storage/index/store-state.ts';
 import type { StoredShard } from '../checkers/shards.ts';
 import { LoadDelays } from './load-delays.ts';
 

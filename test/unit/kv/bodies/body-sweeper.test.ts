@@ -8,7 +8,7 @@ import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { BodyHolds } from '../../../../src/kv/bodies/body-holds.ts';
 import { BodySweeper, type BodySweeperDeps } from '../../../../src/kv/bodies/body-sweeper.ts';
 import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
-import type { RegisterSummary } from '../../../../src/storage/register-store.ts';
+import type { RegisterSummary } from '../../../../src/storage/io/register-store.ts';
 import { buildLayout, buildMember } from '../../../support/builders.ts';
 import { bodyId, buildKeyAt, node } from '../../storage/store-fixture.ts';
 import { createTestClock, tick } from '../../storage/test-disk.ts';

@@ -15,7 +15,7 @@ import { UploadSessions } from '../../../../src/kv/bodies/upload-sessions.ts';
 import { SnapshotMerge, type SnapshotMergeDeps } from '../../../../src/kv/repair/snapshot-merge.ts';
 import { SnapshotSource } from '../../../../src/kv/repair/snapshot-shards.ts';
 import { Replica } from '../../../../src/kv/replication/replica.ts';
-import { StoreOperationMetrics } from '../../../../src/storage/store-operations.ts';
+import { StoreOperationMetrics } from '../../../../src/storage/io/store-operations.ts';
 import { SIM_METER } from '../../../simulation/harness/sim-meter.ts';
 import { createStreamOptions, FakeViews } from '../../../support/replica-cluster.ts';
 import {

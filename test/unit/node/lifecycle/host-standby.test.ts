@@ -4,7 +4,7 @@ import type { ClusterView } from '../../../../src/cluster/ring/cluster-view.ts';
 import { HostStandby } from '../../../../src/node/lifecycle/host-standby.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
-import { Scrub, type ScrubTarget } from '../../../../src/storage/scrub.ts';
+import { Scrub, type ScrubTarget } from '../../../../src/storage/maintenance/scrub.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';
 import { buildKeyAt } from '../../storage/store-fixture.ts';
 import { createTestDisk } from '../../storage/test-disk.ts';

@@ -9,7 +9,7 @@ import type { LiveRecord } from '../../../../src/common/domain/registers/stored-
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { CHUNK_CHECKSUM_BYTES } from '../../../../src/storage/bodies/body-format.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
-import type { BodyWriter } from '../../../../src/storage/register-store.ts';
+import type { BodyWriter } from '../../../../src/storage/io/register-store.ts';
 import {
   makeSingleNodeLayout,
   tokenRange,

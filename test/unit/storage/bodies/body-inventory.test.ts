@@ -14,7 +14,7 @@ import { getBodyDirectory, getBodyPath } from '../../../../src/storage/bodies/bo
 import { SAMPLE_FILES } from '../../../../src/storage/bodies/body-inventory.ts';
 import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
-import type { BodyWriter } from '../../../../src/storage/register-store.ts';
+import type { BodyWriter } from '../../../../src/storage/io/register-store.ts';
 import { createSystemError } from '../../../simulation/harness/sim-error.ts';
 import {
   ballot,

@@ -6,8 +6,8 @@ import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts'
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { getBodyPath, getQuarantinePath } from '../../../../src/storage/bodies/body-format.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
-import type { BodyCheck, WriteOrigin } from '../../../../src/storage/register-store.ts';
-import { renewIdentity } from '../../../../src/storage/volume/identity-renewal.ts';
+import type { BodyCheck, WriteOrigin } from '../../../../src/storage/io/register-store.ts';
+import { renewIdentity } from '../../../../src/storage/directory/identity-renewal.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import {
   ballot,

@@ -7,7 +7,7 @@ import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { BodyDirectories } from '../../../../src/storage/bodies/body-directories.ts';
 import { getBodyDirectory, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
 import { MAX_COMMIT_DELAY_MS, type LocalStore } from '../../../../src/storage/local-store.ts';
-import type { BodyWriter } from '../../../../src/storage/register-store.ts';
+import type { BodyWriter } from '../../../../src/storage/io/register-store.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import {
   ballot,

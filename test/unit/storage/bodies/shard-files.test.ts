@@ -6,11 +6,11 @@ import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { serveChunkFetch } from '../../../../src/kv/bodies/chunk-server.ts';
 import { buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { BODY_FOOTER_BYTES, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
-import { describeCorruptRecord } from '../../../../src/storage/corrupt-copy.ts';
+import { describeCorruptRecord } from '../../../../src/storage/io/corrupt-copy.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
-import { findUnexplainedBodies } from '../../../../src/storage/salvage/unexplained-bodies.ts';
+import { findUnexplainedBodies } from '../../../../src/storage/directory/salvage/unexplained-bodies.ts';
 import { ReadOnlyStore } from '../../../../src/storage/read-only-store.ts';
-import { renewIdentity } from '../../../../src/storage/volume/identity-renewal.ts';
+import { renewIdentity } from '../../../../src/storage/directory/identity-renewal.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import {
   assignSlot,

@@ -1,7 +1,7 @@
 /** The memory and the reads that background work on the index needs. */
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
-import { Checkpointer } from '../../../../src/storage/checkpoint/checkpointer.ts';
+import { Checkpointer } from '../../../../src/storage/maintenance/checkpointer.ts';
 import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
 import { assignSlot, buildCodedRecord, getShard, putShard, SHARD_OPTIONS } from '../shard-fixture.ts';

@@ -16,7 +16,7 @@ import {
   BUCKETS_PER_PAGE,
   PAGE_COUNT,
 } from '../../../../src/storage/index/hash-tree.ts';
-import type { StoreState } from '../../../../src/storage/store-state.ts';
+import type { StoreState } from '../../../../src/storage/index/store-state.ts';
 import {
   tokenRange,
   ballot,

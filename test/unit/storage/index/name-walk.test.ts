@@ -5,7 +5,7 @@ import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-posit
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import { computeRegisterDigest } from '../../../../src/storage/index/hash-tree.ts';
-import type { StoreState } from '../../../../src/storage/store-state.ts';
+import type { StoreState } from '../../../../src/storage/index/store-state.ts';
 import { ballot, bodyId, buildLiveRecord, createMemoryState, tombstone } from '../store-fixture.ts';
 
 type Kind = 'visible' | 'tombstone' | 'hidden';

@@ -2,7 +2,7 @@
 import { expect, test } from '@jest/globals';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { formatSegmentName, SALT_BYTES } from '../../../../src/storage/log/log-format.ts';
-import { recoverLog, type ApplyRecord } from '../../../../src/storage/log/log-recovery.ts';
+import { recoverLog, type ApplyRecord } from '../../../../src/storage/directory/log-recovery.ts';
 import { LogSegments, MAX_OPEN_SEGMENTS } from '../../../../src/storage/log/log-segments.ts';
 import { verifyInlineBody, WriteAheadLog } from '../../../../src/storage/log/write-ahead-log.ts';
 import { ballot, bodyId, buildKeyAt, node, openStoreOrThrow, TINY_INDEX, tombstone } from '../store-fixture.ts';

@@ -4,7 +4,7 @@ import {
   formatLogSummary,
 } from '../../../../../src/node/lifecycle/metrics/maintenance-metrics.ts';
 import type { Meter } from '../../../../../src/common/ports/meter.ts';
-import type { MaintenanceStats } from '../../../../../src/storage/log/log-maintenance.ts';
+import type { MaintenanceStats } from '../../../../../src/storage/maintenance/log-maintenance.ts';
 
 const report: MaintenanceStats = {
   liveBytes: 210e6,

@@ -8,7 +8,7 @@ import {
 } from '../../../../../src/node/lifecycle/startup/previous-identity.ts';
 import { isLockedOnThisMachine } from '../../../../../src/platform/runtime/disk/directory-lock.ts';
 import { NodeDisk } from '../../../../../src/platform/runtime/disk/node-disk.ts';
-import { formatIdentity } from '../../../../../src/storage/volume/identity-file.ts';
+import { formatIdentity } from '../../../../../src/storage/directory/identity-file.ts';
 
 const disk = new NodeDisk();
 let dataDirectory: string;

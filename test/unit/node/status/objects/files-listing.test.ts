@@ -5,7 +5,7 @@ import { isInTokenRange, type TokenRange } from '../../../../../src/common/domai
 import { NO_OVERLOAD } from '../../../../../src/cluster/ring/cluster-view.ts';
 import { findReplicaSets } from '../../../../../src/cluster/ring/placement.ts';
 import { listFilesPage } from '../../../../../src/node/status/objects/files-listing.ts';
-import type { RegisterStore } from '../../../../../src/storage/register-store.ts';
+import type { RegisterStore } from '../../../../../src/storage/io/register-store.ts';
 import { buildInitialLayout, buildJoiningNode } from '../../../cluster/ring/ring-fixture.ts';
 
 const KEY_BITS = 8;

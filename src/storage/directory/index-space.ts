@@ -1,0 +1,34 @@
+/** Predicts the disk space that an index build needs. It reads the log, because bodies make up most of its size. */
+import type { Disk } from '../../common/ports/disk.ts';
+import { getIndexDirectory } from '../index/index-tables.ts';
+import { listRecordKeys, type LogRecord } from '../log/log-record.ts';
+import { recoverLog, type LogRecoveryOptions } from './log-recovery.ts';
+import { sumFileSizes } from '../io/file-sizes.ts';
+
+const MIB = 2 ** 20;
+/** The longest row, without its name. */
+const ROW_BYTES = 110;
+/** Two copies, each with row headers, fences, filters and partly filled blocks. */
+const DISK_BYTES_PER_BYTE = 2 * 1.4;
+/** The rest is the reserve for deletes and merges. Without it, the node would reject uploads, or fail to delete. */
+const RESERVE_FACTOR = 2.5;
+/** For the hash tree and the manifests. */
+const FIXED_BYTES = 3 * MIB;
+
+/**
+ * Returns a generous estimate in bytes for the index and its reserve, less the files of an interrupted build.
+ * Unreadable data does not count.
+ */
+export async function estimateIndexBytes(disk: Disk, options: LogRecoveryOptions): Promise<number> {
+  const deps = { disk, retryDelay: () => Promise.resolve() };
+  let bytes = 0;
+  const log = await recoverLog(deps, options, null, (record) => void (bytes += measureRecord(record)));
+  if (log.kind === 'recovered') await log.segments.close();
+  const builtBytes = await sumFileSizes(disk, [getIndexDirectory(options.directory)]);
+  return FIXED_BYTES + RESERVE_FACTOR * DISK_BYTES_PER_BYTE * bytes - builtBytes;
+}
+
+function measureRecord(record: LogRecord): number {
+  if (record.kind !== 'accept' && record.kind !== 'move-record') return ROW_BYTES * listRecordKeys(record).length;
+  return 2 * (ROW_BYTES + Buffer.byteLength(record.name));
+}

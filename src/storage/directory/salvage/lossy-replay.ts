@@ -1,0 +1,234 @@
+/**
+ * Rebuilds the state of a store from the newest valid checkpoint and whatever can be verified of the log after it.
+ *
+ * A key whose latest change is known to be damaged becomes a lost record, so that its older value is never served. A
+ * *gap* is a part of the log that could have held any change: every key last written before it may be outdated.
+ *
+ * Source: protocol#salvage.
+ */
+import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT } from '../../../common/domain/registers/ballot.ts';
+import { computeObjectKey } from '../../../common/domain/cluster/hasher.ts';
+import type { BodyId } from '../../../common/domain/ids.ts';
+import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
+import type { LiveRecord } from '../../../common/domain/registers/stored-object.ts';
+import type { SkippedLogRange } from '../../../common/ports/offline-salvage.ts';
+import type { ParsedRecord } from '../../log/damaged-batch.ts';
+import { BATCH_HEADER_BYTES, BODY_IN_FILE } from '../../log/log-format.ts';
+import { listRecordKeys, type LogRecord } from '../../log/log-record.ts';
+import { LogSegments, type Segment } from '../../log/log-segments.ts';
+import type { RegisterSummary } from '../../io/register-store.ts';
+import type { ReplayBase, StoreRecoveryDeps, StoreRecoveryOptions } from '../store-recovery.ts';
+import type { StoreState } from '../../index/store-state.ts';
+import { loadGaplessBase } from './index-refill.ts';
+import { openSegments, type ScannedBatch } from './segment-scan.ts';
+
+export interface SalvagedLog {
+  readonly state: StoreState;
+  readonly segments: LogSegments;
+  readonly skipped: readonly SkippedLogRange[];
+  /** The keys that existed before a gap and were overwritten after it. What they were in between is unknown. */
+  readonly overwrittenKeys: Pick<ReadonlySet<ObjectKey>, 'has'>;
+}
+
+type PromiseRecord = Extract<LogRecord, { kind: 'promise' }>;
+
+/** The location of a record that is not in the log. Loading it fails. */
+const NOWHERE = { recordAt: 0, recordBytes: 0, bodyAt: 0 };
+/** With this many, every key counts as overwritten. */
+const MAX_OVERWRITTEN_KEYS = 250_000;
+
+/** The caller closes the segments. Rejects only on a disk error. */
+export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<SalvagedLog> {
+  const base = await loadGaplessBase(deps, options);
+  try {
+    return await replayFrom(base, deps, options);
+  } catch (error) {
+    await base.state.index.tables.close();
+    throw error;
+  }
+}
+
+async function replayFrom(
+  base: ReplayBase,
+  deps: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+): Promise<SalvagedLog> {
+  const { state } = base;
+  const position = base.start?.position ?? 0;
+  const replay = new LossyReplay(deps, options.keyBits, state, position);
+  const segments: Segment[] = [];
+  let lastPath = options.directory;
+  let hasDamagedTail = false;
+  for await (const scan of openSegments(deps.disk, options)) {
+    lastPath = scan.path;
+    for await (const batch of scan.readBatches(position)) {
+      await replay.applyBatch(scan.path, batch);
+      await base.builder?.pace();
+    }
+    // A later batch shows by its position whether anything is missing before it.
+    hasDamagedTail = scan.hasDamagedTail;
+    await scan.file.close();
+    if (scan.position === null) continue;
+    await replay.skipTo(scan.path, scan.position);
+    const previous = segments.pop();
+    if (previous !== undefined) segments.push({ ...previous, end: Math.min(previous.end ?? Infinity, scan.position) });
+    segments.push({ number: scan.number, position: scan.position, end: scan.position + scan.dataBytes });
+  }
+  if (hasDamagedTail || segments.length === 0 || replay.position < options.minEnd) await replay.skipTail(lastPath);
+  return {
+    state,
+    segments: new LogSegments({ ...options, disk: deps.disk }, segments),
+    skipped: replay.skipped,
+    overwrittenKeys: replay.overwrittenKeys.size < MAX_OVERWRITTEN_KEYS ? replay.overwrittenKeys : { has: () => true },
+  };
+}
+
+/** Builds the log record that stands in for a register whose record is unreadable. */
+export function buildLostRecord(
+  key: ObjectKey,
+  name: string,
+  known: Pick<RegisterSummary, 'accepted' | 'version' | 'bodyId' | 'size' | 'isHidden'> & {
+    readonly dataShards?: number | undefined;
+  },
+): Extract<LogRecord, { kind: 'lost-record' }> {
+  const { accepted, version, size, isHidden, dataShards = 1 } = known;
+  const bodyId = known.bodyId ?? ('0'.repeat(32) as BodyId);
+  const record: LiveRecord = {
+    kind: 'object',
+    version,
+    historyWatermark: ZERO_BALLOT,
+    ops: [],
+    body: {
+      bodyId,
+      size,
+      digest: '0'.repeat(64),
+      where: 'inline',
+      chunkCrcs: [],
+      ...(dataShards > 1 && { where: 'file', dataShards }),
+    },
+    contentType: '',
+    meta: [],
+    createdMs: 0,
+    isHidden,
+  };
+  return { kind: 'lost-record', key, name, ballot: accepted, bodyAt: 0, record };
+}
+
+class LossyReplay {
+  readonly skipped: SkippedLogRange[] = [];
+  readonly overwrittenKeys = new Set<ObjectKey>();
+  /** The start of the last gap, or 0. */
+  #gapAt = 0;
+  /** The end of the last batch. */
+  position: number;
+  readonly #deps: StoreRecoveryDeps;
+  readonly #keyBits: number;
+  readonly #state: StoreState;
+  /** The promises of the previous and the current batch. A write normally logs its accept right after its promise. */
+  #promises: [PromiseRecord[], PromiseRecord[]] = [[], []];
+
+  constructor(deps: StoreRecoveryDeps, keyBits: number, state: StoreState, position: number) {
+    this.#deps = deps;
+    this.#keyBits = keyBits;
+    this.#state = state;
+    this.position = position;
+  }
+
+  async applyBatch(file: string, batch: ScannedBatch): Promise<void> {
+    await this.skipTo(file, batch.position);
+    this.#promises = [this.#promises[1], []];
+    const base = batch.position + BATCH_HEADER_BYTES;
+    for (const parsed of batch.records) {
+      if (parsed.isIntact)
+        await this.#state.index.hold(listRecordKeys(parsed.record), () => this.#applyRecord(parsed, base));
+      else {
+        const range = { file, position: base + parsed.start, bytes: parsed.end - parsed.start };
+        await this.#skip({ ...range, isGap: !(await this.#attributeDamage(parsed.record)) });
+      }
+    }
+    this.position = batch.unparsedFrom === null ? batch.end : base + batch.unparsedFrom;
+    await this.skipTo(file, batch.end);
+    // No file is deleted here, so the list would only grow.
+    this.#state.takeUnreferenced();
+  }
+
+  async skipTo(file: string, position: number): Promise<void> {
+    if (position <= this.position) return;
+    await this.#skip({ file, position: this.position, bytes: position - this.position, isGap: true });
+    this.position = position;
+  }
+
+  async skipTail(file: string): Promise<void> {
+    await this.#skip({ file, position: this.position, bytes: null, isGap: true });
+  }
+
+  async #skip(range: SkippedLogRange): Promise<void> {
+    this.skipped.push(range);
+    if (!range.isGap) return;
+    this.#gapAt = range.position;
+    for (const { key, name, ballot } of this.#promises.flat())
+      await this.#state.index.hold(key, () => {
+        const accepted = this.#state.getSummary(key)?.accepted;
+        if (accepted !== undefined && compareBallots(ballot, accepted) > 0) this.#markLost(key, name);
+      });
+  }
+
+  #applyRecord({ record, start, end, bodyBytes }: ParsedRecord, base: number): void {
+    const at = { recordAt: base + start, recordBytes: end - start, bodyAt: bodyBytes === null ? 0 : base + end };
+    if (record.kind === 'promise') this.#promises[1].push(record);
+    if (this.#gapAt > 0 && (record.kind === 'accept' || record.kind === 'move-record')) {
+      const previous = this.#state.index.find(record.key);
+      if (
+        previous?.kind === 'object' &&
+        this.overwrittenKeys.size < MAX_OVERWRITTEN_KEYS &&
+        previous.recordAt < this.#gapAt &&
+        !equalBallots(previous.accepted, record.ballot)
+      )
+        this.overwrittenKeys.add(record.key);
+    }
+    const now = this.#deps.clock.monotonicNow();
+    this.#state.apply(this.skipped.length === 0 ? record : this.#adaptMove(record), at, bodyBytes ?? 0, now);
+  }
+
+  /** Compaction moves only live data, so a move is valid even if the record that it follows was skipped. */
+  #adaptMove(record: LogRecord): LogRecord {
+    if (record.kind === 'move-body' && record.key !== null) {
+      const entry = this.#state.index.find(record.key);
+      if (entry?.bodyId === record.bodyId) return { ...record, from: entry.bodyAt };
+      return { kind: 'stage', key: record.key, bodyId: record.bodyId };
+    }
+    if (record.kind !== 'move-record') return record;
+    const { key, record: value } = record;
+    const body = value.kind === 'object' ? value.body : null;
+    const location = body && this.#state.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
+    // Compaction drops the record that announced a file. If the file is missing, the inventory finds out.
+    const presumedAt = body?.where === 'file' && body.dataShards === undefined ? BODY_IN_FILE : 0;
+    return { ...record, kind: 'accept', bodyAt: location?.at ?? presumedAt, shard: location?.shard };
+  }
+
+  /** Marks the key of a damaged record as lost. Returns false if the record may have changed an unknown key. */
+  async #attributeDamage(record: LogRecord): Promise<boolean> {
+    if (record.kind === 'adopt-layout') return false;
+    if (record.kind !== 'accept' && record.kind !== 'move-record' && record.kind !== 'lost-record') return true;
+    const nameKey = computeObjectKey(record.name, this.#keyBits);
+    const { key, name } =
+      nameKey === record.key
+        ? record
+        : (this.#promises.flat().findLast((promise) => promise.key === record.key || promise.key === nameKey) ?? {});
+    if (key === undefined || name === undefined) return false;
+    await this.#state.index.hold(key, () => {
+      const entry = this.#state.index.find(key);
+      const isCopy = entry !== null && equalBallots(entry.accepted, record.ballot);
+      if (!isCopy) this.#markLost(key, name);
+    });
+    return true;
+  }
+
+  #markLost(key: ObjectKey, name: string): void {
+    const { promised = ZERO_BALLOT, accepted = ZERO_BALLOT } = this.#state.getSummary(key) ?? {};
+    // The version must differ from the previous one, or a copy of that would pass for the lost record.
+    const ballot = maxBallot(promised, { ...accepted, hlc: accepted.hlc + 1 });
+    const known = { accepted: ballot, version: ballot, bodyId: null, size: 0, isHidden: false };
+    this.#state.apply(buildLostRecord(key, name, known), NOWHERE, 0, this.#deps.clock.monotonicNow());
+  }
+}

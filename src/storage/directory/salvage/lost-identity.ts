@@ -1,0 +1,33 @@
+/** Reconstructs an unreadable identity file from the headers of the log (protocol#salvage). */
+import type { NodeId } from '../../../common/domain/ids.ts';
+import type { Disk } from '../../../common/ports/disk.ts';
+import { deriveSalt } from '../../log/damaged-batch.ts';
+import {
+  BATCH_HEADER_BYTES,
+  SEGMENT_HEADER_BYTES,
+  parseBatchHeader,
+  parseSegmentHeader,
+  parseSegmentName,
+} from '../../log/log-format.ts';
+import { listLogs, type Identity } from '../identity-file.ts';
+
+/** The name is left empty. Returns null if there are several logs, because any of them may be the current one. */
+export async function reconstructIdentity(disk: Disk, directory: string): Promise<Identity | null> {
+  const [logName, other] = await listLogs(disk, directory);
+  if (logName === undefined || other !== undefined) return null;
+  const names = await disk.list(`${directory}/${logName}`);
+  for (const name of names) {
+    if (parseSegmentName(name) === null) continue;
+    const file = await disk.open(`${directory}/${logName}/${name}`, 'read');
+    const bytes = await file.read(0, SEGMENT_HEADER_BYTES + BATCH_HEADER_BYTES).finally(() => file.close());
+    if (bytes.length < SEGMENT_HEADER_BYTES) continue;
+    const salt = deriveSalt(bytes);
+    const parsed = parseSegmentHeader(bytes, salt);
+    // Only the batch header confirms the salt, and with it the segment header.
+    if (parsed.kind !== 'header' || parseBatchHeader(bytes, SEGMENT_HEADER_BYTES, salt) === null) continue;
+    const { keyBits, nodeId } = parsed.header;
+    const log = { logName, logSalt: salt.toString('hex'), hasLog: true };
+    return { name: '', keyBits, nodeId: nodeId as NodeId, bootCount: 0, rejoinSeeds: [], ...log };
+  }
+  return null;
+}

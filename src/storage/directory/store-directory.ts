@@ -1,0 +1,326 @@
+/**
+ * Opens a data directory: locks it, reads the identity, replays the log, truncates a torn tail, and increments the boot
+ * count. Existing files are not modified until recovery has succeeded, and the boot count is durable before the store
+ * is used.
+ *
+ *   node.json        identity (see identity-file.ts)
+ *   log/000001.seg   log segments (see log-format.ts)
+ *   log/index/       the index tables and the checkpoint (see table-set.ts)
+ *   durable-position how far the log of a single node has reached (see log-end-file.ts)
+ *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
+ *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)
+ *   auth-mode        the cluster that the node has seen to be open (see iam/identity/auth-mode.ts)
+ *   cluster-conflicts the bootstrap time, any fence and the removed members (see conflict-state.ts)
+ *   cluster-conflicts-copy   the same, read if the first is damaged
+ *   lost-keys        the registers that were last known to be lost (see lost-keys.ts)
+ *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
+ *   salvaged/        damaged bytes that were set aside (see salvage-writer.ts); never deleted
+ *   lock, lock.*     the directory lock (see common/domain/drives/lock-files.ts)
+ *
+ * Unrecoverable data fails startup. The store never starts empty in a directory that had data.
+ *
+ * Source: protocol#identities, protocol#log-recovery.
+ */
+import { hash } from 'node:crypto';
+import type { NodeId } from '../../common/domain/ids.ts';
+import { isInUseError } from '../../common/domain/drives/lock-files.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Disk, DiskLock } from '../../common/ports/disk.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { isOutOfSpace, removeIfExists } from '../io/disk-errors.ts';
+import {
+  raiseFormat,
+  INITIAL_LOG_NAME,
+  listLogs,
+  readIdentity,
+  writeIdentity,
+  type Identity,
+} from './identity-file.ts';
+import { readMinLogEnd } from './log-end-file.ts';
+import { keepTornWrite } from './salvage/salvage-writer.ts';
+import { SALT_BYTES } from '../log/log-format.ts';
+import { BALLAST_NAME, getBallastPath, retryWithBallast } from '../space/space-guard.ts';
+import type { IndexTuning } from '../index/index-tables.ts';
+import type { TableSet } from '../tables/table-set.ts';
+import { closeRecovered, recoverStore, type RecoveredStore, type StoreRecoveryOptions } from './store-recovery.ts';
+import type { StoreState } from '../index/store-state.ts';
+
+export interface StoreDirectoryDeps {
+  readonly disk: Disk;
+  readonly log: Log;
+  /** Generates the node ID and log salt of a new node. */
+  readonly random: Random;
+  readonly clock: Clock;
+  readonly newState: (tables: TableSet) => StoreState;
+}
+
+export interface StoreDirectoryOptions extends IndexTuning {
+  /** Absolute path of the node's exclusive data directory. */
+  readonly directory: string;
+  /** The node name, `host:port`. */
+  readonly name: string;
+  /** Whether `name` replaces another one in the identity file. Otherwise, that directory is `foreign`. */
+  readonly mayRename?: boolean;
+  readonly keyBits: number;
+  /**
+   * Test only: reuses the node ID after a disk wipe, which is unsafe because the node has lost its Paxos state (R16).
+   */
+  readonly reuseIdAfterWipe: boolean;
+}
+
+export interface StoreDirectory {
+  readonly identity: Identity;
+  readonly logDirectory: string;
+  readonly recovered: RecoveredStore;
+  readonly lock: DiskLock;
+}
+
+export type OpenFailure =
+  /** The directory belongs to another node, whose `name` or `keyBits` differs from this node's. */
+  | { readonly kind: 'foreign'; readonly name: string; readonly keyBits: number }
+  | { readonly kind: 'unsupported-version'; readonly version: number }
+  | { readonly kind: 'older' }
+  | { readonly kind: 'in-use' }
+  | {
+      readonly kind: 'corrupt';
+      readonly file: string;
+      readonly offset: number;
+      readonly detail: string;
+      readonly nodeId: NodeId | null;
+      /** Member addresses through which the node can rejoin, from the identity file. */
+      readonly rejoinSeeds: readonly string[];
+      /** @see Identity.members */
+      readonly members?: readonly string[] | undefined;
+    };
+
+export type DirectoryOutcome = { readonly kind: 'opened'; readonly opened: StoreDirectory } | OpenFailure;
+
+/** Opens the directory and, on success, keeps it locked. Rejects only on a disk error. */
+export async function openStoreDirectory(
+  deps: StoreDirectoryDeps,
+  options: StoreDirectoryOptions,
+): Promise<DirectoryOutcome> {
+  await deps.disk.makeDirectory(options.directory);
+  let lock: DiskLock;
+  try {
+    lock = await retryWithBallast(deps, options.directory, () => deps.disk.lock(options.directory));
+  } catch (error) {
+    if (isInUseError(error)) return { kind: 'in-use' };
+    throw error;
+  }
+  let outcome: DirectoryOutcome | null = null;
+  try {
+    outcome = await openLocked(deps, options, lock);
+    return outcome;
+  } finally {
+    if (outcome?.kind !== 'opened') await lock.release();
+  }
+}
+
+async function openLocked(
+  deps: StoreDirectoryDeps,
+  options: StoreDirectoryOptions,
+  lock: DiskLock,
+): Promise<DirectoryOutcome> {
+  const { disk, random } = deps;
+  const { directory, name, keyBits, mayRename = false } = options;
+  const identityResult = await readIdentity(disk, directory);
+  if (identityResult.kind === 'unsupported-version' || identityResult.kind === 'older') return identityResult;
+  if (identityResult.kind === 'corrupt') return { ...identityResult, offset: 0, nodeId: null, rejoinSeeds: [] };
+  if (identityResult.kind === 'identity') {
+    const stored = { name: mayRename ? name : identityResult.identity.name, keyBits: identityResult.identity.keyBits };
+    if (stored.name !== name || stored.keyBits !== keyBits) return { kind: 'foreign', ...stored };
+  }
+  if (identityResult.kind === 'missing' && (await listLogs(disk, directory)).length > 0) {
+    return {
+      kind: 'corrupt',
+      file: `${directory}/node.json`,
+      offset: 0,
+      detail: 'the identity file is missing, but a log exists',
+      nodeId: null,
+      rejoinSeeds: [],
+    };
+  }
+  const previousIdentity: Identity =
+    identityResult.kind === 'identity'
+      ? { ...identityResult.identity, name }
+      : {
+          name,
+          keyBits,
+          nodeId: (options.reuseIdAfterWipe ? hash('md5', name) : random.hex(16)) as NodeId,
+          bootCount: 0,
+          logSalt: random.hex(SALT_BYTES),
+          logName: INITIAL_LOG_NAME,
+          hasLog: false,
+          rejoinSeeds: [],
+        };
+  const logDirectory = `${directory}/${previousIdentity.logName}`;
+  await disk.makeDirectory(logDirectory);
+  const recoveryOptions: StoreRecoveryOptions = {
+    directory: logDirectory,
+    keyBits,
+    salt: Buffer.from(previousIdentity.logSalt, 'hex'),
+    minEnd: await readMinLogEnd(disk, directory, previousIdentity),
+    indexBytesMax: options.indexBytesMax,
+    openFilesMax: options.openFilesMax,
+    tables: options.tables,
+  };
+  const recovered = await recoverStore(deps, recoveryOptions);
+  const { nodeId, rejoinSeeds, members } = previousIdentity;
+  if (recovered.kind === 'corrupt') return { ...recovered, nodeId, rejoinSeeds, members };
+  if (recovered.kind !== 'recovered') return recovered;
+  if (previousIdentity.hasLog && recovered.segments.last() === null)
+    return {
+      kind: 'corrupt',
+      file: logDirectory,
+      offset: 0,
+      detail: 'the log is missing',
+      nodeId,
+      rejoinSeeds,
+      members,
+    };
+  // On a network volume, a process on another machine may have started concurrently. Boot numbers must be unique.
+  const current = await readIdentity(disk, directory);
+  if (current.kind === 'identity' && current.identity.bootCount !== previousIdentity.bootCount) {
+    await closeRecovered(recovered);
+    return { kind: 'in-use' };
+  }
+  // An empty segment does not count as a log, because its file may exist only in the page cache and vanish in a crash.
+  const hasLog = previousIdentity.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
+  // A salvage may have reconstructed the identity file without its format.
+  const format = raiseFormat(previousIdentity, recovered.state.node.layout);
+  let identity: Identity = { ...previousIdentity, ...format, bootCount: previousIdentity.bootCount + 1, hasLog };
+  let opened = recovered;
+  try {
+    if (recovered.truncateTo !== null && recovered.state.node.layout?.members.length === 1)
+      identity = { ...identity, ...(await keepTornTail(deps, options, previousIdentity, recovered)) };
+    await writeReclaimingBallast(deps, directory, () => repairTail(deps, logDirectory, recovered));
+    opened = await commitBuild(deps, recoveryOptions, recovered, nodeId);
+    await writeReclaimingBallast(deps, directory, () => writeIdentity(disk, directory, identity));
+    if (opened !== recovered)
+      deps.log.info('Built the index', {
+        directory,
+        keys: opened.state.index.totals.registers,
+      });
+    return { kind: 'opened', opened: { identity, logDirectory, recovered: opened, lock } };
+  } catch (error) {
+    await closeRecovered(opened);
+    throw error;
+  }
+}
+
+/**
+ * Commits the tables if they must be, and reopens them. It leaves the ballast alone, which the node needs in order to
+ * delete objects from a full volume.
+ */
+async function commitBuild(
+  deps: StoreDirectoryDeps,
+  options: StoreRecoveryOptions,
+  built: RecoveredStore,
+  nodeId: NodeId,
+): Promise<RecoveredStore> {
+  const { directory } = options;
+  const { state, builder, segments, end, corruptBodies } = built;
+  if (builder?.needsCommit !== true || end.position === 0) return built;
+  try {
+    await builder.commit(segments, end, { ...options, nodeId });
+  } catch (error) {
+    await builder.fail(error);
+  }
+  await closeRecovered(built);
+  const reopened = await recoverStore(deps, options);
+  if (reopened.kind !== 'recovered' || reopened.builder !== null)
+    throw new Error(`failed to read the new index in ${directory}`);
+  reopened.state.node.lastBatchMs = state.node.lastBatchMs;
+  return { ...reopened, corruptBodies };
+}
+
+/**
+ * Runs the startup writes. If the volume is full, frees space by releasing ballast (space reservation) files one at a
+ * time: first this node's, then those of stopped nodes in sibling directories.
+ */
+async function writeReclaimingBallast(
+  { disk, log }: StoreDirectoryDeps,
+  directory: string,
+  write: () => Promise<void>,
+): Promise<void> {
+  const parent = directory.slice(0, directory.lastIndexOf('/'));
+  const siblings = (await disk.list(parent)).map((name) => `${parent}/${name}`).filter((path) => path !== directory);
+  for (const ballastDirectory of siblings) {
+    try {
+      return await retryWithBallast({ disk, log }, directory, write);
+    } catch (error) {
+      if (!isOutOfSpace(error)) throw error;
+    }
+    if (await removeUnusedBallast(disk, ballastDirectory))
+      log.warn('Volume is full; released the space reserved for deletes in order to start', {
+        directory: ballastDirectory,
+      });
+  }
+  await retryWithBallast({ disk, log }, directory, write);
+}
+
+/** Returns false if there was no ballast file. */
+export async function removeBallast(disk: Disk, directory: string): Promise<boolean> {
+  if (!(await disk.list(directory)).includes(BALLAST_NAME)) return false;
+  await disk.remove(getBallastPath(directory));
+  return true;
+}
+
+/** Removes another node's ballast file, unless that node is running. */
+async function removeUnusedBallast(disk: Disk, directory: string): Promise<boolean> {
+  if (!(await disk.list(directory).catch((): string[] => [])).includes(BALLAST_NAME)) return false;
+  const lock = await disk.lock(directory).catch(() => null);
+  if (lock === null) return false;
+  try {
+    return await removeBallast(disk, directory);
+  } finally {
+    await lock.release();
+  }
+}
+
+/**
+ * What looks torn may be an acknowledged batch that was damaged afterwards, and a single node has no other copy. A full
+ * volume must not prevent the start, because only a running node can free space.
+ *
+ * @returns What it has changed in the identity file. That must be durable before the truncation removes the evidence.
+ */
+async function keepTornTail(
+  deps: StoreDirectoryDeps,
+  { directory }: StoreDirectoryOptions,
+  identity: Identity,
+  recovered: RecoveredStore,
+): Promise<Pick<Identity, 'hasTornWrite'>> {
+  const { disk, log } = deps;
+  try {
+    const kept = await keepTornWrite(disk, directory, recovered);
+    log.warn('Set aside an incomplete write at the end of the log, and the body files that it may refer to', kept);
+  } catch (error) {
+    if (!isOutOfSpace(error)) throw error;
+    log.warn('No space to set aside an incomplete write at the end of the log', { directory });
+  }
+  const change = { hasTornWrite: true } as const;
+  await writeReclaimingBallast(deps, directory, () => writeIdentity(disk, directory, { ...identity, ...change }));
+  return change;
+}
+
+/** Removes leftover files and a torn tail, and makes the recovered tail durable. */
+async function repairTail(
+  { disk, log }: StoreDirectoryDeps,
+  logDirectory: string,
+  recovered: RecoveredStore,
+): Promise<void> {
+  const { segments, truncateTo, lastBatch, leftovers } = recovered;
+  for (const path of leftovers) await removeIfExists(disk, path);
+  const lastSegment = segments.last();
+  if (lastSegment !== null && truncateTo !== null) {
+    log.warn('Truncating a torn write at the end of the log', { segment: lastSegment.number, bytes: truncateTo });
+    await lastSegment.file.truncate(truncateTo);
+    await lastSegment.file.sync();
+  }
+  if (lastSegment !== null && lastBatch !== null)
+    await lastSegment.file.writeDurably(lastBatch.offset, [lastBatch.bytes]);
+  // The directory entry of the last segment may not be durable either.
+  if (lastSegment !== null || leftovers.length > 0) await disk.syncDirectory(logDirectory);
+}
