@@ -92,6 +92,8 @@ async function expectPublicAclsIgnored(host: string): Promise<void> {
     expect((await fetch(`http://${host}${pathname}`)).status).toBe(403);
   }
   await send(host, FIRST_KEY, 'DELETE /created?publicAccessBlock=');
+  expect((await fetch(`http://${host}/created/a`)).status).toBe(403);
+  await send(host, FIRST_KEY, 'PUT /created/a', undefined, acl);
   expect((await fetch(`http://${host}/created/a`)).status).toBe(200);
 }
 
