@@ -816,6 +816,7 @@ describe('a backfill to a target that has another writer', () => {
 
   test('adopts the same bytes with the metadata of the tool that has seeded the target', async () => {
     await putOld();
+    target.freezeDates();
     target.registers.nowMs = Date.now() + 2000;
     await write('ours', { 'x-amz-meta-mtime': '1735689600' });
     await backfill();
