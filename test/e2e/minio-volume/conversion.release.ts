@@ -48,7 +48,8 @@ test.each(CASES)(
     const client = new RootClient(port);
     expect(normalize(await readServedBuckets(client))).toEqual(normalize(served));
     expect((await client.send('HEAD', 'plain/a')).headers['x-amz-server-side-encryption']).toBeUndefined();
-    expect(await server.read('/empty?notification=')).toContain('arn:minio:sqs::_:webhook');
+    const rootKey = { id: ROOT_KEY.accessKeyId, secret: ROOT_KEY.secretAccessKey };
+    expect(await server.read('/empty?notification=', rootKey)).toContain('arn:minio:sqs::_:webhook');
     await expectApplicationKeys(server, port);
     await client.send('PUT', 'plain/from-dht', { body: 'dht' });
     expect(await server.stop('SIGTERM')).toBe(0);
