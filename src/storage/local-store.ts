@@ -867,7 +867,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   /** The log's garbage, which is the most that compaction could free. */
   get reclaimableBytes(): number {
-    return Math.max(0, this.#log.bytes - this.#state.index.totals.logBytes);
+    return Math.max(0, this.#maintenance.garbageBytes);
   }
 
   get isReserveExhausted(): boolean {

@@ -437,7 +437,8 @@ export class LogMaintenance {
     return { usedBytes: this.#usedBytes, availableBytes: space.availableBytes, marginBytes, floorBytes };
   }
 
-  get #garbageBytes(): number {
+  /** Log bytes that no accepted record references. */
+  get garbageBytes(): number {
     return this.#deps.log.bytes - this.#deps.state.index.totals.logBytes;
   }
 
@@ -548,7 +549,7 @@ export class LogMaintenance {
     if (this.#lastReclaim === null) return this.#canCheckpoint(space.freeBytes);
     if (this.#hasOutgrownPause()) return true;
     const canCompact = this.#planReclaim(space.freeBytes + space.ballastBytes).length > 0;
-    const hasGarbage = this.#garbageBytes - this.#measuredGarbageBytes >= LOW_YIELD.fraction * this.#collectionBytes;
+    const hasGarbage = this.garbageBytes - this.#measuredGarbageBytes >= LOW_YIELD.fraction * this.#collectionBytes;
     const pauseFactor = canCompact || hasGarbage ? RECLAIM_PAUSE_FACTOR : LOW_YIELD.pauseFactor;
     const pauseMs = Math.max(RECLAIM_PAUSE_MS, pauseFactor * this.#collectionMs);
     if (elapsedMs(this.#lastReclaim.at, clock.monotonicNow()) < pauseMs || !this.#canCheckpoint(space.freeBytes))
@@ -627,7 +628,7 @@ export class LogMaintenance {
     const { log, state, clock, space, waitUnlessStalled } = this.#deps;
     const start = clock.monotonicNow();
     await waitUnlessStalled(log.commit());
-    const garbageBytes = this.#garbageBytes;
+    const garbageBytes = this.garbageBytes;
     const usage = await measureSegmentUsage(state, log.segments, log.durablePosition, (bytes) =>
       this.#throttle(bytes),
     ).catch(throwReadFailure);
