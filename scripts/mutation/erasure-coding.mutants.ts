@@ -32,13 +32,13 @@ export const MUTANTS: readonly Mutant[] = [
     ['C1 any unreadable link is exempt', "states.includes('damaged') && !states.includes(null)", 'true'],
     ['C1 a damaged link is exempt while a replica is down', ' && !states.includes(null)', ''],
   ]),
-  ...createMutants('src/storage/local-store.ts', STORE, [
-    ['C1 a damaged shard counts', 'if (!this.#bodies.has(key, bodyId)) return null;', ''],
+  ...createMutants('src/storage/store/local-pins.ts', STORE, [
+    ['C1 a damaged shard counts', 'if (!this.#deps.bodies.has(key, bodyId)) return null;', ''],
     ['C3 a deferred discard is forgotten', 'this.#discardedPins.add(pin);', ';'],
   ]),
   ...createMutants('src/storage/index/store-state.ts', STORE, [
-    ['C3 a checkpoint drops the pins', 'Array.from(this.#stagedBodies.listPins(), toPinRecord)', '[]'],
-    ['C3 an accepted shard is pinned', 'if (this.hasAcceptedBody(pin.key, pin.bodyId)) return;', ''],
+    ['C3 a checkpoint drops the pins', 'Array.from(this.staged.listPins(), toPinRecord)', '[]'],
+    ['C3 an accepted shard is pinned', 'if (this.bodies.hasAcceptedBody(pin.key, pin.bodyId)) return;', ''],
     ['C3 pins have no limit', 'pin === null ? !hasRoom :', 'pin === null ? false :'],
     ['C8 the pin of a previous replica is not retained', "release === 'retain' && this.#rules.keepPrevious", 'false'],
     ['C8 a checkpoint ends the retention', 'location, now, this.#rules.keepPrevious', 'location, now'],
@@ -50,7 +50,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/replication/shard-sweeper.ts', SHARD_SWEEPER, [
     ['C4 the shard of the chosen record is released', 'pin.bodyId !== getBodyId(record)', 'true'],
     ['C4 the pin of a later round is released', 'current === pin', 'current !== null'],
-    ['C4 promises from before a restart are ignored', 'store.recoveredPromiseCeiling', 'ZERO_BALLOT'],
+    ['C4 promises from before a restart are ignored', 'store.registers.recoveredPromiseCeiling', 'ZERO_BALLOT'],
     ['C4 a node with an unconfirmed log sweeps', ' || views.layoutBarrier() !== null', ''],
     ['C4 a check outlasts its layout', 'if (this.#getUsableView()?.layout.epoch !== view.layout.epoch) return;', ''],
     ['C4 a removed node sweeps', 'findMember(view.layout, view.self) === undefined', 'false'],

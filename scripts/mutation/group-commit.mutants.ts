@@ -5,13 +5,13 @@ const SHARDS = ['test/simulation/cluster/erasure-coding/small-shards.slow.test.t
 const UPLOADS = ['test/unit/storage/bodies/body-uploads.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/storage/local-store.ts', UPLOADS, [
+  ...createMutants('src/storage/store/change-writer.ts', UPLOADS, [
     [
       'an accept does not wait for the commit that it joins',
-      'return this.#log.whenOpenBatchDurable();',
+      'return this.#deps.log.whenOpenBatchDurable();',
       'return Promise.resolve();',
     ],
-    ['a late commit is never started', 'void this.#log.commit().catch(() => null)', 'undefined'],
+    ['a late commit is never started', 'void this.#deps.log.commit().catch(() => null)', 'undefined'],
     ['only the first late commit is started', 'this.#commitTimer = null;', ''],
   ]),
   ...createMutants('src/storage/bodies/body-writer.ts', UPLOADS, [

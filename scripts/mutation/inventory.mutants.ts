@@ -39,42 +39,48 @@ export const MUTANTS: readonly Mutant[] = [
     ['a recreated directory counts as durable', 'this.#durable.delete(directory);', ''],
     ['a writer overtakes a removal', 'directory.startsWith(removed)', 'false'],
   ]),
-  ...createMutants('src/storage/local-store.ts', STORE, [
-    ['a claim omits a missing link', "links === 'any' || this.isTakingInventory", "links === 'any'"],
+  ...createMutants('src/storage/store/unreferenced-bodies.ts', STORE, [
+    ['a claim omits a missing link', ' || this.#deps.bodyStore.isTakingInventory', ''],
+  ]),
+  ...createMutants('src/storage/store/local-body-store.ts', STORE, [
     ['a missing link counts as stored', 'this.confirmBody(key, newBodyId)', 'null'],
   ]),
   ...createMutants('src/kv/repair/sync-source.ts', CLUSTER, [
     ['a missing file is acknowledged', 'await confirmAcceptedBodies(store, request.entries);', ''],
   ]),
   ...createMutants('src/kv/replication/replica.ts', CLUSTER, [
-    ['ACCEPT trusts the log', 'store.confirmBody(held.key, body.bodyId)', 'null'],
+    ['ACCEPT trusts the log', 'store.bodies.confirmBody(held.key, body.bodyId)', 'null'],
   ]),
   ...createMutants('src/kv/replication/replica.ts', HANDLERS, [
-    ['PREPARE trusts the log', 'store.confirmBody(held.key, codedBodyId)', 'null'],
+    ['PREPARE trusts the log', 'store.bodies.confirmBody(held.key, codedBodyId)', 'null'],
   ]),
   ...createMutants('src/kv/bodies/upload-sessions.ts', HANDLERS, [
-    ['a small shard trusts the log', 'await store.confirmBody(key, bodyId);', ''],
-    ['an upload trusts the log', 'store.confirmBody(session.key, bodyId)', 'null'],
+    ['a small shard trusts the log', 'await store.bodies.confirmBody(key, bodyId);', ''],
+    ['an upload trusts the log', 'store.bodies.confirmBody(session.key, bodyId)', 'null'],
   ]),
   ...createMutants('src/kv/bodies/body-handover.ts', HANDLERS, [
-    ['a handover trusts the log', 'await store.confirmBody(key, bodyId);', ''],
+    ['a handover trusts the log', 'await store.bodies.confirmBody(key, bodyId);', ''],
   ]),
   ...createMutants('src/kv/bodies/lost-bodies.ts', HANDLERS, [
-    ['a body report trusts the log', 'await store.confirmBody(key, bodyId)', 'void [key, bodyId]'],
+    ['a body report trusts the log', 'await store.bodies.confirmBody(key, bodyId)', 'void [key, bodyId]'],
   ]),
   ...createMutants('src/kv/repair/snapshot-shards.ts', HANDLERS, [
-    ['a snapshot source trusts the log', 'await store.confirmBody(key, bodyId);', ''],
+    ['a snapshot source trusts the log', 'await store.bodies.confirmBody(key, bodyId);', ''],
   ]),
   ...createMutants('src/kv/repair/snapshot-merge.ts', HANDLERS, [
-    ['a restore trusts the log for its own record', 'await store.confirmBody(key, summary.bodyId)', 'void key'],
-    ['a restore trusts the log for a newer record', 'await store.confirmBody(key, record.body.bodyId)', 'void key'],
+    ['a restore trusts the log for its own record', 'await store.bodies.confirmBody(key, summary.bodyId)', 'void key'],
+    [
+      'a restore trusts the log for a newer record',
+      'await store.bodies.confirmBody(key, record.body.bodyId)',
+      'void key',
+    ],
   ]),
   ...createMutants('src/kv/repair/shard-catch-up.ts', CATCH_UP, [
     ['catch-up trusts the log', 'await confirmAcceptedBodies(this.#deps.store, entries);', ''],
-    ['the pin of a write-back trusts the log', 'await store.confirmBody(key, body.bodyId);', ''],
+    ['the pin of a write-back trusts the log', 'await store.bodies.confirmBody(key, body.bodyId);', ''],
   ]),
   ...createMutants('src/kv/repair/range-sync.ts', CLUSTER, [
-    ['repair trusts the log', 'store.confirmBody(key, body.bodyId)', 'null'],
+    ['repair trusts the log', 'store.bodies.confirmBody(key, body.bodyId)', 'null'],
   ]),
   ...createMutants(
     'src/node/status/health/tolerance.ts',

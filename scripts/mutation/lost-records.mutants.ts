@@ -50,7 +50,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a corrupt copy is stored as a value', 'if (isCorruptCopy(record)) {', 'if (false) {'],
   ]),
   ...createMutants('src/kv/repair/replica-cleanup.ts', CLUSTER, [
-    ['cleanup deletes a corrupt record', '!(await store.setAsideIfCorrupt(key))', 'key === null'],
+    ['cleanup deletes a corrupt record', '!(await store.registers.setAsideIfCorrupt(key))', 'key === null'],
     ['cleanup deletes the last intact record', 'await this.#deps.offerLostRecords(range.new);', ''],
   ]),
   ...createMutants(

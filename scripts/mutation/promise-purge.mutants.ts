@@ -13,7 +13,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/storage/index/store-state.ts',
     ['test/unit/storage/bodies/shard-files.test.ts'],
     [
-      ['a pin is ignored', 'this.#stagedBodies.getPinnedName(key) === null', 'true'],
+      ['a pin is ignored', 'this.staged.getPinnedName(key) === null', 'true'],
       ['a later promise is purged', ' || !equalBallots(entry.promised, ballot)', ''],
     ],
   ),

@@ -44,7 +44,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/bodies/body-files.ts',
     ['test/unit/storage/bodies/body-files.test.ts'],
-    [['a file that was put back is collected', 'key !== null && !state.isReplaced(key, bodyId)', 'false']],
+    [['a file that was put back is collected', 'key !== null && !state.bodies.isReplaced(key, bodyId)', 'false']],
   ),
   ...createMutants('src/kv/bodies/shard-commits.ts', BATCHES, [
     ['a batch is logged before it is synced', 'const sync = shard.sync();', 'const sync = Promise.resolve();'],
@@ -79,7 +79,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
   ]),
   ...createMutants('src/kv/bodies/download.ts', LINKS, [
-    ['repair expands hard links', '(await store.linkIdenticalBody(key, body, origin))', 'false'],
+    ['repair expands hard links', '(await store.bodies.linkIdenticalBody(key, body, origin))', 'false'],
     ['copies are downloaded concurrently', 'getLinkPrefix(bodyId) + task.body.digest', 'bodyId'],
   ]),
 ];

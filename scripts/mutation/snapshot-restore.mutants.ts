@@ -35,7 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/repair/snapshot-merge.ts', CODED_TESTS, [
     ['a record without k shards wins', 'layout.code === undefined || !isFirstPass', 'true'],
     ['a rollback keeps its old ballot', 'isRollback ? {', 'false ? {'],
-    ['an unreadable creation stays', 'await store.dropRegisters([{ key, accepted }]);', ''],
+    ['an unreadable creation stays', 'await store.registers.dropRegisters([{ key, accepted }]);', ''],
     ['a rollback hides an acknowledged write', "loss === 'certain' || ", ''],
     ['the pinned heads are not salvaged', 'await this.#salvageHistory(key);', ''],
   ]),
@@ -50,7 +50,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a deleted version row is not pinned', 'return name.startsWith(VERSION_PREFIX);', 'return false;'],
   ]),
   ...createMutants('src/kv/repair/snapshot-shards.ts', CODED_TESTS, [
-    ['the shards of a link source do not count', '!store.hasBody(key, bodyId) && !this.#links.has(bodyId)', 'false'],
+    [
+      'the shards of a link source do not count',
+      '!store.bodies.hasBody(key, bodyId) && !this.#links.has(bodyId)',
+      'false',
+    ],
   ]),
   ...createMutants('src/kv/replication/shard-sweeper.ts', CODED_TESTS, [
     ['shards are swept during a restore', ' || isRestoring()', ''],
@@ -64,7 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/node/lifecycle/startup/snapshot-restore.ts', CLUSTER_TESTS, [
     ['the flag excuses a later rollback', "stage === 'merged' || !this.#isAnyMemberRunning()", 'true'],
     ['leftovers reach a new replica', 'isComplete ? []', 'true ? []'],
-    ['a fast clock dates the snapshots', 'Math.min(lastWriteMs, store.recoveredBatchMs)', 'lastWriteMs'],
+    ['a fast clock dates the snapshots', 'Math.min(lastWriteMs, store.node.recoveredBatchMs)', 'lastWriteMs'],
   ]),
   ...createMutants('src/cluster/layout/restore-plan.ts', CLUSTER_TESTS, [
     ['an outdated layout adds members', 'layouts.filter(({ epoch }) => epoch >= baseEpoch)', 'layouts'],

@@ -25,7 +25,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['a rebalance needs no claims on intact links', "&& layout.phase === 'stable'", ''],
       ['an outage needs no claims on intact links', 'members.length === layout.members.length &&', ''],
       ['a minority of a range suffices', 'isMajority(old, isUp)', 'old.some(isUp)'],
-      ['sweeps during an outage with ample space', "hasOutage && store.spaceView().level === 'ample'", 'false'],
+      ['sweeps during an outage with ample space', "hasOutage && store.space.view().level === 'ample'", 'false'],
       ['an intact link on one replica suffices', '.all.every(isStoredOn)', '.all.some(isStoredOn)'],
       ['the new replicas need no link', '.all.every(isStoredOn)', '.old.every(isStoredOn)'],
       ['sweeps with an unconfirmed log', '|| views.layoutBarrier() !== null', ''],
@@ -132,7 +132,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/storage/space/full-volume.slow.test.ts'],
     [
       ['segments do not fit the volume', "space.fitSize('segment', options.segmentBytes)", 'options.segmentBytes'],
-      ['a merge takes the space of a checkpoint', ' - this.#maintenance.claimedBytes', ''],
+      ['a merge takes the space of a checkpoint', ' - this.maintenance.claimedBytes', ''],
     ],
   ),
   ...createMutants(

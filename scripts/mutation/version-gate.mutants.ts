@@ -21,7 +21,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/node/lifecycle/startup/open-store.ts', CLUSTER, [
     [
       'a member restarts with an older version',
-      'context.options.versions.max < getMinVersion(store.layout())',
+      'context.options.versions.max < getMinVersion(store.node.layout())',
       'false',
     ],
   ]),

@@ -22,7 +22,7 @@ import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
 import { verifyInlineBody } from './log/write-ahead-log.ts';
-import type { BodyIdentity, DamagedChunk, NamedPage, RegisterSummary } from './io/register-store.ts';
+import type { BodyIdentity, DamagedChunk, NamedPage, RegisterSummary } from './io/store.ts';
 import {
   findIdentityCorrection,
   findLogCorrections,
@@ -191,8 +191,8 @@ export class ReadOnlyStore {
     return index.hold(key, () => index.find(key));
   }
 
-  scanNames(...request: Parameters<StoreState['scanNames']>): Promise<NamedPage> {
-    return this.state.scanNames(...request);
+  scanNames(...request: Parameters<StoreState['scanner']['scanNames']>): Promise<NamedPage> {
+    return this.state.scanner.scanNames(...request);
   }
 
   /** Whether a gap in the log may have held a later change of the key. */
@@ -229,7 +229,7 @@ export class ReadOnlyStore {
     const { disk, directory, state } = this;
     const now = this.#deps.clock.monotonicNow();
     const { bodyId, size, digest } = body;
-    const location = await catchDamaged(state.index.hold(key, () => state.locateBody(key, bodyId, now)));
+    const location = await catchDamaged(state.index.hold(key, () => state.bodies.locateBody(key, bodyId, now)));
     if (location !== null && location.at !== BODY_IN_FILE) {
       const label = `the body at log position ${location.at}`;
       return yield async () => {

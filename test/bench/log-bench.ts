@@ -50,9 +50,9 @@ function openTunedStore(
 
 function put(store: LocalStore, keyIndex: number, n: number, body: Buffer): Promise<void> {
   const name = `photos/2026/${keyIndex.toString().padStart(7, '0')}/original.x`;
-  return store.hold(makeKey(keyIndex), () => {
-    void store.promise(makeKey(keyIndex), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
-    return store.accept(makeKey(keyIndex), name, makeBallot(n), makeRecord(n, body.length));
+  return store.registers.hold(makeKey(keyIndex), () => {
+    void store.registers.promise(makeKey(keyIndex), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
+    return store.registers.accept(makeKey(keyIndex), name, makeBallot(n), makeRecord(n, body.length));
   });
 }
 
@@ -62,7 +62,7 @@ async function loadObjects(directory: string): Promise<void> {
     const durable = put(store, n, n, BODY);
     if (n % 1000 === 999) await durable;
   }
-  await store.waitForFlush();
+  await store.registers.waitForFlush();
   await store.close();
 }
 
@@ -71,11 +71,11 @@ async function benchCheckpointUnderLoad(directory: string, report: Report): Prom
   await loadObjects(directory);
   const store = await openTunedStore(directory, {});
   const loopDelay = monitorEventLoopDelay({ resolution: 1 });
-  const initialCheckpoints = store.maintenanceStats().checkpoints;
+  const initialCheckpoints = store.maintenance.report().checkpoints;
   loopDelay.enable();
   let n = OBJECT_COUNT;
   const end = performance.now() + 60_000;
-  while (store.maintenanceStats().checkpoints === initialCheckpoints && performance.now() < end) {
+  while (store.maintenance.report().checkpoints === initialCheckpoints && performance.now() < end) {
     const durable = put(store, n % OBJECT_COUNT, n, BODY);
     n++;
     if (n % 50 === 0) await durable;
@@ -83,7 +83,7 @@ async function benchCheckpointUnderLoad(directory: string, report: Report): Prom
   loopDelay.disable();
   report({
     label: 'checkpoint under write load, seconds',
-    value: store.maintenanceStats().checkpointMs / 1000,
+    value: store.maintenance.report().checkpointMs / 1000,
   });
   report({
     label: 'max event loop delay during checkpoint, ms',
@@ -111,10 +111,10 @@ async function benchOverwrites(directory: string, writesPerSecond: number, repor
     if (n > OVERWRITTEN_KEYS)
       peakAmplification = Math.max(
         peakAmplification,
-        store.totals().logBytes / Math.max(1, store.maintenanceStats().liveBytes),
+        store.totals().logBytes / Math.max(1, store.maintenance.report().liveBytes),
       );
   }
-  const { liveBytes, copiedBytes } = store.maintenanceStats();
+  const { liveBytes, copiedBytes } = store.maintenance.report();
   const { logBytes } = store.totals();
   const rateLabel = Number.isFinite(writesPerSecond) ? `${writesPerSecond} writes/s` : 'unthrottled';
   report({
@@ -123,6 +123,6 @@ async function benchOverwrites(directory: string, writesPerSecond: number, repor
     budget: 2,
   });
   report({ label: 'peak space amplification', value: peakAmplification });
-  report({ label: 'compaction bytes / bytes written', value: copiedBytes / store.durablePosition() });
+  report({ label: 'compaction bytes / bytes written', value: copiedBytes / store.node.durablePosition() });
   await store.close();
 }

@@ -16,7 +16,7 @@ import type { LiveRecord } from '../../src/common/domain/registers/stored-object
 import { decodeRow } from '../../src/model/records/record-codec.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import type { LocalStore } from '../../src/storage/local-store.ts';
-import type { LoadedRecord } from '../../src/storage/io/register-store.ts';
+import type { LoadedRecord } from '../../src/storage/io/store.ts';
 import { openStore } from './disk-store.ts';
 
 export interface CloneTask {
@@ -48,8 +48,8 @@ export async function cloneObject(task: CloneTask): Promise<number> {
     const record = body.length === 0 ? minimizeRecord(original) : original;
     const write = (name: string): Promise<void> => {
       const key = computeObjectKey(name, MAX_KEY_BITS);
-      if (body.length === 0) return store.accept(key, name, record.version, record);
-      return store.hold(key, () => writeCopy(store, { key, name }, record, body));
+      if (body.length === 0) return store.registers.accept(key, name, record.version, record);
+      return store.registers.hold(key, () => writeCopy(store, { key, name }, record, body));
     };
     for (let first = await findResumePoint(store, task); first < end; first += BATCH_SIZE) {
       checkFreeSpace(directory);
@@ -59,7 +59,7 @@ export async function cloneObject(task: CloneTask): Promise<number> {
       if (first % PROGRESS_INTERVAL < BATCH_SIZE) console.error(`Cloned ${first} of ${end} objects on ${name}`);
     }
     await writeCheckpoint(store);
-    return store.maintenanceStats().indexWrittenBytes;
+    return store.maintenance.report().indexWrittenBytes;
   } finally {
     await store.close();
   }
@@ -74,7 +74,7 @@ export async function rewriteObjects(node: Pick<CloneTask, 'name' | 'directory'>
       const objects = await pMap(names.slice(first, first + BATCH_SIZE), load, { concurrency: FILE_CONCURRENCY });
       const writes = objects.flatMap(({ name, record }) => {
         const key = computeObjectKey(name, MAX_KEY_BITS);
-        return Array.from({ length: REWRITES }, () => store.accept(key, name, record.version, record));
+        return Array.from({ length: REWRITES }, () => store.registers.accept(key, name, record.version, record));
       });
       await Promise.all(writes);
     }
@@ -85,21 +85,24 @@ export async function rewriteObjects(node: Pick<CloneTask, 'name' | 'directory'>
 }
 
 async function writeCheckpoint(store: LocalStore): Promise<void> {
-  store.requestCheckpoint();
-  while (store.maintenanceStats().sinceCheckpointBytes > 0) await sleep(100);
+  store.maintenance.requestCheckpoint();
+  while (store.maintenance.report().sinceCheckpointBytes > 0) await sleep(100);
 }
 
 /** A batch starts only once the previous one is durable, so only the last can be incomplete. */
 async function findResumePoint(store: LocalStore, { formatName, source, end }: CloneTask): Promise<number> {
   let next = source + 1 + BATCH_SIZE;
-  while (next < end && (await store.readSummary(computeObjectKey(formatName(next), MAX_KEY_BITS))) !== null)
+  while (next < end && (await store.registers.readSummary(computeObjectKey(formatName(next), MAX_KEY_BITS))) !== null)
     next += BATCH_SIZE;
   return next - BATCH_SIZE;
 }
 
 async function loadRecord(store: LocalStore, name: string): Promise<LiveRecord> {
   const key = computeObjectKey(name, MAX_KEY_BITS);
-  const loaded = await store.load(key, assertDefined(await store.readSummary(key), `the register of ${name}`));
+  const loaded = await store.registers.load(
+    key,
+    assertDefined(await store.registers.readSummary(key), `the register of ${name}`),
+  );
   if (loaded?.record.kind !== 'object') throw new Error(`${name} is not an object`);
   return loaded.record;
 }
@@ -126,13 +129,13 @@ async function writeCopy(
   const record = { ...source, body: { ...source.body, bodyId } };
   if (record.body.where === 'inline') {
     // The accept fails too if this does, because they are in the same batch.
-    store.stage(key, bodyId, body).catch(() => undefined);
+    store.bodies.stage(key, bodyId, body).catch(() => undefined);
   } else {
-    const writer = await store.openBody(key, bodyId, 'size');
+    const writer = await store.bodies.openBody(key, bodyId, 'size');
     if (writer === 'busy') throw new Error(`The body of ${name} is already being written`);
     await writer.append(body);
     await writer.finish(record.body);
   }
-  if (!store.hasBody(key, bodyId)) throw new Error(`Failed to store the body of ${name}`);
-  await store.accept(key, name, record.version, record);
+  if (!store.bodies.hasBody(key, bodyId)) throw new Error(`Failed to store the body of ${name}`);
+  await store.registers.accept(key, name, record.version, record);
 }

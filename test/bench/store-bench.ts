@@ -96,9 +96,9 @@ async function benchStoreAppends(
     const n = count++;
     const key = keys[n % keys.length] ?? makeKey(n);
     const bodyId = makeBodyId(n);
-    if (kind === 'stage') return store.stage(key, bodyId, BODY);
-    await store.promise(key, 'bench', BALLOT, { bodyId, bytes: BODY });
-    await store.accept(key, 'bench', BALLOT, makeVersion(n));
+    if (kind === 'stage') return store.bodies.stage(key, bodyId, BODY);
+    await store.registers.promise(key, 'bench', BALLOT, { bodyId, bytes: BODY });
+    await store.registers.accept(key, 'bench', BALLOT, makeVersion(n));
     return undefined;
   });
   await store.close();
@@ -129,11 +129,11 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
     megabytes *
     (await measureAsyncRate(1, async () => {
       const bodyId = makeBodyId(++count);
-      const writer = await store.openBody(key, bodyId, 'SHA256');
+      const writer = await store.bodies.openBody(key, bodyId, 'SHA256');
       if (typeof writer === 'string') throw new Error(writer);
       for (let n = 0; n < chunks; n++) await writer.append(chunk);
       if ((await writer.finish(expected)) !== 'stored') throw new Error('Failed to store the body');
-      await store.accept(key, 'bench', BALLOT, {
+      await store.registers.accept(key, 'bench', BALLOT, {
         ...makeVersion(count),
         body: { bodyId, ...expected, where: 'file', chunkCrcs: [] },
       });
@@ -148,7 +148,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
     megabytes *
     (await measureAsyncRate(1, async () => {
       for (let offset = 0; offset < BODY_FILE_BYTES; offset += READ_BYTES) {
-        if ((await store.readBody(key, bodyId, offset, READ_BYTES)) === null)
+        if ((await store.bodies.readBody(key, bodyId, offset, READ_BYTES)) === null)
           throw new Error('Failed to read the body');
       }
     }));

@@ -9,7 +9,7 @@ import { getCodeWidth, parseCode, type ErasureCode } from '../../src/common/doma
 import { getNamePosition, objectKey } from '../../src/common/domain/cluster/hasher.ts';
 import { ALL_RULES, type Rules } from '../../src/common/domain/rules.ts';
 import type { NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
-import type { RegisterSummary } from '../../src/storage/io/register-store.ts';
+import type { RegisterSummary } from '../../src/storage/io/store.ts';
 import { findGarbage } from '../simulation/harness/checkers/orphaned-files.ts';
 import { FAST_SWEEPERS, SIM_BODIES, toRingOptions } from '../simulation/harness/sim-tuning.ts';
 import { MessageFilter, type MessageHold, type MessageMatcher } from '../simulation/harness/message-filter.ts';

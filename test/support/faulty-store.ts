@@ -5,7 +5,7 @@ import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../src/common/domain/cluster/ring-position.ts';
 import { computeBodyDigest } from '../../src/common/encoding/body-digest.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
-import type { BodyCheck, BodyWriter, WriteOrigin } from '../../src/storage/io/register-store.ts';
+import type { BodyCheck, BodyWriter, WriteOrigin } from '../../src/storage/io/store.ts';
 import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-store.ts';
 import { peek } from './peek.ts';
 

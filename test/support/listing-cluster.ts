@@ -32,10 +32,12 @@ import { ReadAheadBudget } from '../../src/kv/bodies/body-reader.ts';
 import { Sleeper } from '../../src/common/pacing/sleeper.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { StoreOperationMetrics } from '../../src/storage/io/store-operations.ts';
+import type { NameWalk } from '../../src/storage/io/store.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
-import type { NamedEntry } from '../../src/storage/io/register-store.ts';
+import type { NamedEntry } from '../../src/storage/io/store.ts';
 import { createLiveRecord } from './register-replica.ts';
 import { FakeViews, ManualClock, OPTIONS } from './replica-cluster.ts';
+import { createFakeStore } from './fake-store.ts';
 
 /** Builds the result of a linearizable read that finds this version. */
 export const toFoundOutcome = (version: Ballot, isHidden = false): GetOutcome => ({
@@ -104,11 +106,11 @@ export class ListingCluster {
         source: new ListSource(
           {
             clock: this.clock,
-            store: {
-              loadListed: (entries) => Promise.resolve(entries.map(() => null)),
-              walkNames: (walk) => names.state.walkNames(walk),
+            store: createFakeStore({
+              loadListed: (entries: readonly unknown[]) => Promise.resolve(entries.map(() => null)),
+              walkNames: (walk: NameWalk) => names.state.scanner.walkNames(walk),
               waitForFlush: () => names.flushed(),
-            },
+            }),
             views,
             operations: new StoreOperationMetrics(SIM_METER, new ManualClock()),
           },

@@ -1,6 +1,6 @@
 /** Inspects a store synchronously, without holds and without any effect on a simulation. */
 import type { ObjectKey, TokenRange } from '../../src/common/domain/cluster/ring-position.ts';
-import type { NamedEntry, RegisterStore, ScanEntry } from '../../src/storage/io/register-store.ts';
+import type { BodyStore, RegisterStore, NamedEntry, ScanEntry, Store } from '../../src/storage/io/store.ts';
 import type { StoreState } from '../../src/storage/index/store-state.ts';
 import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import type { Disk } from '../../src/common/ports/disk.ts';
@@ -9,9 +9,9 @@ import { toRegisterSummary } from '../../src/storage/index/range-walk.ts';
 import { EntryView, WORK_PREFIX, type StoredEntry } from '../../src/storage/index/row-format.ts';
 import type { BlockingRead, Row } from '../../src/storage/tables/table-set.ts';
 
-type KeyReader = Pick<RegisterStore, 'getSummary' | 'hasBody' | 'hasPartialBody'>;
+type KeyReader = Pick<Store, 'registers' | 'bodies'>;
 
-export interface StoreView extends KeyReader {
+export interface StoreView extends Pick<RegisterStore, 'getSummary'>, Pick<BodyStore, 'hasBody' | 'hasPartialBody'> {
   /** Returns all registers of the range, by default the whole ring. */
   listRegisters(range?: TokenRange): readonly ScanEntry[];
   /** Returns a string that is equal for stores with the same accepted ballots. */
@@ -37,13 +37,13 @@ export function peek(store: KeyReader | null | undefined): StoreView | undefined
 export function peek(store: KeyReader | null | undefined): StoreView | undefined {
   if (store === null || store === undefined) return undefined;
   // A fake store is its own view.
-  if ('listRegisters' in store) return store as StoreView;
+  if ('listRegisters' in store) return store as unknown as StoreView;
   const { state } = store as KeyReader & { readonly state: StoreState };
   const read = createReader(store);
   return {
-    getSummary: (key: ObjectKey) => state.index.peek(read, () => store.getSummary(key)),
-    hasBody: (key, bodyId) => state.index.peek(read, () => store.hasBody(key, bodyId)),
-    hasPartialBody: (key, bodyId) => state.index.peek(read, () => store.hasPartialBody(key, bodyId)),
+    getSummary: (key: ObjectKey) => state.index.peek(read, () => store.registers.getSummary(key)),
+    hasBody: (key, bodyId) => state.index.peek(read, () => store.bodies.hasBody(key, bodyId)),
+    hasPartialBody: (key, bodyId) => state.index.peek(read, () => store.bodies.hasPartialBody(key, bodyId)),
     listRegisters: (range = WHOLE_RING) => listRegisters(state, read, range),
     describeAccepted: () =>
       JSON.stringify(
@@ -81,7 +81,7 @@ function listRegisters(state: StoreState, read: BlockingRead, range: TokenRange)
   const { tables, nodeIds, discards } = state.index;
   const view = new EntryView(nodeIds, 'keys');
   const entries: ScanEntry[] = [];
-  for (const { first, last } of state.toSpans([range])) {
+  for (const { first, last } of state.scanner.toSpans([range])) {
     const visit = (row: Row): boolean => {
       if (view.moveTo(row).position > last) return false;
       if (!discards.hides(view)) entries.push({ key: view.key, ...toRegisterSummary(view.decode()) });

@@ -7,11 +7,11 @@ import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts'
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/io/corrupt-copy.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { Store } from '../../storage/io/store.ts';
 import type { PartialCopies } from './partial-copies.ts';
 
 export interface BodyHandoverDeps {
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'bodies'>;
   readonly sleeper: Sleeper;
   readonly partialCopies: PartialCopies;
 }
@@ -33,7 +33,8 @@ export class BodyHandover {
   async handle(from: PeerIdentity, request: RequestOf<'body-handover'>): Promise<ReplyOf<'body-handover'>> {
     const id = `${from.nodeId} ${request.epoch} ${request.bodyId}`;
     const handover =
-      this.#handovers.get(id) ?? this.#deps.store.hold(request.key, () => this.#copy(from, request)).catch(() => false);
+      this.#handovers.get(id) ??
+      this.#deps.store.registers.hold(request.key, () => this.#copy(from, request)).catch(() => false);
     this.#handovers.set(id, handover);
     const isDone = await this.#deps.sleeper.withTimeout(handover, REPLY_DELAY_MAX_MS);
     if (isDone === false) this.#handovers.delete(id);
@@ -42,15 +43,15 @@ export class BodyHandover {
 
   async #copy({ nodeId, advertise }: PeerIdentity, { key, bodyId }: RequestOf<'body-handover'>): Promise<boolean> {
     const { store, partialCopies } = this.#deps;
-    await store.confirmBody(key, bodyId);
-    const summary = store.getSummary(key);
+    await store.bodies.confirmBody(key, bodyId);
+    const summary = store.registers.getSummary(key);
     if (summary?.bodyId !== bodyId) return false;
-    const loaded = await loadUnlessCorrupt(store, key, summary, () => Promise.resolve());
-    const record = loaded === 'corrupt' ? await describeCorruptRecord(store, key, summary) : loaded?.record;
+    const loaded = await loadUnlessCorrupt(store.registers, key, summary, () => Promise.resolve());
+    const record = loaded === 'corrupt' ? await describeCorruptRecord(store.bodies, key, summary) : loaded?.record;
     if (record?.kind !== 'object' || record.body.bodyId !== bodyId) return false;
     const task = { key, body: record.body, sources: [{ nodeId, advertise }], isBackground: true, isHandover: true };
     if ((await partialCopies.merge(task)) === 'failed') return false;
-    await store.whenDurable(key);
-    return store.getSummary(key)?.bodyId === bodyId;
+    await store.registers.whenDurable(key);
+    return store.registers.getSummary(key)?.bodyId === bodyId;
   }
 }

@@ -31,7 +31,6 @@ import { getLinkPrefix, type BodyId, type Epoch, type NodeId } from '../../commo
 import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { SpaceLevel } from '../../common/domain/drives/space-level.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
@@ -39,7 +38,7 @@ import type { PeerReply, ReplyOf, RequestOf } from '../../rpc/protocol/message.t
 import { MAX_CLAIM_BODIES, MAX_CLAIMS } from '../../rpc/protocol/stage-messages.ts';
 import { isFullyStored, type BodyReference } from '../../storage/bodies/body-references.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
-import type { UnreferencedBody } from '../../storage/io/register-store.ts';
+import type { UnreferencedBody } from '../../storage/io/store.ts';
 import type { BodyHolds } from './body-holds.ts';
 import { tryHold } from './try-hold.ts';
 
@@ -48,21 +47,7 @@ type ClaimsKind = 'claims' | 'link-claims';
 export type SweeperRequest = RequestOf<ClaimsKind | 'unused-space'>;
 
 export interface BodySweeperDeps {
-  readonly store: Pick<
-    LocalStore,
-    | 'listUnreferenced'
-    | 'dropUnreferenced'
-    | 'findReferences'
-    | 'hold'
-    | 'hasBody'
-    | 'measureUnusedSpace'
-    | 'reclaimableBytes'
-    | 'getSummary'
-    | 'findDisplacedBodies'
-    | 'listDisplacedShards'
-    | 'dropDisplacedShards'
-    | 'shareRemains'
-  > & { spaceView(): { readonly level: SpaceLevel } };
+  readonly store: Pick<LocalStore, 'unreferenced' | 'registers' | 'bodies' | 'maintenance' | 'space'>;
   readonly rules: Pick<Rules, 'sweepUnsettled'>;
   readonly holds: BodyHolds;
   readonly caller: PeerCaller;
@@ -125,8 +110,8 @@ export class BodySweeper {
     for (await sleeper.wait(delayMs); !sleeper.isStopped; await sleeper.wait(delayMs)) {
       holds.releaseIdle();
       if (views.current()?.layout.code !== undefined)
-        for (const body of await store.findDisplacedBodies().catch(() => []))
-          await tryHold(store, body.key, () => this.#dropSpareShards(body));
+        for (const body of await store.unreferenced.findDisplacedBodies().catch(() => []))
+          await tryHold(store.registers, body.key, () => this.#dropSpareShards(body));
       delayMs = (await this.#sweep()) ? intervalMs : Math.min(2 * delayMs, intervalMaxMs);
     }
   }
@@ -134,8 +119,10 @@ export class BodySweeper {
   async handle(request: SweeperRequest): Promise<PeerReply> {
     if (request.kind !== 'unused-space') return await this.#listClaims(request);
     const { store } = this.#deps;
-    const files = request.skipsFiles ? { unreferencedBytes: 0, setAsideBytes: 0 } : await store.measureUnusedSpace();
-    return { kind: 'unused-space-reply', ...files, reclaimableBytes: store.reclaimableBytes };
+    const files = request.skipsFiles
+      ? { unreferencedBytes: 0, setAsideBytes: 0 }
+      : await store.unreferenced.measureUnusedSpace();
+    return { kind: 'unused-space-reply', ...files, reclaimableBytes: store.maintenance.garbageBytes };
   }
 
   /** @throws DhtError DHT_ERR_NOT_READY if this node's index may lack records, or its layout is not the sender's. */
@@ -146,12 +133,12 @@ export class BodySweeper {
       const name = holds.findName(bodyId);
       return name === null ? [] : [{ bodyId, key: objectKey(name, layout.keyBits), isStored: false }];
     });
-    const references = await store.findReferences(bodies, kind === 'claims' ? 'damaged' : 'any');
+    const references = await store.unreferenced.findReferences(bodies, kind === 'claims' ? 'damaged' : 'any');
     // A partial list could hide the one link that still needs a body.
     if (held.length + references.length > MAX_CLAIMS) throw new DhtError('DHT_ERR_NOT_READY', 'too many links to list');
     const referenced: typeof held = [];
     for (const body of references) {
-      const isStored = await tryHold(store, body.key, () => isFullyStored(store, layout, body));
+      const isStored = await tryHold(store.registers, body.key, () => isFullyStored(store, layout, body));
       referenced.push({ ...body, isStored: isStored === true });
     }
     // A new layout may have discarded records during the lookups.
@@ -191,7 +178,8 @@ export class BodySweeper {
       for (const link of links.get(getLinkPrefix(body.bodyId)) ?? []) {
         if (link.bodyId === body.bodyId) continue;
         // The next pass repeats what has failed.
-        if (await this.#deps.store.shareRemains(body, link).catch(() => true)) kept.set(body.bodyId, link.key);
+        if (await this.#deps.store.unreferenced.shareRemains(body, link).catch(() => true))
+          kept.set(body.bodyId, link.key);
       }
     }
     return kept;
@@ -209,14 +197,14 @@ export class BodySweeper {
   /** Counts only the shards that replicas have in their present slots, because no replacement removes those. */
   async #dropSpareShards({ key, bodyId }: BodyReference): Promise<void> {
     const { store, views, caller, sleeper, isRestoring } = this.#deps;
-    const [view, summary] = [views.current(), store.getSummary(key)];
-    if (view === null || summary?.bodyId !== bodyId || !store.hasBody(key, bodyId)) return;
+    const [view, summary] = [views.current(), store.registers.getSummary(key)];
+    if (view === null || summary?.bodyId !== bodyId || !store.bodies.hasBody(key, bodyId)) return;
     if (sleeper.isStopped || isRestoring()) return;
     const { layout, unreachable } = view;
     const { slots, new: replicas } = findReplicasOf(layout, key);
     const shardBytes = getShardSize(summary.size, summary.dataShards);
     const probe = { key, bodyId, shardBytes, offset: 0, length: 0 };
-    const displaced = await store.listDisplacedShards(bodyId);
+    const displaced = await store.bodies.listDisplacedShards(bodyId);
     const owned = new Set<number>();
     await Promise.all(
       layout.members.map(async (member) => {
@@ -243,7 +231,7 @@ export class BodySweeper {
       .filter((i) => owned.size + Number(owned.has(i)) > summary.dataShards)
       .filter((i) => !isNeeded(i));
     // The next pass repeats a deletion that has failed.
-    await store.dropDisplacedShards(bodyId, spare).catch(() => undefined);
+    await store.unreferenced.dropDisplacedShards(bodyId, spare).catch(() => undefined);
   }
 
   /** Returns null if the members that are up cannot show that a body is garbage. */
@@ -258,7 +246,7 @@ export class BodySweeper {
       return { kind: 'claims', epoch, members };
     // An unreachable member may be coordinating an upload, which is worth failing only if space is short.
     const hasOutage = layout.members.some(({ nodeId }) => !isUp(nodeId) && !isRemoved(layout, nodeId));
-    if (!rules.sweepUnsettled || (hasOutage && store.spaceView().level === 'ample')) return null;
+    if (!rules.sweepUnsettled || (hasOutage && store.space.view().level === 'ample')) return null;
     return layout.ranges.every(({ old }) => isMajority(old, isUp)) ? { kind: 'link-claims', epoch, members } : null;
   }
 
@@ -271,7 +259,7 @@ export class BodySweeper {
     const view = this.#getSettledView();
     const poll = view && this.#planPoll(view);
     if (view === null || poll === null) return true;
-    const candidates = store
+    const candidates = store.unreferenced
       .listUnreferenced(intervalMs)
       .map(({ bodyId, key }) => ({ bodyId, key: key ?? previous.get(bodyId)?.key ?? null }));
     // An empty request spares the members their scans while one of them cannot reply.
@@ -297,7 +285,7 @@ export class BodySweeper {
         return finding.isGarbage && previous.get(bodyId)?.isGarbage === true;
       });
       // The store reports a disk failure itself, and the next pass repeats anything else that failed.
-      await store.dropUnreferenced(garbage, intervalMs).catch(() => undefined);
+      await store.unreferenced.dropUnreferenced(garbage, intervalMs).catch(() => undefined);
     }
     return true;
   }

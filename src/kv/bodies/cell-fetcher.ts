@@ -23,7 +23,7 @@ import { findMember, findReplicasOf, isRemoved, type ReplicaSets } from '../../c
 import { fetchChunks, type ChunkFetchReply } from '../../rpc/peer/chunk-fetches.ts';
 import { fetchNodeCells, findUsableIndex } from '../../rpc/peer/node-cells.ts';
 import { getReply, type CallOutcome, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
-import type { BodyIdentity } from '../../storage/io/register-store.ts';
+import type { BodyIdentity } from '../../storage/io/store.ts';
 import type { DirectReader } from './direct-reads.ts';
 import { PeerLatencies } from './peer-latencies.ts';
 import { isOverloaded } from './rejection.ts';

@@ -3,12 +3,12 @@ import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { ABSENT_REPLY, type ChunkFetchReply, type ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';
-import type { BodyBytes, DamagedChunk, RegisterStore } from '../../storage/io/register-store.ts';
+import type { BodyBytes, DamagedChunk, Store } from '../../storage/io/store.ts';
 import { readWithRetry } from '../../storage/io/unreadable.ts';
 import type { LostBodies } from './lost-bodies.ts';
 
 interface ChunkServerDeps {
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'bodies'>;
   readonly sleeper: Sleeper;
   /** Absent during a restore. */
   readonly lostBodies?: Pick<LostBodies, 'isLost'>;
@@ -21,25 +21,25 @@ const READ_RETRY_DELAY_MS = 50;
  * Rejects if a read fails but the data may be intact, because callers conclude from `absent` that it is lost.
  */
 export function serveChunkFetch(deps: ChunkServerDeps, request: ChunkFetchRequest): Promise<ChunkFetchReply> {
-  return deps.store.hold(request.key, () => readChunks(deps, request));
+  return deps.store.registers.hold(request.key, () => readChunks(deps, request));
 }
 
 async function readChunks(deps: ChunkServerDeps, unbounded: ChunkFetchRequest): Promise<ChunkFetchReply> {
   const { store } = deps;
   const request = { ...unbounded, length: Math.min(unbounded.length, MAX_FRAME_BODY_BYTES) };
   const { key, bodyId, shardBytes, offset, length, preferredIndex, wantsDamaged } = request;
-  if (request.reopensFile) store.invalidateBodyHandle(key, bodyId);
+  if (request.reopensFile) store.bodies.invalidateBodyHandle(key, bodyId);
   let reply: ChunkFetchReply;
   if (preferredIndex === null || shardBytes === null) reply = await readOwn(deps, request);
   else {
     const range = [bodyId, preferredIndex, shardBytes, offset, length] as const;
-    const displaced = await store.readDisplacedShard(...range);
+    const displaced = await store.bodies.readDisplacedShard(...range);
     reply = displaced === null ? await readOwn(deps, request) : toReply('intact', displaced);
     if (wantsDamaged && reply.shard?.index !== preferredIndex)
-      reply = toDamagedReply(request, await store.readDamagedDisplacedChunk(...range)) ?? reply;
+      reply = toDamagedReply(request, await store.bodies.readDamagedDisplacedChunk(...range)) ?? reply;
   }
   // Listed last, so that a shard that was displaced during the read is not missed.
-  return { ...reply, displaced: await store.listDisplacedShards(bodyId) };
+  return { ...reply, displaced: await store.bodies.listDisplacedShards(bodyId) };
 }
 
 async function readOwn(deps: ChunkServerDeps, request: ChunkFetchRequest): Promise<ChunkFetchReply> {
@@ -48,21 +48,27 @@ async function readOwn(deps: ChunkServerDeps, request: ChunkFetchRequest): Promi
   const isShard = shardBytes !== null;
   // A client's probe for a lost body must fail before the response starts. An intact shard of another slot still
   // counts, because it may be one of k that have returned.
-  if (length === 0 && lostBodies?.isLost(key, bodyId) === true && (!isShard || store.hasPartialBody(key, bodyId)))
+  if (
+    length === 0 &&
+    lostBodies?.isLost(key, bodyId) === true &&
+    (!isShard || store.bodies.hasPartialBody(key, bodyId))
+  )
     return ABSENT_REPLY;
   // Do not check `hasBody` first: a body that was just replaced must remain readable until its readers finish.
   const stored = await readWithRetry(
-    () => store.readBody(key, bodyId, offset, length, shardBytes ?? undefined),
+    () => store.bodies.readBody(key, bodyId, offset, length, shardBytes ?? undefined),
     () => sleeper.wait(READ_RETRY_DELAY_MS),
   );
   const hasSize = isShard ? stored?.size === shardBytes : !wantsDamaged || stored?.bytes.length === length;
   if (stored !== null && hasSize && isRequestedKind(request, stored.shard)) {
     // A replaced copy is not stored, but a download may still start from it. A rebuild must not count such a shard.
     const isDamaged =
-      length === 0 && !store.hasBody(key, bodyId) && (isShard || store.getSummary(key)?.bodyId === bodyId);
+      length === 0 &&
+      !store.bodies.hasBody(key, bodyId) &&
+      (isShard || store.registers.getSummary(key)?.bodyId === bodyId);
     return toReply(isDamaged ? 'damaged' : 'intact', stored);
   }
-  const damaged = wantsDamaged ? await store.readDamagedChunk(key, bodyId, offset, length) : null;
+  const damaged = wantsDamaged ? await store.bodies.readDamagedChunk(key, bodyId, offset, length) : null;
   return toDamagedReply(request, damaged) ?? ABSENT_REPLY;
 }
 

@@ -29,7 +29,7 @@ import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
-import type { BodyIdentity, BodyWriter, RegisterStore, WriteOrigin } from '../../storage/io/register-store.ts';
+import type { BodyIdentity, BodyWriter, WriteOrigin, Store, BodyStore } from '../../storage/io/store.ts';
 import { readWithRetry } from '../../storage/io/unreadable.ts';
 import { ReadAheadBudget, RemoteBodyReader, type ChunkSource, type RemoteBodyReaderOptions } from './body-reader.ts';
 import { CellFetcher, type CellFetcherDeps } from './cell-fetcher.ts';
@@ -51,7 +51,7 @@ import { tryHold } from './try-hold.ts';
 
 export interface BodyDownloadDeps extends Pick<CellFetcherDeps, 'latencies'> {
   readonly caller: PeerCaller;
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'bodies'>;
   readonly views: ViewSource;
   readonly sleeper: Sleeper;
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
@@ -171,12 +171,12 @@ export class BodyDownloads {
 
   /** Downloads the body, or joins a download in progress. Never rejects. */
   async download(task: BodyDownloadTask): Promise<BodyDownloadResult> {
-    return (await tryHold(this.#deps.store, task.key, () => this.#startOrJoin(task))) ?? 'failed';
+    return (await tryHold(this.#deps.store.registers, task.key, () => this.#startOrJoin(task))) ?? 'failed';
   }
 
   #startOrJoin(task: BodyDownloadTask): Promise<BodyDownloadResult> {
     const { bodyId } = task.body;
-    if (this.#deps.store.hasBody(task.key, bodyId)) return Promise.resolve('stored');
+    if (this.#deps.store.bodies.hasBody(task.key, bodyId)) return Promise.resolve('stored');
     const existing = this.#downloads.get(bodyId);
     if (existing !== undefined) {
       existing.holders = [...new Set([...task.holders, ...existing.holders])];
@@ -241,14 +241,15 @@ export class BodyDownloads {
     const { key, body } = task;
     if (sleeper.isStopped) return 'failed';
     const origin = getOrigin(task);
-    const isStored = store.hasBody(key, body.bodyId) || (await store.linkIdenticalBody(key, body, origin));
+    const isStored =
+      store.bodies.hasBody(key, body.bodyId) || (await store.bodies.linkIdenticalBody(key, body, origin));
     if (isStored === true && body.dataShards !== undefined) this.#deps.onRebuild?.('linked');
     if (isStored !== false) return isStored === 'busy' ? 'failed' : 'stored';
     if (body.dataShards !== undefined) return await this.#rebuild(task, download);
     const failure = await this.#probeLostChunk(task, download);
     if (failure !== null) return failure;
     // An I/O error fails only this attempt. The store decides whether the disk itself has failed.
-    const writer = await store
+    const writer = await store.bodies
       .openBody(key, body.bodyId, getDigestAlgorithm(body.digest), origin)
       .catch(() => 'busy' as const);
     if (writer === 'busy') return 'failed';
@@ -338,7 +339,7 @@ export class BodyDownloads {
   ): Promise<RebuildOutcome> {
     const { store } = this.#deps;
     const { bodyId, size, digest } = task.body;
-    const writer = await store.openBody(task.key, bodyId, 'shard', getOrigin(task)).catch(() => 'busy' as const);
+    const writer = await store.bodies.openBody(task.key, bodyId, 'shard', getOrigin(task)).catch(() => 'busy' as const);
     if (writer === 'busy') {
       transfer.stream.cancel();
       return 'failed';
@@ -357,7 +358,7 @@ export class BodyDownloads {
       .finish({ size, digest, shard }, download.isBackground ? syncInBatch : undefined)
       .catch(() => 'failed');
     // This node's slot may have changed meanwhile.
-    return result === 'stored' && store.hasBody(task.key, bodyId) ? 'stored' : 'failed';
+    return result === 'stored' && store.bodies.hasBody(task.key, bodyId) ? 'stored' : 'failed';
   }
 
   /** Opens a range of a coded body, including its padding. */
@@ -413,7 +414,7 @@ export class BodyDownloads {
     const { bodyId, size } = body;
     const mismatchCount = this.#mismatchCounts.get(bodyId) ?? 0;
     const readLocal = async (offset: number, length: number): Promise<Buffer | null> => {
-      const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, length, size);
+      const read = (): ReturnType<BodyStore['readBody']> => store.bodies.readBody(key, bodyId, offset, length, size);
       return (await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS)))?.bytes ?? null;
     };
     const source = new CopySource(caller, this.#options, {
@@ -427,7 +428,7 @@ export class BodyDownloads {
       readUnverified: async (offset, length, isMissingEverywhere) => {
         const local = mismatchCount === 0 ? null : await readLocal(offset, length);
         if (local !== null || body.digest === UNKNOWN_DIGEST) return local;
-        const chunk = await store.readDamagedChunk(key, bodyId, offset, length);
+        const chunk = await store.bodies.readDamagedChunk(key, bodyId, offset, length);
         if (chunk?.checksum !== null || chunk.bytes.length !== length) return null;
         download.isLostOnMismatch = isMissingEverywhere && download.isLostOnMismatch !== false;
         return chunk.bytes;

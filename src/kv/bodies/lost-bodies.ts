@@ -22,7 +22,7 @@ import { findMember, findReplicasOf, isRemoved } from '../../cluster/ring/placem
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import type { BodyStatesReply, BodyStatesRequest } from '../../rpc/protocol/message.ts';
-import type { BodyIdentity, RegisterStore } from '../../storage/io/register-store.ts';
+import type { BodyIdentity, Store } from '../../storage/io/store.ts';
 import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from './download.ts';
 import type { PartialCopies } from './partial-copies.ts';
 import { postponesShard } from './slow-replicas.ts';
@@ -31,7 +31,7 @@ import { tryHold } from './try-hold.ts';
 export interface LostBodiesDeps {
   readonly caller: PeerCaller;
   readonly clock: Clock;
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'bodies'>;
   readonly views: ViewSource;
   readonly downloads: Pick<BodyDownloads, 'download'>;
   readonly partialCopies: Pick<PartialCopies, 'merge'>;
@@ -114,13 +114,15 @@ export class LostBodies {
 
   /** Whether this node has established the loss, and has not stored the body since, or the loss is certain. */
   isLost(key: ObjectKey, bodyId: BodyId): boolean {
-    return (this.#lost.has(bodyId) && !this.#deps.store.hasBody(key, bodyId)) || this.#outnumbersMembers(key, bodyId);
+    return (
+      (this.#lost.has(bodyId) && !this.#deps.store.bodies.hasBody(key, bodyId)) || this.#outnumbersMembers(key, bodyId)
+    );
   }
 
   /** After a forced recovery, a body may need more shards than there are members, although none of them lacks one. */
   #outnumbersMembers(key: ObjectKey, bodyId?: BodyId): boolean {
     const layout = this.#deps.views.current()?.layout;
-    const summary = layout?.code === undefined ? null : this.#deps.store.getSummary(key);
+    const summary = layout?.code === undefined ? null : this.#deps.store.registers.getSummary(key);
     if (layout === undefined || summary === null || summary.dataShards <= layout.members.length) return false;
     return bodyId === undefined || summary.bodyId === bodyId;
   }
@@ -133,14 +135,14 @@ export class LostBodies {
   /** Whether a record may be accepted without this body: it is lost, and this node has its remains. */
   canAcceptWithout(key: ObjectKey, bodyId: BodyId): boolean {
     if (!this.isLost(key, bodyId)) return false;
-    const hasRemains = this.#deps.store.hasPartialBody(key, bodyId) || this.#lost.get(bodyId) === 'empty';
+    const hasRemains = this.#deps.store.bodies.hasPartialBody(key, bodyId) || this.#lost.get(bodyId) === 'empty';
     return hasRemains || this.isDamaged({ key, bodyId }) || this.#getState({ key, bodyId }) === 'linked-to-damaged';
   }
 
   /** Whether the key's accepted record references this body, which is corrupt or missing on this node. */
   isDamaged({ key, bodyId }: BodyRef): boolean {
     const { store } = this.#deps;
-    return store.getSummary(key)?.bodyId === bodyId && !store.hasBody(key, bodyId);
+    return store.registers.getSummary(key)?.bodyId === bodyId && !store.bodies.hasBody(key, bodyId);
   }
 
   /** Records that the link holds whatever this node has of its source, which may be nothing. */
@@ -150,7 +152,7 @@ export class LostBodies {
 
   /** Like `BodyDownloads.download`, except that `lost` implies `canAcceptWithout`. Never rejects. */
   async download(task: BodyDownloadTask): Promise<'stored' | 'failed' | 'lost'> {
-    return (await tryHold(this.#deps.store, task.key, () => this.#download(task))) ?? 'failed';
+    return (await tryHold(this.#deps.store.registers, task.key, () => this.#download(task))) ?? 'failed';
   }
 
   async #download(task: BodyDownloadTask): Promise<'stored' | 'failed' | 'lost'> {
@@ -170,12 +172,12 @@ export class LostBodies {
   #postpones({ key, body, isBackground }: BodyDownloadTask): boolean {
     const { store, views } = this.#deps;
     if (!isBackground || !postponesShard(views.current(), key, body.dataShards)) return false;
-    return store.getSummary(key)?.bodyId !== body.bodyId && !store.hasBody(key, body.bodyId);
+    return store.registers.getSummary(key)?.bodyId !== body.bodyId && !store.bodies.hasBody(key, body.bodyId);
   }
 
   /** Copies the remains of a body that could not be fetched, if it is lost. Returns `canAcceptWithout`. */
   async keepRemains(task: BodyDownloadTask, evidence: Evidence): Promise<boolean> {
-    return (await tryHold(this.#deps.store, task.key, () => this.#keepRemains(task, evidence))) ?? false;
+    return (await tryHold(this.#deps.store.registers, task.key, () => this.#keepRemains(task, evidence))) ?? false;
   }
 
   async #keepRemains(task: BodyDownloadTask, evidence: Evidence): Promise<boolean> {
@@ -229,7 +231,7 @@ export class LostBodies {
   refresh(key: ObjectKey, name: string): void {
     if (this.#lost.size === 0 && this.#deps.lostItems.count === 0 && !this.#outnumbersMembers(key)) return;
     const { store, lostItems, clock } = this.#deps;
-    const bodyId = store.getSummary(key)?.bodyId ?? null;
+    const bodyId = store.registers.getSummary(key)?.bodyId ?? null;
     if (bodyId === null || !this.isLost(key, bodyId)) lostItems.clear(key, 'body');
     else if (lostItems.get(key) === null) lostItems.report({ key, name, part: 'body', sinceMs: clock.wallNow() });
   }
@@ -246,12 +248,12 @@ export class LostBodies {
   async handle({ entries }: BodyStatesRequest): Promise<BodyStatesReply> {
     const { store } = this.#deps;
     const keys = entries.map(({ key }) => key);
-    const reports = await store.hold(keys, async () => {
-      for (const { key, bodyId } of entries) await store.confirmBody(key, bodyId);
+    const reports = await store.registers.hold(keys, async () => {
+      for (const { key, bodyId } of entries) await store.bodies.confirmBody(key, bodyId);
       await Promise.all(entries.map(({ bodyId }) => this.#checkSource(bodyId)));
       return entries.map((entry) => this.#report(entry));
     });
-    await Promise.all(keys.map((key) => store.whenDurable(key)));
+    await Promise.all(keys.map((key) => store.registers.whenDurable(key)));
     return { kind: 'body-states-reply', reports };
   }
 
@@ -260,14 +262,14 @@ export class LostBodies {
     const link = this.#links.get(bodyId);
     if (link === undefined) return;
     const { source } = link;
-    link.sourceState = await tryHold(this.#deps.store, source.key, () => ({
+    link.sourceState = await tryHold(this.#deps.store.registers, source.key, () => ({
       isDamaged: this.isDamaged(source),
       isLost: this.isLost(source.key, source.bodyId),
     }));
   }
 
   #report(body: BodyRef): BodyReport {
-    const summary = this.#deps.store.getSummary(body.key);
+    const summary = this.#deps.store.registers.getSummary(body.key);
     const state = this.#getState(body);
     const isOwnShard = state === 'intact' && summary?.bodyId === body.bodyId && summary.dataShards > 1;
     return { state: isOwnShard ? 'shard' : state, accepted: summary?.accepted ?? ZERO_BALLOT };
@@ -278,11 +280,11 @@ export class LostBodies {
   }
 
   #getState(body: BodyRef): BodyState {
-    if (this.#deps.store.hasBody(body.key, body.bodyId)) return 'intact';
+    if (this.#deps.store.bodies.hasBody(body.key, body.bodyId)) return 'intact';
     if (this.isDamaged(body)) return this.#lost.has(body.bodyId) ? 'lost' : 'damaged';
     const link = this.#links.get(body.bodyId);
     // The file of a link may have been discarded or swept.
-    if (link === undefined || (link.hasFile && !this.#deps.store.hasPartialBody(body.key, body.bodyId)))
+    if (link === undefined || (link.hasFile && !this.#deps.store.bodies.hasPartialBody(body.key, body.bodyId)))
       return 'absent';
     return link.sourceState?.isDamaged === true ? 'linked-to-damaged' : 'linked';
   }

@@ -20,7 +20,7 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { fetchChunks, type ChunkFetchReply, type ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';
 import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
-import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/io/register-store.ts';
+import type { BodyIdentity, BodyWriter, Store, BodyStore } from '../../storage/io/store.ts';
 import { readWithRetry } from '../../storage/io/unreadable.ts';
 import { freeCells, CellFetcher } from './cell-fetcher.ts';
 import { findOwnShard } from './shard-rebuild.ts';
@@ -28,7 +28,7 @@ import { computeCell } from '../../common/encoding/reed-solomon.ts';
 
 export interface PartialCopiesDeps {
   readonly caller: PeerCaller;
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'bodies'>;
   readonly views: ViewSource;
   readonly sleeper: Sleeper;
   readonly throttle: (bytes: number) => Promise<void>;
@@ -90,7 +90,7 @@ export class PartialCopies {
     this.#queuedCount++;
     const result = (this.#lanes.get(lane) ?? Promise.resolve())
       .then(() =>
-        this.#deps.store.hold(task.key, () =>
+        this.#deps.store.registers.hold(task.key, () =>
           task.body.dataShards === undefined
             ? this.#merge({ ...task, shard: null, fileBytes: task.body.size, fetcher: null })
             : this.#mergeShard(task),
@@ -110,8 +110,8 @@ export class PartialCopies {
    */
   async #readChunk(task: Merge, { key, bodyId, offset, length }: ChunkRange): Promise<Chunk> {
     const { store, sleeper } = this.#deps;
-    const read = (): ReturnType<RegisterStore['readBody']> =>
-      store.readBody(key, bodyId, offset, length, task.fileBytes);
+    const read = (): ReturnType<BodyStore['readBody']> =>
+      store.bodies.readBody(key, bodyId, offset, length, task.fileBytes);
     const intact = await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS));
     const plain = { checksum: null, recoveredChecksums: [], isMisplaced: false } as const;
     const isExpected = (shard?: ShardId): boolean => task.shard === null || shard?.index === task.shard.index;
@@ -119,7 +119,7 @@ export class PartialCopies {
     if (isReadable && isExpected(intact.shard))
       return { ...plain, state: 'intact', body: intact.bytes, isMisplaced: intact.isMisplaced === true };
     // Unlike the read above, this one does not find a deleted file that is still open.
-    const damaged = await store.readDamagedChunk(key, bodyId, offset, length);
+    const damaged = await store.bodies.readDamagedChunk(key, bodyId, offset, length);
     if (damaged === null || (damaged.shard !== undefined && !isExpected(damaged.shard)))
       return { ...plain, state: 'absent', body: Buffer.alloc(0) };
     const { bytes, ...checksums } = damaged;
@@ -142,11 +142,12 @@ export class PartialCopies {
     const { store } = this.#deps;
     const { key, body } = task;
     const origin = task.freesSpace === true ? 'frees-space' : 'replica';
-    if (store.hasBody(key, body.bodyId)) return 'merged';
-    await store.linkPartialBody(key, body, origin);
+    if (store.bodies.hasBody(key, body.bodyId)) return 'merged';
+    await store.bodies.linkPartialBody(key, body, origin);
     const sources = new Set(task.sources);
-    if (!(await this.#canImprove(task, sources))) return store.hasPartialBody(key, body.bodyId) ? 'merged' : 'empty';
-    const writer = await store.openBody(key, body.bodyId, 'partial', origin);
+    if (!(await this.#canImprove(task, sources)))
+      return store.bodies.hasPartialBody(key, body.bodyId) ? 'merged' : 'empty';
+    const writer = await store.bodies.openBody(key, body.bodyId, 'partial', origin);
     if (writer === 'busy') return 'failed';
     try {
       const { gaps, isDecoded } = await this.#copy(task, sources, writer);
@@ -158,7 +159,7 @@ export class PartialCopies {
       // An operator may have restored the file meanwhile.
       for (const offset of gaps)
         if ((await this.#readChunk(task, this.#describeChunk(task, offset))).state === 'intact') return 'failed';
-      if (store.hasBody(key, body.bodyId)) return 'merged';
+      if (store.bodies.hasBody(key, body.bodyId)) return 'merged';
       return (await writer.finish({ ...body, shard: task.shard ?? undefined })) === 'stored' ? 'merged' : 'failed';
     } finally {
       await writer.abort('drop');
@@ -167,7 +168,7 @@ export class PartialCopies {
 
   async #canImprove(task: Merge, sources: Set<PeerTarget>): Promise<boolean> {
     // A file that the log does not name would not outlive a link to it.
-    const isLogged = this.#deps.store.hasPartialBody(task.key, task.body.bodyId);
+    const isLogged = this.#deps.store.bodies.hasPartialBody(task.key, task.body.bodyId);
     const isExhausted = (): boolean => sources.size === 0 && task.fetcher === null;
     for (let offset = 0; offset < task.fileBytes; offset += this.#options.chunkBytes) {
       if (isLogged && isExhausted()) break;

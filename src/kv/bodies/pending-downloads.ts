@@ -13,14 +13,14 @@ import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import type { AcceptRequest } from '../../rpc/protocol/message.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { Store } from '../../storage/io/store.ts';
 import type { AwaitedBody, BodyDownloads } from './download.ts';
 import type { LostBodies } from './lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { UploadSessions } from './upload-sessions.ts';
 
 export interface PendingDownloadsDeps {
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'bodies'>;
   readonly uploadSessions: UploadSessions;
   readonly downloads: BodyDownloads;
   readonly lostBodies: LostBodies;
@@ -75,7 +75,7 @@ export class PendingDownloads {
       if (this.#tasks.size >= this.#options.tasksMax) return null;
       const awaited = { key, body, since: sleeper.clock.monotonicNow() };
       // The download outlives the hold of the ACCEPT.
-      const completion = store.hold(key, () => this.#download(key, request, body, sourceNodes));
+      const completion = store.registers.hold(key, () => this.#download(key, request, body, sourceNodes));
       task = { awaited, request, completion };
       this.#tasks.set(bodyId, task);
       void this.#finish(bodyId, task);
@@ -99,7 +99,7 @@ export class PendingDownloads {
       upload = uploadSessions.waitForClose(body.bodyId)
     )
       await upload;
-    if (store.hasBody(key, body.bodyId)) return true;
+    if (store.bodies.hasBody(key, body.bodyId)) return true;
     const task = { key, name, body, holders: sourceNodes, isBackground: false, freesSpace };
     return (await lostBodies.download(task)) !== 'failed';
   }

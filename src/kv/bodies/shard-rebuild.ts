@@ -24,7 +24,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { DecoderStream, DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
-import type { BodyIdentity } from '../../storage/io/register-store.ts';
+import type { BodyIdentity } from '../../storage/io/store.ts';
 import type { ChunkSource, RemoteBodyReaderOptions } from './body-reader.ts';
 import { freeCells, type CellFetcher } from './cell-fetcher.ts';
 import type { Substitutes } from './stripe-source.ts';

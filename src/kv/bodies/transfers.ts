@@ -9,7 +9,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { Store } from '../../storage/io/store.ts';
 import type { RemoteBodyReaderOptions } from './body-reader.ts';
 import { BodyDownloads, REBUILD_RESULTS, type BodyDownloadOptions } from './download.ts';
 import { LostBodies } from './lost-bodies.ts';
@@ -20,7 +20,7 @@ export interface TransfersDeps {
   readonly clock: Clock;
   readonly meter: Meter;
   readonly caller: PeerCaller;
-  readonly store: RegisterStore;
+  readonly store: Store;
   readonly views: ViewSource;
   readonly lostItems: LostItems;
   readonly decoderWorkers?: DecoderWorkers | undefined;

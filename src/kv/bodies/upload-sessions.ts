@@ -29,7 +29,7 @@ import type {
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/cluster/hasher.ts';
-import type { BodyWriter, RegisterStore, WriteOrigin } from '../../storage/io/register-store.ts';
+import type { BodyWriter, WriteOrigin, Store } from '../../storage/io/store.ts';
 import { BatchQueue } from './batch-queue.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -37,7 +37,7 @@ import type { LostBodies } from './lost-bodies.ts';
 import { toFaultReply } from './rejection.ts';
 
 export interface UploadSessionsDeps {
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'admission'>;
   readonly views: ViewSource;
   readonly sleeper: Sleeper;
   readonly lostBodies: LostBodies;
@@ -116,7 +116,7 @@ export class UploadSessions {
       const { writer } = session;
       if (writer === 'stored') {
         if (end === null) return { kind: 'stage-reply', state: 'out-of-order', length };
-        await this.#deps.store.whenDurable(session.key);
+        await this.#deps.store.registers.whenDurable(session.key);
         return { kind: 'stage-end-reply', state: 'stored' };
       }
       if (writer instanceof DhtError) return toFaultReply(writer);
@@ -174,11 +174,11 @@ export class UploadSessions {
   async #writeShard(key: ObjectKey, { bodyId, size, digest, shard, body }: RequestOf<'prepare-shard'>): Promise<void> {
     const { store, sleeper } = this.#deps;
     if (sleeper.isStopped) return;
-    await store.confirmBody(key, bodyId);
-    if (store.hasBody(key, bodyId)) return;
-    const rejection = store.checkCapacity('client');
+    await store.bodies.confirmBody(key, bodyId);
+    if (store.bodies.hasBody(key, bodyId)) return;
+    const rejection = store.admission.checkCapacity('client');
     if (rejection !== null) throw rejection;
-    const writer = await store.openBody(key, bodyId, 'single-chunk', 'replica');
+    const writer = await store.bodies.openBody(key, bodyId, 'single-chunk', 'replica');
     if (writer === 'busy') return;
     // `finish` reports a failed write, once the writer is closed.
     writer.append(body).catch(() => undefined);
@@ -198,7 +198,7 @@ export class UploadSessions {
     await (session?.tail ?? this.#singleSteps.get(bodyId));
     const layout = this.#deps.views.current()?.layout;
     if (layout !== undefined && !this.#deps.sleeper.isStopped)
-      await this.#deps.store.discardBody(objectKey(name, layout.keyBits), bodyId);
+      await this.#deps.store.bodies.discardBody(objectKey(name, layout.keyBits), bodyId);
     return { kind: 'stage-abort-reply' };
   }
 
@@ -213,12 +213,12 @@ export class UploadSessions {
     if (keyBits === undefined || sleeper.isStopped || !isValid) return { kind: 'link-reply', isStored: false };
     const key = objectKey(name, keyBits);
     const origin = freesSpace ? 'frees-space' : 'client';
-    const rejection = store.checkCapacity(origin);
+    const rejection = store.admission.checkCapacity(origin);
     if (rejection !== null) return toFaultReply(rejection);
     const source = { key: objectKey(sourceName, keyBits), bodyId: sourceBodyId };
-    const linking = store.hold([key, source.key], async () => {
-      const result = await store.linkBody(key, source.key, sourceBodyId, bodyId, origin);
-      if (result === 'stored' || (result === 'missing' && !store.hasBody(source.key, sourceBodyId)))
+    const linking = store.registers.hold([key, source.key], async () => {
+      const result = await store.bodies.linkBody(key, source.key, sourceBodyId, bodyId, origin);
+      if (result === 'stored' || (result === 'missing' && !store.bodies.hasBody(source.key, sourceBodyId)))
         lostBodies.addLink(bodyId, { source, hasFile: result === 'stored' });
       return result === 'stored' || lostBodies.isDamaged(source);
     });
@@ -305,16 +305,24 @@ export class UploadSessions {
     return session;
   }
 
-  async #openWriter(store: RegisterStore, bodyId: BodyId, session: Session, origin: WriteOrigin): Promise<void> {
+  async #openWriter(
+    store: Pick<Store, 'registers' | 'bodies' | 'admission'>,
+    bodyId: BodyId,
+    session: Session,
+    origin: WriteOrigin,
+  ): Promise<void> {
     // A body that was admitted must not fail because it has filled the disk itself.
     const writeOrigin = origin === 'client' ? 'replica' : origin;
     const open = async (): Promise<Session['writer']> => {
-      const confirming = store.confirmBody(session.key, bodyId);
+      const confirming = store.bodies.confirmBody(session.key, bodyId);
       if (confirming !== null) await confirming;
-      if (store.hasBody(session.key, bodyId)) return 'stored';
-      return store.checkCapacity(origin) ?? (await store.openBody(session.key, bodyId, 'upload', writeOrigin));
+      if (store.bodies.hasBody(session.key, bodyId)) return 'stored';
+      return (
+        store.admission.checkCapacity(origin) ??
+        (await store.bodies.openBody(session.key, bodyId, 'upload', writeOrigin))
+      );
     };
-    session.writer = await store.hold(session.key, open).catch(requireDhtError);
+    session.writer = await store.registers.hold(session.key, open).catch(requireDhtError);
     if (isOpen(session.writer)) session.length = session.writer.length;
   }
 

@@ -25,7 +25,7 @@ import { getSlice } from '../../common/encoding/system-record-encoding.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { toMemoryCopy, type OpenCopy, type ReadOnlyStore } from '../../storage/read-only-store.ts';
 import { formatDiskError } from '../../storage/io/disk-errors.ts';
-import type { RegisterSummary } from '../../storage/io/register-store.ts';
+import type { RegisterSummary } from '../../storage/io/store.ts';
 import { catchDamaged } from '../../storage/io/unreadable.ts';
 import { FailoverReader } from './failover-reader.ts';
 import type { StoppedNodes } from './stopped-nodes.ts';

@@ -30,7 +30,7 @@ import { isOutOfSpace } from '../../storage/io/disk-errors.ts';
 import { BODY_IN_FILE, SALT_BYTES } from '../../storage/log/log-format.ts';
 import type { LogRecord } from '../../storage/log/log-record.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
-import type { NamedEntry } from '../../storage/io/register-store.ts';
+import type { NamedEntry } from '../../storage/io/store.ts';
 import { buildLostRecord } from '../../storage/directory/salvage/lossy-replay.ts';
 import {
   correctFile,
@@ -270,7 +270,7 @@ class NodeSalvage {
   /** Accepts them in their original order, so that replaying the new log pins them again (C9). */
   async #replayPinnedRecords(key: ObjectKey): Promise<void> {
     const store = this.#store;
-    for (const pin of store.state.listPinnedRecords(key).toReversed()) {
+    for (const pin of store.state.staged.listPinnedRecords(key).toReversed()) {
       const { name, ballot, bodyId, shard, at } = pin;
       const record = await store.loadAt(pin.recordAt, pin.recordBytes);
       if (record === null) continue;

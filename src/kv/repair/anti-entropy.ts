@@ -256,7 +256,7 @@ export class AntiEntropy {
     const ranges = findSharedRanges(layout, self, peer);
     if (member === undefined || ranges.length === 0) return 'done';
     const target = { nodeId: peer, advertise: member.advertise };
-    const localDigests = await store.digests(ranges, null);
+    const localDigests = await store.scanner.digests(ranges, null);
     if (!this.#isCurrent(layout.epoch)) return 'superseded';
     const reply = await this.#fetchDigests(target, layout.epoch, computeRootDigest(localDigests), null);
     if (reply === 'equal') return 'done';
@@ -266,7 +266,7 @@ export class AntiEntropy {
     for (let offset = 0; offset < pages.length; offset += MAX_DIGEST_PAGES) {
       const pageBatch = pages.slice(offset, offset + MAX_DIGEST_PAGES);
       const remoteDigests = await this.#fetchDigests(target, layout.epoch, computeRootDigest(localDigests), pageBatch);
-      const localPages = await Promise.all(pageBatch.map((page) => store.digests(ranges, page)));
+      const localPages = await Promise.all(pageBatch.map((page) => store.scanner.digests(ranges, page)));
       if (!this.#isCurrent(layout.epoch)) return 'superseded';
       const differingChildren =
         remoteDigests === null || remoteDigests === 'equal' ? null : findDifferingDigests(localPages, remoteDigests);

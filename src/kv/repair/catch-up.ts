@@ -23,7 +23,7 @@ import {
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { NodeStateStore } from '../../storage/io/register-store.ts';
+import type { NodeStateStore } from '../../storage/io/store.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, getAllReplicaSets, toTarget } from '../../cluster/ring/placement.ts';
 import { getRangeShare } from '../../cluster/ring/shares.ts';
@@ -241,7 +241,7 @@ export class CatchUp {
     const { store } = this.#deps;
     // The generator serializes the workers' calls.
     const batches = (async function* (): AsyncGenerator<RangeBatch, void> {
-      while (queue.length > 0) yield await takeBatch(queue, view, store, limits);
+      while (queue.length > 0) yield await takeBatch(queue, view, store.scanner, limits);
     })();
     const worker = async (): Promise<void> => {
       while (runId === this.#currentRunId) {

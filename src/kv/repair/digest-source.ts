@@ -10,11 +10,11 @@ import type { DigestsReply, DigestsRequest, StaleEpochReply } from '../../rpc/pr
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { DIGEST_WORDS } from '../../storage/index/hash-tree.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { Store } from '../../storage/io/store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
 
 export interface DigestSourceDeps {
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'scanner'>;
   readonly views: ViewSource;
   readonly rules: Rules;
 }
@@ -35,11 +35,11 @@ export class DigestSource {
       return staleEpochReply ?? { kind: 'stale-epoch', epoch: 0, layout: null };
     const ranges = findSharedRanges(view.layout, view.self, from);
     const requested = pages?.slice(0, MAX_DIGEST_PAGES) ?? [null];
-    const digests = await Promise.all(requested.map((page) => store.digests(ranges, page)));
+    const digests = await Promise.all(requested.map((page) => store.scanner.digests(ranges, page)));
     const staleAfterScan = checkEpochMismatch(views, epoch, rules);
     if (staleAfterScan !== null) return staleAfterScan;
     const isEqual = pages === null && digests.every((part) => computeRootDigest(part) === root);
-    await store.waitForFlush();
+    await store.registers.waitForFlush();
     return { kind: 'digests-reply', epoch, isEqual, body: isEqual ? null : encodeDigests(digests) };
   }
 }

@@ -76,7 +76,7 @@ export class KeyRepair {
         scope: deps.scope,
         jitter: deps.random,
         attempt: (key) =>
-          deps.store.hold(key, async () => {
+          deps.store.registers.hold(key, async () => {
             const isDone = (await this.#repair(key)) === 'done';
             if (isDone || !this.#lacksBody(key)) this.#bodiless.delete(key);
             else this.#bodiless.add(key);
@@ -111,7 +111,7 @@ export class KeyRepair {
   }
 
   #trackIfBodiless(key: ObjectKey): Promise<void> {
-    return this.#deps.store.hold(key, () => {
+    return this.#deps.store.registers.hold(key, () => {
       if (this.#queue.has(key) && this.#lacksBody(key)) this.#bodiless.add(key);
     });
   }
@@ -132,7 +132,7 @@ export class KeyRepair {
     const { store, scope, views } = this.#deps;
     // A running scan may have passed the keys that this call is about.
     this.#nextScanAt = -Infinity;
-    if (this.#isScanning || !store.mayLackBodies()) return;
+    if (this.#isScanning || !store.bodies.mayLackBodies()) return;
     this.#isScanning = true;
     this.#nextScanAt = scope.clock.monotonicNow() + getScanPauseMs(store.totals().registers);
     const epoch = views.current()?.layout.epoch;
@@ -145,7 +145,7 @@ export class KeyRepair {
   async scanBodiesIfDue(): Promise<void> {
     const { store, scope, views } = this.#deps;
     if (this.#isScanning || scope.clock.monotonicNow() < this.#nextScanAt) return;
-    if (store.mayLackBodies(this.#intactEpoch === views.current()?.layout.epoch)) await this.scanBodies();
+    if (store.bodies.mayLackBodies(this.#intactEpoch === views.current()?.layout.epoch)) await this.scanBodies();
   }
 
   /** Returns the number of keys that need a repair. Stops when the queue is full. */
@@ -154,21 +154,21 @@ export class KeyRepair {
     const { scanEntries } = this.#options;
     let foundCount = 0;
     for (let after: ObjectKey | null = null; !scope.isStopped;) {
-      const page = await store.scanSuspectBodies(after, scanEntries);
+      const page = await store.bodies.scanSuspectBodies(after, scanEntries);
       const found = await this.#findBodiless(page.keys);
       foundCount += found.length;
       if (!found.every((key) => this.add(key, 'body', 0)) || page.next === null) break;
       after = page.next;
       await scope.wait(Math.ceil(scanEntries * SCAN_DELAY_MS_PER_KEY));
       // Only known damage is worth keeping the drive awake.
-      if (standby?.isActive() === true && !store.mayLackBodies(true)) await standby.waitUntilAwake();
+      if (standby?.isActive() === true && !store.bodies.mayLackBodies(true)) await standby.waitUntilAwake();
     }
     return foundCount;
   }
 
   #findBodiless(keys: readonly ObjectKey[]): Promise<ObjectKey[]> {
     const { store, lostItems } = this.#deps;
-    return store.hold(keys, () => keys.filter((key) => this.#lacksBody(key) && lostItems.get(key) === null));
+    return store.registers.hold(keys, () => keys.filter((key) => this.#lacksBody(key) && lostItems.get(key) === null));
   }
 
   /** Retries all queued keys without waiting for their backoff. */
@@ -177,19 +177,19 @@ export class KeyRepair {
   }
 
   #lacksBody(key: ObjectKey): boolean {
-    const summary = this.#deps.store.getSummary(key);
+    const summary = this.#deps.store.registers.getSummary(key);
     return summary?.kind === 'object' && summary.bodyId !== null && !this.#isIntact(key, summary.bodyId);
   }
 
   /** An intact shard can belong to a lost body. */
   #isIntact(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#deps.store.hasBody(key, bodyId) && !this.#deps.lostBodies.isLost(key, bodyId);
+    return this.#deps.store.bodies.hasBody(key, bodyId) && !this.#deps.lostBodies.isLost(key, bodyId);
   }
 
   /** A key whose entry is unreadable counts as stale, so that the queue retries it. */
   async #isStale(key: ObjectKey, accepted: Ballot): Promise<boolean> {
     const { views, store } = this.#deps;
-    const summary = await store.readSummary(key).catch(ignoreDhtError);
+    const summary = await store.registers.readSummary(key).catch(ignoreDhtError);
     const view = views.current();
     if (view === null || compareBallots(summary?.accepted ?? ZERO_BALLOT, accepted) >= 0) return false;
     return findReplicasOf(view.layout, key).all.includes(view.self);
@@ -225,9 +225,9 @@ export class KeyRepair {
   /** Downloads the locally accepted record's body from any replica, if the body is missing. */
   async #downloadBody(key: ObjectKey): Promise<SyncOutcome> {
     const { store, lostBodies } = this.#deps;
-    const summary = store.getSummary(key);
+    const summary = store.registers.getSummary(key);
     if (summary?.kind !== 'object' || summary.bodyId === null || this.#isIntact(key, summary.bodyId)) return 'done';
-    const loaded = await store.load(key, summary);
+    const loaded = await store.registers.load(key, summary);
     if (loaded?.record.kind !== 'object') return 'failed';
     const task = { key, name: loaded.name, body: loaded.record.body, holders: [], isBackground: true };
     // A lost body leaves the queue, which it would otherwise fill. LostBodyRecheck takes over.

@@ -9,13 +9,14 @@ import type { Log } from '../../common/ports/log.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { Store } from '../../storage/io/store.ts';
+import type { ScrubTarget } from '../../storage/maintenance/scrub.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 
 export interface LostBodyRecheckDeps {
   readonly log: Log;
   readonly scope: TaskScope;
-  readonly store: RegisterStore & { verify(key: ObjectKey, pause: () => Promise<void>): Promise<unknown> };
+  readonly store: Pick<Store, 'registers'> & Pick<ScrubTarget, 'registers'>;
   readonly views: ViewSource;
   readonly lostBodies: LostBodies;
   readonly lostItems: LostItems;
@@ -53,7 +54,7 @@ export class LostBodyRecheck {
     const item = lostItems.get(key);
     if (item?.part !== 'body') return true;
     await scope.wait(DELAY_MS_PER_BODY);
-    if (!scope.isStopped) await this.#deps.store.hold(key, () => this.#check(item));
+    if (!scope.isStopped) await this.#deps.store.registers.hold(key, () => this.#check(item));
     return lostItems.get(key)?.part !== 'body';
   }
 
@@ -64,9 +65,9 @@ export class LostBodyRecheck {
     const { layout, self } = view;
     if (!findReplicasOf(layout, key).all.includes(self)) return lostItems.clear(key, 'body');
     // A file that was restored in place needs no rebuild.
-    await store.verify(key, () => Promise.resolve());
-    const summary = store.getSummary(key);
-    const record = summary && (await store.load(key, summary))?.record;
+    await store.registers.verify(key, () => Promise.resolve());
+    const summary = store.registers.getSummary(key);
+    const record = summary && (await store.registers.load(key, summary))?.record;
     if (record?.kind !== 'object') return lostItems.clear(key, 'body');
     const result = await lostBodies.download({ key, name, body: record.body, holders: [], isBackground: true });
     if (result === 'stored' && lostItems.get(key) === null) log.info('A lost body is available again', { key });

@@ -19,7 +19,7 @@
  * Source: protocol#cleanup, R11, R13, R15.
  */
 import type { Layout } from '../../common/domain/cluster/layout.ts';
-import type { RegisterStore, ScanEntry } from '../../storage/io/register-store.ts';
+import type { Store, ScanEntry } from '../../storage/io/store.ts';
 
 /**
  * `superseded`: the current replicas now hold a newer ballot. `droppable`: the record can be deleted. `kept`: the
@@ -31,12 +31,12 @@ export type MinorityRecordResult = 'superseded' | 'droppable' | 'kept' | 'failed
 export type WriteBackKeyFn = (name: string, epoch: number) => Promise<'chosen' | 'absent' | 'failed'>;
 
 export async function resolveMinorityRecord(
-  store: RegisterStore,
+  store: Pick<Store, 'registers'>,
   writeBack: WriteBackKeyFn,
   layout: Layout,
   { key }: ScanEntry,
 ): Promise<MinorityRecordResult> {
-  const name = await store.findName(key);
+  const name = await store.registers.findName(key);
   if (name === null) return 'failed';
   const result = await writeBack(name, layout.epoch);
   if (result !== 'absent') return result === 'chosen' ? 'superseded' : 'failed';

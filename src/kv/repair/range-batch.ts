@@ -13,7 +13,7 @@ import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { isInTokenRange, type TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { RegisterScanner } from '../../storage/io/store.ts';
 
 export interface RangeTask {
   readonly sets: ReplicaSets;
@@ -50,7 +50,7 @@ export function holdsSystemRecords({ from, end }: ReplicaSets): boolean {
 export async function takeBatch(
   queue: RangeTask[],
   view: ClusterView,
-  store: Pick<RegisterStore, 'scan'>,
+  store: Pick<RegisterScanner, 'scan'>,
   { rangesMax, keysMax }: BatchLimits,
 ): Promise<RangeBatch> {
   const first = assertDefined(queue.shift(), 'a pending range');

@@ -40,13 +40,13 @@ import { decideCatchUp, decideRepair, type CatchUpDecision } from '../register/c
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
-import { isBodyStored, type RegisterStore } from '../../storage/io/register-store.ts';
+import { isBodyStored, type Store } from '../../storage/io/store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import { matchesBody } from '../bodies/small-body-source.ts';
 
 export interface RangeSyncDeps {
   readonly caller: PeerCaller;
-  readonly store: RegisterStore;
+  readonly store: Store;
   readonly views: ViewSource;
   readonly rules: Rules;
   /**
@@ -145,7 +145,7 @@ export class RangeSync {
     const { old, isMoving, slots } = findReplicaSets(view.layout, this.#task.range.to);
     this.#majoritySize = majoritySize(old.length);
     const isOldReplica = this.#task.isRebalancing && old.includes(view.self);
-    this.#promiseFloor = this.#deps.store.recoveredPromiseCeiling;
+    this.#promiseFloor = this.#deps.store.registers.recoveredPromiseCeiling;
     // A copy could complete an old majority for a record that new replicas have already caught up without (C6).
     if (isOldReplica && isMoving && slots !== undefined && this.#deps.rules.copyChosen)
       this.#promiseFloor = maxBallot(this.#promiseFloor, { ...ZERO_BALLOT, epoch: this.#task.epoch });
@@ -171,9 +171,9 @@ export class RangeSync {
       if (!this.#isPartial) this.#task.onPage?.(end);
     }
     if (this.#isPartial) return 'partial';
-    if (compareBallots(this.#watermark, this.#deps.store.getRangeWatermark(this.#task.range)) > 0)
-      await this.#deps.store.raiseWatermark(this.#task.range, this.#watermark);
-    await this.#deps.store.waitForFlush();
+    if (compareBallots(this.#watermark, this.#deps.store.registers.getRangeWatermark(this.#task.range)) > 0)
+      await this.#deps.store.registers.raiseWatermark(this.#task.range, this.#watermark);
+    await this.#deps.store.registers.waitForFlush();
     return this.#isEpochCurrent() ? 'done' : 'superseded';
   }
 
@@ -219,7 +219,7 @@ export class RangeSync {
 
   /** Reads the local page. This node counts toward the majority if it is in the old replica set. */
   async #readLocalPage(after: ObjectKey | null): Promise<SourcePage> {
-    const page = await this.#deps.store.scan(this.#task.range, after, this.#pageSize);
+    const page = await this.#deps.store.scanner.scan(this.#task.range, after, this.#pageSize);
     return { source: null, page: { ...page, watermark: ZERO_BALLOT } };
   }
 
@@ -271,13 +271,13 @@ export class RangeSync {
   /** Decides how to handle a key. `accepted` is the ballot of the source's current record. */
   #decideAction(merged: MergedEntry, accepted: Ballot, recordKind: ObjectRecord['kind']): CatchUpDecision {
     const { store, rules } = this.#deps;
-    const summary = store.getSummary(merged.key);
+    const summary = store.registers.getSummary(merged.key);
     const isChosen = merged.holderCount >= this.#majoritySize && equalBallots(accepted, merged.accepted);
     const mayBeSuperseded = !isChosen && !isZeroBallot(accepted);
     const local = {
       promised: maxBallot(summary?.promised ?? ZERO_BALLOT, mayBeSuperseded ? this.#promiseFloor : ZERO_BALLOT),
       accepted: summary?.accepted ?? ZERO_BALLOT,
-      watermark: store.watermark(merged.key),
+      watermark: store.registers.watermark(merged.key),
     };
     if (!this.#task.isRebalancing) return decideRepair(local, accepted, recordKind, rules);
     const promised = maxBallot(merged.promised, mayBeSuperseded ? this.#watermark : ZERO_BALLOT);
@@ -286,7 +286,9 @@ export class RangeSync {
 
   /** Starts `run` in the step that checks the epoch. A key that the store cannot read or write is skipped. */
   async #holdInEpoch<T>(key: ObjectKey, run: () => Promise<T>): Promise<T | SyncOutcome> {
-    const result = this.#deps.store.hold<T | SyncOutcome>(key, () => (this.#isEpochCurrent() ? run() : 'superseded'));
+    const result = this.#deps.store.registers.hold<T | SyncOutcome>(key, () =>
+      this.#isEpochCurrent() ? run() : 'superseded',
+    );
     return (await result.catch(ignoreDhtError)) ?? 'partial';
   }
 
@@ -295,12 +297,12 @@ export class RangeSync {
     // The record kind is unknown until the record is fetched, so assume an object.
     const decision = this.#decideAction(entry, entry.accepted, 'object');
     if (decision.kind === 'already-higher' || decision.kind === 'skip') return 'done';
-    const isDiskFull = this.#deps.store.checkCapacity('replica')?.code === 'DHT_ERR_DISK_FULL';
+    const isDiskFull = this.#deps.store.admission.checkCapacity('replica')?.code === 'DHT_ERR_DISK_FULL';
     if (isDiskFull && !this.#deps.rules.repairWhenFull) return 'failed';
     const needsSpace = isDiskFull && decision.kind !== 'promise' && this.#isUnstoredObject(entry);
     if (needsSpace) return 'partial';
     if (decision.kind !== 'promise') return 'needs-record';
-    await this.#deps.store.promise(entry.key, '', decision.ballot, null);
+    await this.#deps.store.registers.promise(entry.key, '', decision.ballot, null);
     return 'done';
   }
 
@@ -354,7 +356,7 @@ export class RangeSync {
   }
 
   #getStoredBytes(key: ObjectKey): number {
-    const summary = this.#deps.store.getSummary(key);
+    const summary = this.#deps.store.registers.getSummary(key);
     return summary?.kind === 'object' ? getShardSize(summary.size, summary.dataShards) : 0;
   }
 
@@ -381,8 +383,8 @@ export class RangeSync {
   /** Handles a key whose highest record is already local: writes it back if a source has promised a higher ballot. */
   async #writeBackLocal(merged: MergedEntry): Promise<SyncOutcome> {
     const { store, writeBack } = this.#deps;
-    const summary = store.getSummary(merged.key);
-    const name = await store.findName(merged.key);
+    const summary = store.registers.getSummary(merged.key);
+    const name = await store.registers.findName(merged.key);
     if (name === null || summary === null || summary.kind === 'none') return 'done';
     const decision = this.#decideAction(merged, merged.accepted, summary.kind);
     return decision.kind !== 'write-back' || (await writeBack(name, decision.above)) ? 'done' : 'partial';
@@ -423,7 +425,7 @@ export class RangeSync {
     const bytes = (frameBody ?? Buffer.alloc(0)).subarray(bodyOffset, bodyOffset + bodyLength);
     const isInFrame = body?.where === 'inline' && matchesBody(body, bytes);
     const freesSpace = body !== null && getShardSize(body.size, body.dataShards) < this.#getStoredBytes(key);
-    const confirming = body === null ? null : store.confirmBody(key, body.bodyId);
+    const confirming = body === null ? null : store.bodies.confirmBody(key, body.bodyId);
     if (confirming !== null) {
       if ((await confirming.catch(() => null)) === null) return 'partial';
       if (!this.#isEpochCurrent()) return 'superseded';
@@ -434,7 +436,7 @@ export class RangeSync {
         return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'partial';
       if (decision.kind !== 'copy') return 'done';
       if (body === null || isInFrame || !rules.repairRespectsPromise) break;
-      if (isBodyStored(store, key, body) || lostBodies.canAcceptWithout(key, body.bodyId)) break;
+      if (isBodyStored(store.bodies, key, body) || lostBodies.canAcceptWithout(key, body.bodyId)) break;
       const task = { key, name, body, holders: this.#listHolders(source), isBackground: true, freesSpace };
       const result = await lostBodies.download(task);
       if (result === 'failed') return 'partial';
@@ -443,15 +445,18 @@ export class RangeSync {
       if (!this.#isEpochCurrent()) return 'superseded';
     }
     const bodyWrites: Promise<void>[] = [];
-    if (isInFrame && !isBodyStored(store, key, body)) {
+    if (isInFrame && !isBodyStored(store.bodies, key, body)) {
       this.#deps.onBytes(bytes.length);
-      bodyWrites.push(store.stage(key, body.bodyId, bytes, freesSpace ? 'frees-space' : 'replica'));
+      bodyWrites.push(store.bodies.stage(key, body.bodyId, bytes, freesSpace ? 'frees-space' : 'replica'));
     }
     // A nearly full volume rejects the body but would accept the record, which would leave a record without a body
     // (R6). `stage` updates `hasBody` synchronously, so the rejection can be detected here.
-    const isBodyRejected = bodyWrites.length > 0 && record.kind === 'object' && !store.hasBody(key, record.body.bodyId);
+    const isBodyRejected =
+      bodyWrites.length > 0 && record.kind === 'object' && !store.bodies.hasBody(key, record.body.bodyId);
     try {
-      await Promise.all(isBodyRejected ? bodyWrites : [...bodyWrites, store.accept(key, name, ballot, record)]);
+      await Promise.all(
+        isBodyRejected ? bodyWrites : [...bodyWrites, store.registers.accept(key, name, ballot, record)],
+      );
     } catch (error) {
       // Nothing was changed, and these conditions may clear before the next attempt.
       const code = error instanceof DhtError ? error.code : null;

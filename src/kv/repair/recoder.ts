@@ -35,13 +35,13 @@ import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Standby } from '../../common/ports/standby.ts';
-import type { ScanEntry } from '../../storage/io/register-store.ts';
+import type { ScanEntry } from '../../storage/io/store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { RepairStore } from './repair.ts';
 import { getScanPauseMs } from './scan-pacing.ts';
 
 export interface RecoderDeps {
-  readonly store: Pick<RepairStore, 'scan' | 'load' | 'totals' | 'spaceView'>;
+  readonly store: Pick<RepairStore, 'registers' | 'scanner' | 'space' | 'totals'>;
   readonly registers: Pick<Registers, 'get' | 'copyBody' | 'update' | 'discardBody'>;
   readonly views: Pick<ViewSource, 'current'>;
   readonly lostItems: LostItems;
@@ -168,7 +168,7 @@ export class Recoder {
   async *#scan(range: TokenRange): AsyncGenerator<readonly ScanEntry[], void> {
     const { store, sleeper } = this.#deps;
     for (let after: ScanEntry | undefined; !sleeper.isStopped; await sleeper.wait(PAGE_DELAY_MS)) {
-      const { entries, isLast } = await store.scan(range, after?.key ?? null, PAGE_ENTRIES);
+      const { entries, isLast } = await store.scanner.scan(range, after?.key ?? null, PAGE_ENTRIES);
       yield entries;
       if (isLast) return;
       after = entries.at(-1);
@@ -198,11 +198,11 @@ export class Recoder {
     for (const entry of entries) {
       if (position === SYSTEM_POSITION || !this.#canRecode(position, dataShards)) return;
       // A lower k takes more space. What remains of a low volume is for clients.
-      const isLow = isAtLeast(store.spaceView().level, 'low') || this.#listFullReplicas(entry.key).length > 0;
+      const isLow = isAtLeast(store.space.view().level, 'low') || this.#listFullReplicas(entry.key).length > 0;
       if ((dataShards < entry.dataShards && isLow) || lostItems.get(entry.key) !== null) continue;
       try {
         const sources = (shared.sources ??= await this.#findLinkSources(batch, keyBits));
-        const name = (await store.load(entry.key, entry))?.name;
+        const name = (await store.registers.load(entry.key, entry))?.name;
         if (name !== undefined) await this.#recode(entry.key, name, dataShards, sources);
       } catch (error) {
         if (!(error instanceof DhtError)) throw error;
@@ -246,7 +246,7 @@ export class Recoder {
       for (const entry of page) {
         if (sources.size >= MAX_LINK_SOURCES) return sources;
         if (entry.dataShards !== dataShards || !this.#isCodable(entry) || sizes?.has(entry.size) === false) continue;
-        const loaded = await this.#deps.store.load(entry.key, entry).catch(ignoreDhtError);
+        const loaded = await this.#deps.store.registers.load(entry.key, entry).catch(ignoreDhtError);
         if (loaded?.record.kind === 'object')
           sources.set(getContentId(loaded.name, loaded.record.body), { name: loaded.name, verified: null });
       }

@@ -13,13 +13,13 @@ import type { LiveRecord } from '../../common/domain/registers/stored-object.ts'
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import { MAX_CORRUPT_KEYS } from '../../rpc/protocol/lost-body-messages.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { Store } from '../../storage/io/store.ts';
 import type { CorruptionRepair } from './corruption-repair.ts';
 import { isCopyOf, rewriteRecord } from './restore-record.ts';
 
 export interface RecordHandoverDeps {
   readonly caller: PeerCaller;
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers'>;
   readonly views: ViewSource;
   readonly corruptions: Pick<CorruptionRepair, 'queue' | 'onAccepted'>;
 }
@@ -71,9 +71,9 @@ export class RecordHandover {
   /** @throws DhtError if the disk fails or is full. */
   async handle({ key, name, record }: RequestOf<'record-handover'>): Promise<ReplyOf<'record-handover'>> {
     const { store, corruptions } = this.#deps;
-    await store.hold(key, async () => {
+    await store.registers.hold(key, async () => {
       const isIntact = (await this.#loadIntact(key)) !== null;
-      const summary = store.getSummary(key);
+      const summary = store.registers.getSummary(key);
       if (!isIntact && summary !== null && isCopyOf(record, summary)) {
         await rewriteRecord(store, { key, name, record }, summary);
         corruptions.onAccepted(key);
@@ -91,7 +91,7 @@ export class RecordHandover {
       const outcome = await caller.call<'corrupt-keys'>(peer, request, CALL_TIMEOUT_MS);
       if (outcome.kind !== 'reply' || outcome.reply.kind !== 'corrupt-keys-reply') return false;
       for (const key of outcome.reply.keys) {
-        const copy = await store
+        const copy = await store.registers
           .hold(key, () => this.#loadIntact(key))
           .catch((error: unknown) => {
             isComplete = false;
@@ -112,9 +112,9 @@ export class RecordHandover {
 
   async #loadIntact(key: ObjectKey): Promise<{ readonly name: string; readonly record: LiveRecord } | null> {
     const { store } = this.#deps;
-    const summary = store.getSummary(key);
+    const summary = store.registers.getSummary(key);
     if (summary === null) return null;
-    const loaded = await store.load(key, summary).catch(ignoreDhtError);
+    const loaded = await store.registers.load(key, summary).catch(ignoreDhtError);
     return loaded !== null && isCopyOf(loaded.record, summary) ? { name: loaded.name, record: loaded.record } : null;
   }
 }

@@ -27,7 +27,7 @@ import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Standby } from '../../common/ports/standby.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import type { NodeStateStore } from '../../storage/io/register-store.ts';
+import type { RegisterStore, Store } from '../../storage/io/store.ts';
 import type { VerifyResult } from '../../storage/maintenance/scrub.ts';
 import { AntiEntropy, type AntiEntropyOptions } from './anti-entropy.ts';
 import type { RangeSyncOptions } from './range-sync.ts';
@@ -46,16 +46,17 @@ import type { WriteBackKeyFn } from './minority-record.ts';
 import { ReplicaCleanup, type ReplicaCleanupDeps } from './replica-cleanup.ts';
 import { RepairMetrics } from './repair-metrics.ts';
 import { RepairSource, type SourceRequest } from './repair-source.ts';
-import type { SnapshotStore } from './snapshot-shards.ts';
 import { TombstoneGc, type TombstoneGcOptions } from './tombstone-gc.ts';
 
-/** The register store, plus the operations needed to handle corruption and full disks. */
-export interface RepairStore extends SnapshotStore, NodeStateStore {
-  spaceView(): { readonly level: SpaceLevel };
-  /** Verifies the register's record and body on disk. */
-  verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;
+/** The store, plus the operations needed to handle corruption and full disks. */
+export interface RepairStore extends Store {
+  readonly space: { view(): { readonly level: SpaceLevel } };
+  readonly registers: RegisterStore & {
+    /** Verifies the register's record and body on disk. */
+    verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;
+  };
   /** Requests a checkpoint, so that recovery no longer depends on corrupt log records. */
-  requestCheckpoint(): void;
+  readonly maintenance: { requestCheckpoint(): void };
 }
 
 export interface RepairDeps {
@@ -160,7 +161,7 @@ export class Repair {
     } = options;
     const pageOptions = { pageEntriesMax, recordKeysMax, callTimeoutMs };
     const syncDeps = buildSyncDeps(deps);
-    const hasSpaceForRepair = (): boolean => acceptsRepairs(store.spaceView().level);
+    const hasSpaceForRepair = (): boolean => acceptsRepairs(store.space.view().level);
     const scope = new TaskScope(clock, log);
     const { lostItems } = deps;
     this.#scope = scope;
@@ -189,7 +190,7 @@ export class Repair {
     const onRecoverable = (key: ObjectKey): void => this.add(key, 'body');
     new LostBodyRecheck({ ...syncDeps, scope, store, log, lostItems, onRecoverable }).start();
     this.catchUp = new CatchUp(
-      { ...syncDeps, log, state: store, onTransfer: metrics.recordTransfer, onCaughtUp, isRestorePending },
+      { ...syncDeps, log, state: store.node, onTransfer: metrics.recordTransfer, onCaughtUp, isRestorePending },
       { ...pageOptions, ...options.catchUp, retryMs, rangeConcurrency },
     );
     const onPass = (): void => {
@@ -392,8 +393,8 @@ function createCorruptionRepair(
     {
       scope,
       log,
-      findName: (key) => store.findName(key),
-      isIntact: async (key) => (await store.verify(key, () => Promise.resolve())).isIntact,
+      findName: (key) => store.registers.findName(key),
+      isIntact: async (key) => (await store.registers.verify(key, () => Promise.resolve())).isIntact,
       isRecordLost: async (name) => {
         const outcome = await coordinator.get({ name, wantBody: false });
         return outcome.kind === 'unavailable' && (outcome.lostRecord !== undefined || 'unknown');
@@ -403,7 +404,7 @@ function createCorruptionRepair(
       writeBack: (name) => coordinator.writeBack(name, ZERO_BALLOT),
       onRepaired,
       onAllIntact: () => {
-        store.requestCheckpoint();
+        store.maintenance.requestCheckpoint();
       },
     },
     options,

@@ -32,7 +32,7 @@ import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { RegisterStore, ScanEntry } from '../../storage/io/register-store.ts';
+import type { ScanEntry, Store } from '../../storage/io/store.ts';
 import type { BodySweeper } from '../bodies/body-sweeper.ts';
 import type { BodyRef, LostBodies } from '../bodies/lost-bodies.ts';
 import { getScanPauseMs } from './scan-pacing.ts';
@@ -43,7 +43,7 @@ export interface ReplicaCleanupDeps {
   readonly caller: PeerCaller;
   readonly clock: Clock;
   readonly log: Log;
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'scanner' | 'bodies'>;
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly lostBodies: Pick<LostBodies, 'query'>;
@@ -187,7 +187,7 @@ export class ReplicaCleanup {
     let after: ObjectKey | null = null;
     for (;;) {
       if (passId !== this.#passId) return null;
-      const { entries, isLast } = await store.scan(subrange, after, this.#options.pageEntriesMax);
+      const { entries, isLast } = await store.scanner.scan(subrange, after, this.#options.pageEntriesMax);
       if (passId !== this.#passId) return null;
       if (entries.length > 0) {
         await this.#deps.offerLostRecords(range.new);
@@ -197,7 +197,7 @@ export class ReplicaCleanup {
         const isKept = await this.#resolveMinorityRecords(layout, entries, ackStatuses, isDeletable);
         await this.#keepLinkedBodies(layout, range, { entries, acks, isDeletable, isKept });
         const setAside = async ({ key }: ScanEntry, i: number): Promise<void> => {
-          if (isDeletable[i] === true && !(await store.setAsideIfCorrupt(key))) isDeletable[i] = false;
+          if (isDeletable[i] === true && !(await store.registers.setAsideIfCorrupt(key))) isDeletable[i] = false;
         };
         await pMap(entries, setAside, { concurrency: READ_CONCURRENCY });
         const deletable = entries.filter((_, i) => isDeletable[i] === true);
@@ -217,10 +217,10 @@ export class ReplicaCleanup {
   #drop(passId: number, entries: readonly ScanEntry[]): Promise<void> {
     const { store } = this.#deps;
     const keys = entries.map(({ key }) => key);
-    return store.hold(keys, async () => {
+    return store.registers.hold(keys, async () => {
       // A newer layout may have made this node a replica of these keys again.
       if (passId !== this.#passId || entries.length === 0) return;
-      await store.dropRegisters(entries.map(({ key, accepted }) => ({ key, accepted })));
+      await store.registers.dropRegisters(entries.map(({ key, accepted }) => ({ key, accepted })));
     });
   }
 
@@ -280,7 +280,7 @@ export class ReplicaCleanup {
 
   /** Returns whether a replica stores the shard that this node has of the body, if it has any. */
   async #hasSuccessor(range: ReplicaSets, { key, bodyId }: BodyRef): Promise<boolean> {
-    const chunk = await this.#deps.store.readDamagedChunk(key, bodyId, 0, 1);
+    const chunk = await this.#deps.store.bodies.readDamagedChunk(key, bodyId, 0, 1);
     return chunk === null || range.new.some((nodeId) => range.slots?.get(nodeId) === chunk.shard?.index);
   }
 

@@ -10,11 +10,11 @@ import { isCorruptCopy, isLostRecord } from '../../common/domain/registers/lost-
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { LiveRecord, ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
-import type { RegisterStore, RegisterSummary } from '../../storage/io/register-store.ts';
+import type { RegisterSummary, Store } from '../../storage/io/store.ts';
 
 export interface RestoreRecordDeps {
   readonly caller: PeerCaller;
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers'>;
   readonly views: ViewSource;
 }
 
@@ -33,13 +33,14 @@ export function isCopyOf(record: ObjectRecord, summary: RegisterSummary): record
  * @throws DhtError if the disk fails or is full.
  */
 export async function rewriteRecord(
-  store: RegisterStore,
+  store: Pick<Store, 'registers'>,
   { key, name, record }: { readonly key: ObjectKey; readonly name: string; readonly record: LiveRecord },
   { accepted, promised }: RegisterSummary,
 ): Promise<void> {
-  const writes = [store.accept(key, name, accepted, record, 'frees-space')];
+  const writes = [store.registers.accept(key, name, accepted, record, 'frees-space')];
   // `accept` resets the promise. Both changes are in one log batch, so a crash cannot separate them.
-  if (compareBallots(promised, accepted) > 0) writes.push(store.promise(key, name, promised, null, 'frees-space'));
+  if (compareBallots(promised, accepted) > 0)
+    writes.push(store.registers.promise(key, name, promised, null, 'frees-space'));
   await Promise.all(writes);
 }
 
@@ -64,8 +65,8 @@ export async function restoreFromPreviousReplica(
     const outcome = await caller.call<'records'>({ nodeId, advertise }, request, CALL_TIMEOUT_MS);
     const copy = getReply(outcome, 'records-reply')?.records[0] ?? null;
     if (copy?.key !== key) continue;
-    const isRestored = await store.hold(key, async () => {
-      const summary = store.getSummary(key);
+    const isRestored = await store.registers.hold(key, async () => {
+      const summary = store.registers.getSummary(key);
       if (summary === null || !isCopyOf(copy.record, summary)) return false;
       await rewriteRecord(store, { key, name: copy.name, record: copy.record }, summary);
       return true;

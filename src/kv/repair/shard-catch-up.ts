@@ -24,7 +24,7 @@ import type { RecordBody } from '../../common/domain/registers/stored-object.ts'
 import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import { findReplicasOf, isRemoved, isShardRecipient, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { MAX_KEY_NAMES } from '../../rpc/protocol/transfer-messages.ts';
-import { confirmAcceptedBodies } from '../../storage/io/register-store.ts';
+import { confirmAcceptedBodies } from '../../storage/io/store.ts';
 import { isFinalBallot } from '../register/copy-decision.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
 import type { MergedEntry, RangeSyncDeps } from './range-sync.ts';
@@ -70,7 +70,10 @@ export class ShardCatchUp {
     if (chosen?.ballot.epoch !== epoch) return false;
     const body = chosen.record.kind === 'object' ? chosen.record.body : null;
     const needsShard = body?.dataShards !== undefined && this.#deps.rules.newcomerChosen;
-    if (needsShard && !(await this.#deps.store.hold(key, () => this.#secureShard(key, name, chosen.ballot, body))))
+    if (
+      needsShard &&
+      !(await this.#deps.store.registers.hold(key, () => this.#secureShard(key, name, chosen.ballot, body)))
+    )
       return false;
     if (this.#settledKeys.size >= MAX_SETTLED_KEYS) this.#settledKeys.clear();
     this.#settledKeys.add(key);
@@ -84,7 +87,7 @@ export class ShardCatchUp {
    */
   confirm(entries: readonly MergedEntry[], sources: readonly PeerTarget[]): Promise<boolean> {
     const keys = entries.map(({ key }) => key);
-    return this.#deps.store.hold(keys, () => this.#confirmHeld(entries, sources));
+    return this.#deps.store.registers.hold(keys, () => this.#confirmHeld(entries, sources));
   }
 
   async #confirmHeld(entries: readonly MergedEntry[], sources: readonly PeerTarget[]): Promise<boolean> {
@@ -120,14 +123,14 @@ export class ShardCatchUp {
     const sets = findReplicasOf(layout, key);
     if (isZeroBallot(accepted)) return rules.newcomerTombstone ? 'unsettled' : 'caught-up';
     if (!rules.newcomerChosen) return 'caught-up';
-    const summary = store.getSummary(key);
+    const summary = store.registers.getSummary(key);
     if (summary === null || !equalBallots(summary.accepted, accepted)) return 'unsettled';
     if (!isFinalBallot(entry, sets.old.length, layout.epoch)) return 'unsettled';
     // A write-back would not help, and would preempt the recode that this range is waiting for.
     if (summary.dataShards > 1 && this.#isTooWide(sets, summary.dataShards)) return 'too-wide';
     if (rules.newcomerQuorum && this.#mayBeOutvoted(sets, entry, sources)) return 'unsettled';
     if (summary.bodyId === null || summary.dataShards < 2) return 'caught-up';
-    const hasShard = store.hasBody(key, summary.bodyId) || lostBodies.canAcceptWithout(key, summary.bodyId);
+    const hasShard = store.bodies.hasBody(key, summary.bodyId) || lostBodies.canAcceptWithout(key, summary.bodyId);
     return hasShard ? 'caught-up' : 'unsettled';
   }
 
@@ -176,15 +179,15 @@ export class ShardCatchUp {
     const { store, lostBodies } = this.#deps;
     const sets = findReplicasOf(this.#task.layout, key);
     if (this.#isTooWide(sets, body.dataShards ?? 1)) return false;
-    await store.confirmBody(key, body.bodyId);
-    if (!store.hasBody(key, body.bodyId)) {
+    await store.bodies.confirmBody(key, body.bodyId);
+    if (!store.bodies.hasBody(key, body.bodyId)) {
       const result = await lostBodies.download({ key, name, body, holders: sets.all, isBackground: true });
       if (result !== 'stored') return result === 'lost';
     }
     if (!this.#isEpochCurrent()) return false;
-    const isPromised = compareBallots(store.getSummary(key)?.promised ?? ZERO_BALLOT, chosen) >= 0;
-    const promiseWrite = isPromised ? null : store.promise(key, name, chosen, null);
-    const pinWrite = store.pinShard(key, name, body.bodyId);
+    const isPromised = compareBallots(store.registers.getSummary(key)?.promised ?? ZERO_BALLOT, chosen) >= 0;
+    const promiseWrite = isPromised ? null : store.registers.promise(key, name, chosen, null);
+    const pinWrite = store.pins.pinShard(key, name, body.bodyId);
     await Promise.all([promiseWrite, pinWrite]);
     return pinWrite !== null;
   }
@@ -193,7 +196,9 @@ export class ShardCatchUp {
   async #findNames(entries: readonly MergedEntry[], sources: readonly PeerTarget[]): Promise<(string | null)[] | null> {
     const { store, caller } = this.#deps;
     const keys = entries.map(({ key }) => key);
-    const local = await Promise.all(keys.map(async (key) => store.getPinnedName(key) ?? (await store.findName(key))));
+    const local = await Promise.all(
+      keys.map(async (key) => store.pins.getPinnedName(key) ?? (await store.registers.findName(key))),
+    );
     if (!local.includes(null)) return local;
     const outcomes = await Promise.all(
       sources.map((source) => caller.call<'key-names'>(source, { kind: 'key-names', keys }, this.#task.callTimeoutMs)),

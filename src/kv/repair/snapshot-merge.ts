@@ -45,18 +45,12 @@ import type { Random } from '../../common/ports/random.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PageReply, TransferredRecord } from '../../rpc/protocol/message.ts';
 import { findReplicasOf, getAllReplicaSets } from '../../cluster/ring/placement.ts';
-import { isBodyStored } from '../../storage/io/register-store.ts';
+import { isBodyStored, type Store } from '../../storage/io/store.ts';
 import { readWithRetry } from '../../storage/io/unreadable.ts';
 import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from '../bodies/download.ts';
 import { isNoOpVersion } from '../register/proposal.ts';
 import { findLastCoveredKey, type RangeSyncOptions } from './range-sync.ts';
-import {
-  assessLoss,
-  canRollBack,
-  type RegisterHistory,
-  type SnapshotStore,
-  type UnreadableRecord,
-} from './snapshot-shards.ts';
+import { assessLoss, canRollBack, type RegisterHistory, type UnreadableRecord } from './snapshot-shards.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface SnapshotMergeDeps {
@@ -67,7 +61,7 @@ export interface SnapshotMergeDeps {
   readonly missingCount: number;
   /** Only the first pass replaces corrupt records and rolls registers back, so that the second one converges. */
   readonly isFirstPass: boolean;
-  readonly store: SnapshotStore;
+  readonly store: Store;
   readonly caller: PeerCaller;
   readonly downloads: Pick<BodyDownloads, 'download'>;
   readonly random: Random;
@@ -129,10 +123,10 @@ export class SnapshotMerge {
     for (const [i, { from, end, old }] of ranges.entries()) {
       onProgress(i, ranges.length);
       for (const range of splitWrappingRange({ from, to: end }, layout.keyBits))
-        if (old.includes(self) || (await store.scan(range, null, 1)).entries.length > 0)
+        if (old.includes(self) || (await store.scanner.scan(range, null, 1)).entries.length > 0)
           await this.#mergeRange(range, old);
     }
-    await store.waitForFlush();
+    await store.registers.waitForFlush();
   }
 
   async #mergeRange(range: TokenRange, replicas: readonly NodeId[]): Promise<void> {
@@ -149,7 +143,9 @@ export class SnapshotMerge {
       const errors = await pMap(
         covered,
         (newest) =>
-          store.hold(newest.key, () => this.#mergeRegister(newest, range, replicas)).catch((e: unknown) => e as Error),
+          store.registers
+            .hold(newest.key, () => this.#mergeRegister(newest, range, replicas))
+            .catch((e: unknown) => e as Error),
         { concurrency: KEY_CONCURRENCY },
       );
       for (const error of errors) if (error !== undefined) throw error;
@@ -162,7 +158,7 @@ export class SnapshotMerge {
     const { key } = newest;
     const isReplica = replicas.includes(self);
     const rollback = this.#mayNeedRollback(newest, replicas) ? await this.#findRollback(newest, replicas) : null;
-    const accepted = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
+    const accepted = store.registers.getSummary(key)?.accepted ?? ZERO_BALLOT;
     if (rollback === null) {
       if (this.#isWanted(newest, replicas) || (isReplica && (await this.#isDamagedCopy(newest))))
         await this.#mergeKey(newest, range, isReplica);
@@ -170,7 +166,7 @@ export class SnapshotMerge {
     else if (!isZeroBallot(accepted)) {
       // A tombstone would tell the reconciliation that a version was deleted, although a salvaged head may have it.
       await this.#salvage({ key, name: rollback.name, ballot: newest.accepted, record: null });
-      await store.dropRegisters([{ key, accepted }]);
+      await store.registers.dropRegisters([{ key, accepted }]);
     }
     await this.#salvageHistory(key);
   }
@@ -178,7 +174,8 @@ export class SnapshotMerge {
   #mayNeedRollback({ key, accepted, holders }: Candidate, replicas: readonly NodeId[]): boolean {
     const { layout, isFirstPass, restore, self, store } = this.#deps;
     if (layout.code === undefined || !isFirstPass || this.#isFromMerge(accepted)) return false;
-    if (!replicas.includes(self) && isZeroBallot(store.getSummary(key)?.accepted ?? ZERO_BALLOT)) return false;
+    if (!replicas.includes(self) && isZeroBallot(store.registers.getSummary(key)?.accepted ?? ZERO_BALLOT))
+      return false;
     const isUnanimous = countReplicas(holders, replicas) === replicas.length;
     return !isUnanimous && mayFollowFirstSnapshot(getBallotWallMs(accepted), restore);
   }
@@ -245,22 +242,22 @@ export class SnapshotMerge {
 
   #isWanted({ key, accepted, holders }: Candidate, replicas: readonly NodeId[]): boolean {
     const { store, self } = this.#deps;
-    const local = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
+    const local = store.registers.getSummary(key)?.accepted ?? ZERO_BALLOT;
     if (!isZeroBallot(local)) return compareBallots(accepted, local) > 0;
     // A previous replica misses deletes, whose tombstones may since have been purged (R12).
     const isOnReplica = countReplicas(holders, replicas) > 0;
-    return replicas.includes(self) && (isOnReplica || compareBallots(accepted, store.watermark(key)) > 0);
+    return replicas.includes(self) && (isOnReplica || compareBallots(accepted, store.registers.watermark(key)) > 0);
   }
 
   /** No write-back runs during the merge. A copy with the same ballot is identical. */
   async #isDamagedCopy({ key, accepted }: Candidate): Promise<boolean> {
     const { store, isFirstPass } = this.#deps;
-    const summary = store.getSummary(key);
+    const summary = store.registers.getSummary(key);
     if (!isFirstPass || summary === null || !equalBallots(summary.accepted, accepted)) return false;
-    if (summary.dataShards > 1 && summary.bodyId !== null) await store.confirmBody(key, summary.bodyId);
+    if (summary.dataShards > 1 && summary.bodyId !== null) await store.bodies.confirmBody(key, summary.bodyId);
     // This node may have had another slot.
-    if (summary.dataShards > 1 && summary.bodyId !== null && !store.hasBody(key, summary.bodyId)) return true;
-    return (await store.load(key, summary).catch(() => null)) === null;
+    if (summary.dataShards > 1 && summary.bodyId !== null && !store.bodies.hasBody(key, summary.bodyId)) return true;
+    return (await store.registers.load(key, summary).catch(() => null)) === null;
   }
 
   /**
@@ -295,18 +292,18 @@ export class SnapshotMerge {
    */
   async #accept({ key, name, ballot, record }: FetchedRecord): Promise<void> {
     const { store } = this.#deps;
-    const replacedId = store.getSummary(key)?.bodyId ?? null;
-    await store.accept(key, name, ballot, record);
-    if (replacedId === null || this.#isRecent(ballot) || store.totals().pinnedShards <= store.pinsMax) return;
+    const replacedId = store.registers.getSummary(key)?.bodyId ?? null;
+    await store.registers.accept(key, name, ballot, record);
+    if (replacedId === null || this.#isRecent(ballot) || store.totals().pinnedShards <= store.pins.pinsMax) return;
     // A placeholder may not know which body its record references.
-    if (!isLostRecord(record)) await store.releasePin(key, replacedId, 'retain');
+    if (!isLostRecord(record)) await store.pins.releasePin(key, replacedId, 'retain');
   }
 
   /** Returns whether the record may be accepted. */
   async #storeBody({ key, name, record, bytes }: FetchedRecord, holder: LayoutMember): Promise<boolean> {
     const { store } = this.#deps;
-    if (record.kind === 'object') await store.confirmBody(key, record.body.bodyId);
-    if (record.kind !== 'object' || isBodyStored(store, key, record.body)) return true;
+    if (record.kind === 'object') await store.bodies.confirmBody(key, record.body.bodyId);
+    if (record.kind !== 'object' || isBodyStored(store.bodies, key, record.body)) return true;
     const { body } = record;
     if (body.dataShards !== undefined) {
       // The record stays even so, because an older value must not hide the loss.
@@ -317,7 +314,7 @@ export class SnapshotMerge {
     if (body.where === 'file')
       return (await this.#download({ key, name, body, holders: [holder.nodeId] })) === 'stored';
     if (!matchesDigest(bytes, body.digest)) return false;
-    await store.stage(key, body.bodyId, bytes);
+    await store.bodies.stage(key, body.bodyId, bytes);
     return true;
   }
 
@@ -359,9 +356,11 @@ export class SnapshotMerge {
     const partitionKey = isReservedName(name) ? findPartitionKey(name) : name;
     if (partitionKey === null || name.startsWith(SALVAGE_PREFIX)) return;
     if (!this.#isRecent(ballot)) return;
-    const summary = store.getSummary(key);
+    const summary = store.registers.getSummary(key);
     if (summary !== null && !equalBallots(summary.version, winner?.version ?? ZERO_BALLOT)) {
-      const loser = isHistory(name, winner) ? (await store.load(key, summary).catch(() => null))?.record : null;
+      const loser = isHistory(name, winner)
+        ? (await store.registers.load(key, summary).catch(() => null))?.record
+        : null;
       if (loser && (await this.#salvageRecord(key, name, loser))) return;
     }
     await this.#storeEmptyRow(formatSalvageName(partitionKey, ''), ballot);
@@ -370,16 +369,18 @@ export class SnapshotMerge {
   /** Salvages the pinned records, because the reconciliation may undo any recent write to the object key. */
   async #salvageHistory(key: ObjectKey): Promise<void> {
     const { store, layout, isFirstPass } = this.#deps;
-    const merged = isFirstPass ? store.getSummary(key) : null;
+    const merged = isFirstPass ? store.registers.getSummary(key) : null;
     if (merged === null || !this.#isRecent(merged.accepted)) return;
-    let pinned = await store.loadPinnedRecord(key, merged.accepted);
+    let pinned = await store.pins.loadPinnedRecord(key, merged.accepted);
     for (
       ;
       pinned?.record && isHistory(pinned.name, merged);
-      pinned = await store.loadPinnedRecord(key, pinned.ballot)
+      pinned = await store.pins.loadPinnedRecord(key, pinned.ballot)
     ) {
       const { name, record } = pinned;
-      const row = await store.readSummary(objectKey(formatSalvageRowName(name, record.version), layout.keyBits));
+      const row = await store.registers.readSummary(
+        objectKey(formatSalvageRowName(name, record.version), layout.keyBits),
+      );
       if (!equalBallots(record.version, merged.version) && !this.#isFromMerge(row?.accepted ?? ZERO_BALLOT))
         await this.#salvageRecord(key, name, record);
     }
@@ -420,11 +421,11 @@ export class SnapshotMerge {
     if (body.dataShards !== undefined) {
       if (!(await this.#salvageShard(key, body, rowName, bodyId))) return false;
     } else if (body.where === 'file') {
-      if ((await store.linkBody(rowKey, key, body.bodyId, bodyId)) !== 'stored') return false;
+      if ((await store.bodies.linkBody(rowKey, key, body.bodyId, bodyId)) !== 'stored') return false;
     } else if (body.size > 0) {
-      const stored = await readWithRetry(() => store.readBody(key, body.bodyId, 0, body.size));
+      const stored = await readWithRetry(() => store.bodies.readBody(key, body.bodyId, 0, body.size));
       if (stored === null) return false;
-      await store.stage(rowKey, bodyId, Buffer.from(stored.bytes));
+      await store.bodies.stage(rowKey, bodyId, Buffer.from(stored.bytes));
     }
     await this.#storeSalvageRow(rowName, { ...head, body: { ...body, bodyId }, hasWork: false, isHidden: false });
     return true;
@@ -437,7 +438,7 @@ export class SnapshotMerge {
     if (findReplicasOf(layout, rowKey).all.includes(self))
       return await this.#rebuildShard(rowKey, rowName, { ...body, bodyId });
     // `restore-shard` links only the shard of a node's slot, and a previous replica has none.
-    await store.linkBody(rowKey, key, body.bodyId, bodyId);
+    await store.bodies.linkBody(rowKey, key, body.bodyId, bodyId);
     return await this.#hasEnoughShards(rowKey, { ...body, bodyId });
   }
 
@@ -446,9 +447,11 @@ export class SnapshotMerge {
     const { store, layout, self } = this.#deps;
     const key = objectKey(name, layout.keyBits);
     const ballot = { epoch: this.#mergeEpoch, hlc: record.version.hlc, nodeId: self };
-    await store.hold(key, async () => {
-      const existing = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
-      await (existing.epoch < ballot.epoch ? store.accept(key, name, ballot, record) : store.whenDurable(key));
+    await store.registers.hold(key, async () => {
+      const existing = store.registers.getSummary(key)?.accepted ?? ZERO_BALLOT;
+      await (existing.epoch < ballot.epoch
+        ? store.registers.accept(key, name, ballot, record)
+        : store.registers.whenDurable(key));
     });
   }
 

@@ -23,8 +23,7 @@ import { MAX_OP_HISTORY, type LiveRecord, type ObjectRecord } from '../../common
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { buildChunkFetch } from '../../rpc/peer/chunk-fetches.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
-import type { LocalStore } from '../../storage/local-store.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { Store } from '../../storage/io/store.ts';
 import { readWithRetry } from '../../storage/io/unreadable.ts';
 import { serveChunkFetch } from '../bodies/chunk-server.ts';
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
@@ -93,10 +92,8 @@ function listUndoneWrites({ version, ops }: LiveRecord, fallback: Pick<ObjectRec
   return [version, ...ops.map((op) => op.version).filter(isUndone)];
 }
 
-export type SnapshotStore = RegisterStore & Pick<LocalStore, 'loadPinnedRecord'>;
-
 interface SnapshotSourceDeps {
-  readonly store: SnapshotStore;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'pins'>;
   readonly sleeper: Sleeper;
   readonly source: Pick<SyncSource, 'serveRecords'>;
 }
@@ -113,21 +110,21 @@ export class SnapshotSource {
 
   /** @throws DhtError if a read fails but the record may be intact. */
   serveRecord(request: RequestOf<'restore-record'>): Promise<ReplyOf<'restore-record'>> {
-    return this.#deps.store.hold(request.key, () => this.#readRecord(request));
+    return this.#deps.store.registers.hold(request.key, () => this.#readRecord(request));
   }
 
   async #readRecord({ epoch, key, below }: RequestOf<'restore-record'>): Promise<ReplyOf<'restore-record'>> {
     const { store, source } = this.#deps;
-    const accepted = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
+    const accepted = store.registers.getSummary(key)?.accepted ?? ZERO_BALLOT;
     if (compareBallots(accepted, below) < 0 || accepted.epoch === getMergeEpoch({ epoch }))
       return await source.serveRecords({ kind: 'records', epoch, keys: [key] });
     const reply = { kind: 'records-reply', epoch, coveredKeys: 1 } as const;
-    const pinned = await store.loadPinnedRecord(key, below);
+    const pinned = await store.pins.loadPinnedRecord(key, below);
     if (pinned === null) return { ...reply, records: [], body: null };
     const { name, ballot } = pinned;
     const record = pinned.record ?? toCorruptCopy(describeUnreadableRecord(ballot));
     const inline = record.kind === 'object' && record.body.where === 'inline' ? record.body : null;
-    const stored = inline && (await readWithRetry(() => store.readBody(key, inline.bodyId, 0, inline.size)));
+    const stored = inline && (await readWithRetry(() => store.bodies.readBody(key, inline.bodyId, 0, inline.size)));
     const body = stored?.bytes ?? null;
     return { ...reply, records: [{ key, name, ballot, record, bodyOffset: 0, bodyLength: body?.length ?? 0 }], body };
   }
@@ -139,7 +136,7 @@ export class SnapshotSource {
    * @throws DhtError if the shard may exist, but the volume is full or a read fails.
    */
   serveShard(request: RequestOf<'restore-shard'>): Promise<ReplyOf<'restore-shard'>> {
-    return this.#deps.store.hold(request.key, () => this.#findShard(request));
+    return this.#deps.store.registers.hold(request.key, () => this.#findShard(request));
   }
 
   async #findShard({
@@ -150,9 +147,9 @@ export class SnapshotSource {
     dataShards,
   }: RequestOf<'restore-shard'>): Promise<ReplyOf<'restore-shard'>> {
     const { store } = this.#deps;
-    await store.confirmBody(key, bodyId);
-    if (!store.hasBody(key, bodyId) && !this.#links.has(bodyId)) {
-      const link = store.linkIdenticalBody(key, { bodyId, size, digest, dataShards }, 'frees-space');
+    await store.bodies.confirmBody(key, bodyId);
+    if (!store.bodies.hasBody(key, bodyId) && !this.#links.has(bodyId)) {
+      const link = store.bodies.linkIdenticalBody(key, { bodyId, size, digest, dataShards }, 'frees-space');
       this.#links.set(
         bodyId,
         link.finally(() => this.#links.delete(bodyId)),

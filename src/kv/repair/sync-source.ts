@@ -23,12 +23,7 @@ import type {
   TransferredRecord,
 } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import {
-  confirmAcceptedBodies,
-  type LoadedRecord,
-  type RegisterSummary,
-  type RegisterStore,
-} from '../../storage/io/register-store.ts';
+import { confirmAcceptedBodies, type LoadedRecord, type RegisterSummary, type Store } from '../../storage/io/store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
 import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/io/corrupt-copy.ts';
 
@@ -36,7 +31,7 @@ export interface SyncSourceDeps {
   /** Charges outgoing bytes to the background rate limit. Resolves when they may be sent. */
   readonly throttle: (bytes: number) => Promise<void>;
   readonly onSent: (bytes: number) => void;
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'scanner' | 'bodies' | 'pins'>;
   readonly views: ViewSource;
   readonly rules: Rules;
 }
@@ -70,7 +65,7 @@ export class SyncSource {
     const staleEpochReply = checkEpochMismatch(views, request.epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
     const range = { from: request.from, to: request.to };
-    const { entries, isLast } = await store.scan(
+    const { entries, isLast } = await store.scanner.scan(
       range,
       request.after,
       Math.min(Math.max(request.limit, 1), this.#options.pageEntriesMax),
@@ -86,9 +81,12 @@ export class SyncSource {
       isLast,
       // New replicas must also honor any Paxos promises that this node lost in a crash. `recoveredPromiseCeiling` is an
       // upper bound on the ballots of those promises (R11).
-      watermark: maxBallot(store.getRangeWatermark(range), isRebalancing ? store.recoveredPromiseCeiling : ZERO_BALLOT),
+      watermark: maxBallot(
+        store.registers.getRangeWatermark(range),
+        isRebalancing ? store.registers.recoveredPromiseCeiling : ZERO_BALLOT,
+      ),
     };
-    await store.waitForFlush();
+    await store.registers.waitForFlush();
     return reply;
   }
 
@@ -106,7 +104,7 @@ export class SyncSource {
     let isFull = false;
     while (!isFull && processedCount < request.keys.length) {
       const batch = request.keys.slice(processedCount, processedCount + READ_CONCURRENCY);
-      for (const stored of await Promise.all(batch.map((key) => store.hold(key, () => this.#read(key))))) {
+      for (const stored of await Promise.all(batch.map((key) => store.registers.hold(key, () => this.#read(key))))) {
         if (stored !== null) {
           const { bytes, ...record } = stored;
           const item: TransferredRecord = { ...record, bodyOffset: bodyBytes, bodyLength: bytes.length };
@@ -123,7 +121,7 @@ export class SyncSource {
       }
     }
     await this.#deps.throttle(bodyBytes + headerBytes);
-    await store.waitForFlush();
+    await store.registers.waitForFlush();
     const staleAfterRead = checkEpochMismatch(views, request.epoch, rules);
     if (staleAfterRead !== null) return staleAfterRead;
     if (bodyBytes > 0) this.#deps.onSent(bodyBytes);
@@ -139,7 +137,9 @@ export class SyncSource {
   /** Returns the name of each key that has a record or a pinned shard. The index has no name for a mere promise. */
   async serveNames({ keys }: RequestOf<'key-names'>): Promise<ReplyOf<'key-names'>> {
     const { store } = this.#deps;
-    const names = await Promise.all(keys.map(async (key) => store.getPinnedName(key) ?? (await store.findName(key))));
+    const names = await Promise.all(
+      keys.map(async (key) => store.pins.getPinnedName(key) ?? (await store.registers.findName(key))),
+    );
     return { kind: 'key-names-reply', names };
   }
 
@@ -152,7 +152,7 @@ export class SyncSource {
    */
   serveAcknowledgments(request: AcknowledgmentsRequest): Promise<AcknowledgmentsReply | StaleEpochReply> {
     const keys = request.entries.map(({ key }) => key);
-    return this.#deps.store.hold(keys, () => this.#acknowledge(request));
+    return this.#deps.store.registers.hold(keys, () => this.#acknowledge(request));
   }
 
   async #acknowledge(request: AcknowledgmentsRequest): Promise<AcknowledgmentsReply | StaleEpochReply> {
@@ -163,24 +163,24 @@ export class SyncSource {
     if (staleEpochReply !== null) return staleEpochReply;
     const replaced = new Map<number, ObjectKey>();
     const states = request.entries.map(({ key, accepted }, i): AcknowledgmentsReply['states'][number] => {
-      const indexEntry = store.getSummary(key);
+      const indexEntry = store.registers.getSummary(key);
       if (compareBallots(indexEntry?.accepted ?? ZERO_BALLOT, accepted) !== 0) replaced.set(i, key);
       if (indexEntry !== null && indexEntry.kind !== 'none') {
-        const hasBody = indexEntry.bodyId === null || store.hasBody(key, indexEntry.bodyId);
+        const hasBody = indexEntry.bodyId === null || store.bodies.hasBody(key, indexEntry.bodyId);
         return hasBody && compareBallots(indexEntry.accepted, accepted) >= 0 ? 'stored' : 'missing';
       }
-      return compareBallots(store.watermark(key), accepted) >= 0 ? 'purged' : 'missing';
+      return compareBallots(store.registers.watermark(key), accepted) >= 0 ? 'purged' : 'missing';
     });
     // The versions are scanned last, or a record could be replaced after the scan has missed its new version.
     const isDamagedAt = new Map<number, boolean>();
     for (const [i, key] of replaced) {
       const position = getKeyPosition(key, MAX_KEY_BITS);
-      if (!isDamagedAt.has(position)) isDamagedAt.set(position, await store.hasDamagedVersion(key));
+      if (!isDamagedAt.has(position)) isDamagedAt.set(position, await store.bodies.hasDamagedVersion(key));
       if (isDamagedAt.get(position) === true) states[i] = 'missing';
     }
     const staleAfterVersions = checkEpochMismatch(views, request.epoch, rules);
     if (staleAfterVersions !== null) return staleAfterVersions;
-    await store.waitForFlush();
+    await store.registers.waitForFlush();
     return { kind: 'receipts-reply', epoch: request.epoch, states };
   }
 
@@ -188,23 +188,23 @@ export class SyncSource {
   async #load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
     const { store } = this.#deps;
     // The receiver only starts a write-back, so mistaking a transient error for corruption is harmless.
-    const loaded = await loadUnlessCorrupt(store, key, summary, () => Promise.resolve());
+    const loaded = await loadUnlessCorrupt(store.registers, key, summary, () => Promise.resolve());
     if (loaded !== 'corrupt') return loaded;
-    const name = await store.findName(key);
-    return name === null ? null : { name, record: await describeCorruptRecord(store, key, summary) };
+    const name = await store.registers.findName(key);
+    return name === null ? null : { name, record: await describeCorruptRecord(store.bodies, key, summary) };
   }
 
   /** Reads the accepted record and its inline body. Resolves to null if there is none. */
   async #read(key: ObjectKey): Promise<StoredRecord | null> {
     const { store } = this.#deps;
-    const indexEntry = store.getSummary(key);
+    const indexEntry = store.registers.getSummary(key);
     const loaded = indexEntry === null || indexEntry.kind === 'none' ? null : await this.#load(key, indexEntry);
     if (indexEntry === null || loaded === null) return null;
     const { name, record } = loaded;
     const isInline = record.kind === 'object' && record.body.where === 'inline';
     // The receiver downloads a body that is left out.
     const stored = isInline
-      ? await store.readBody(key, record.body.bodyId, 0, record.body.size).catch(() => null)
+      ? await store.bodies.readBody(key, record.body.bodyId, 0, record.body.size).catch(() => null)
       : null;
     return { key, name, ballot: indexEntry.accepted, record, bytes: stored?.bytes ?? NO_BYTES };
   }

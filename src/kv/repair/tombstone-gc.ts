@@ -28,7 +28,7 @@ import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { getDeletedMs, PurgeTally } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { KeyBallot, RegisterStore, TombstoneEntry } from '../../storage/io/register-store.ts';
+import type { KeyBallot, TombstoneEntry, Store } from '../../storage/io/store.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Standby } from '../../common/ports/standby.ts';
@@ -37,7 +37,7 @@ import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface TombstoneGcDeps {
   readonly caller: PeerCaller;
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'scanner' | 'totals'>;
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly sleeper: Sleeper;
@@ -132,7 +132,7 @@ export class TombstoneGc {
   /** Resolves to false if the layout changed or the node is shutting down. */
   async #scanRange(layout: Layout, sets: ReplicaSets, range: TokenRange, replicaIndex: number): Promise<boolean> {
     const { store, sleeper } = this.#deps;
-    let page = await store.scanTombstones(range, null, this.#options.scanBatchSize);
+    let page = await store.scanner.scanTombstones(range, null, this.#options.scanBatchSize);
     for (;;) {
       if (!this.#isLayoutCurrent(layout)) return false;
       const dueEntries = page.entries.filter((entry) => this.#isDue(entry, replicaIndex));
@@ -144,7 +144,7 @@ export class TombstoneGc {
       await sleeper.wait(this.#options.stepMs);
       await this.#deps.standby?.waitUntilAwake();
       if (sleeper.isStopped || !this.#isLayoutCurrent(layout)) return false;
-      page = await store.scanTombstones(range, page.next, this.#options.scanBatchSize);
+      page = await store.scanner.scanTombstones(range, page.next, this.#options.scanBatchSize);
     }
   }
 
@@ -210,10 +210,10 @@ export class TombstoneGc {
     const tallies = await this.#compare(layout, sets, queries);
     const emptyEverywhere = due.filter((_, i) => tallies[i]?.decision === 'purge');
     const keys = emptyEverywhere.map(({ key }) => key);
-    await store.hold(keys, async () => {
+    await store.registers.hold(keys, async () => {
       if (!this.#isLayoutCurrent(layout) || this.#deps.sleeper.isStopped) return;
       // The store reports a disk failure itself, and the next pass repeats anything else that failed.
-      await store.purgeTombstones(emptyEverywhere).catch(() => undefined);
+      await store.registers.purgeTombstones(emptyEverywhere).catch(() => undefined);
     });
   }
 
@@ -244,9 +244,9 @@ export class TombstoneGc {
 
   async #reconcile({ key, accepted }: Pick<TombstoneEntry, 'key' | 'accepted'>): Promise<void> {
     const { store, writeBack } = this.#deps;
-    const summary = await store.readSummary(key);
+    const summary = await store.registers.readSummary(key);
     // Leave an unreadable record to corruption repair.
-    const loaded = summary === null ? null : await store.load(key, summary).catch(() => null);
+    const loaded = summary === null ? null : await store.registers.load(key, summary).catch(() => null);
     if (loaded !== null) await writeBack(loaded.name, accepted);
   }
 }

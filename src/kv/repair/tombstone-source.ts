@@ -27,12 +27,12 @@ import type { AcceptorState } from '../register/acceptor.ts';
 import { decidePurge, compareTombstone, getDeletedMs } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOf } from '../../cluster/ring/placement.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { Store } from '../../storage/io/store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
 import type { TombstoneGcOptions } from './tombstone-gc.ts';
 
 export interface TombstoneSourceDeps {
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers'>;
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly clusterTime: ClusterTime;
@@ -55,12 +55,12 @@ export class TombstoneSource {
 
   compare(request: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
     const keys = request.entries.map(({ key }) => key);
-    return this.#deps.store.hold(keys, () => this.#compareHeld(request));
+    return this.#deps.store.registers.hold(keys, () => this.#compareHeld(request));
   }
 
   purge(request: PurgeRequest): Promise<PurgeReply | StaleEpochReply> {
     const keys = request.entries.map(({ key }) => key);
-    return this.#deps.store.hold(keys, () => this.#purgeHeld(request));
+    return this.#deps.store.registers.hold(keys, () => this.#purgeHeld(request));
   }
 
   async #compareHeld({ epoch, entries }: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
@@ -75,7 +75,7 @@ export class TombstoneSource {
       ({ key, ballot }) =>
         this.#isStableReplica(key) && compareTombstone(this.#getAcceptorState(key), ballot) === 'equal',
     );
-    await store.waitForFlush();
+    await store.registers.waitForFlush();
     return { kind: 'tombstones-reply', epoch, isEqual };
   }
 
@@ -92,8 +92,8 @@ export class TombstoneSource {
     );
     if (!rules.purgeRechecksTombstone) await this.#purgeUnchecked(purgeable);
     if (!rules.purgeRaisesWatermark)
-      await store.dropRegisters(purgeable.map(({ key, ballot }) => ({ key, accepted: ballot })));
-    const purgedCount = await store.purgeTombstones(purgeable);
+      await store.registers.dropRegisters(purgeable.map(({ key, ballot }) => ({ key, accepted: ballot })));
+    const purgedCount = await store.registers.purgeTombstones(purgeable);
     if (purgedCount > 0) onPurged(purgedCount);
     return { kind: 'erase-reply', epoch, purgedCount };
   }
@@ -105,13 +105,13 @@ export class TombstoneSource {
     for (const { key, ballot } of entries) {
       const to = getKeyPosition(key, keyBits);
       const from = ((to + getRingSize(keyBits) - 1) % getRingSize(keyBits)) as Position;
-      await store.raiseWatermark({ from, to }, ballot);
-      await store.dropRegisters([{ key, accepted: this.#getAcceptorState(key).accepted }]);
+      await store.registers.raiseWatermark({ from, to }, ballot);
+      await store.registers.dropRegisters([{ key, accepted: this.#getAcceptorState(key).accepted }]);
     }
   }
 
   #isOldEnough(key: ObjectKey, ballot: Ballot): boolean {
-    const indexEntry = this.#deps.store.getSummary(key);
+    const indexEntry = this.#deps.store.registers.getSummary(key);
     const now = this.#deps.clusterTime.getConfirmed();
     const { ageMs, minSinceAcceptMs } = this.#minAges;
     return (
@@ -130,11 +130,11 @@ export class TombstoneSource {
 
   #getAcceptorState(key: ObjectKey): AcceptorState {
     const { store } = this.#deps;
-    const indexEntry = store.getSummary(key);
+    const indexEntry = store.registers.getSummary(key);
     return {
       promised: indexEntry?.promised ?? ZERO_BALLOT,
       accepted: indexEntry?.accepted ?? ZERO_BALLOT,
-      watermark: store.watermark(key),
+      watermark: store.registers.watermark(key),
     };
   }
 }

@@ -6,7 +6,7 @@ import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { buildFault, type FaultReply } from '../../rpc/protocol/message.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { RegisterStore } from '../../storage/io/store.ts';
 
 type Keys = ObjectKey | readonly ObjectKey[];
 

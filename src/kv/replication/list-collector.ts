@@ -25,12 +25,12 @@ import type {
   ListWindowRequest,
   PeerListRequest,
 } from '../../rpc/protocol/message.ts';
-import type { NamedEntry, NameWalk, NameWalkResult, RegisterStore } from '../../storage/io/register-store.ts';
+import type { NamedEntry, NameWalk, NameWalkResult, Store } from '../../storage/io/store.ts';
 import { GroupDigests } from './replica-groups.ts';
 
 interface ListCollectorDeps {
   readonly clock: Clock;
-  readonly store: Pick<RegisterStore, 'walkNames'>;
+  readonly store: Pick<Store, 'scanner'>;
 }
 
 export interface ListSourceOptions {
@@ -119,7 +119,7 @@ export class ListCollector {
 
   async #walk(walk: NameWalk): Promise<NameWalkResult> {
     if (++this.#seekCount % SEEKS_PER_STEP === 0) await yieldIfDue(this.#deps.clock, walk.prefix);
-    return await this.#deps.store.walkNames(walk);
+    return await this.#deps.store.scanner.walkNames(walk);
   }
 
   /** Stops the walk if the reply is full. At the first visible key of a common prefix, it skips the others or stops. */

@@ -25,13 +25,13 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import { runInSlice, yieldIfDue } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { NamedEntry, RegisterStore } from '../../storage/io/register-store.ts';
+import type { NamedEntry, Store } from '../../storage/io/store.ts';
 import type { StoreOperationMetrics } from '../../storage/io/store-operations.ts';
 import { ListCollector, type ListSourceOptions } from './list-collector.ts';
 
 export interface ListSourceDeps {
   readonly clock: Clock;
-  readonly store: Pick<RegisterStore, 'walkNames' | 'waitForFlush' | 'loadListed'>;
+  readonly store: Pick<Store, 'scanner' | 'registers'>;
   readonly views: ViewSource;
   readonly operations: StoreOperationMetrics;
 }
@@ -66,7 +66,7 @@ export class ListSource {
       const reply = await new ListCollector(this.#deps, view, this.#options, request).collect();
       // A layout that was adopted during the scan may have discarded keys ahead of it.
       const isCurrent = views.layoutBarrier() === null && views.current()?.layout.epoch === request.epoch;
-      await store.waitForFlush();
+      await store.registers.waitForFlush();
       isOk = true;
       if (isCurrent) return reply;
     } finally {
@@ -97,7 +97,7 @@ export class ListSource {
   async #loadRecords(entries: DescribeRequest['entries']): Promise<(ObjectRecord | null)[]> {
     const known = entries.map(({ location }) => location ?? null);
     const listed = known.includes(null) ? await this.#findEntries(entries).catch(() => []) : known;
-    const records = await this.#deps.store.loadListed(listed);
+    const records = await this.#deps.store.registers.loadListed(listed);
     return entries.map(({ version }, i) => matchVersion(records[i], version));
   }
 
@@ -120,7 +120,10 @@ export class ListSource {
     const walk = { prefix: '', until, budget: SEARCH_BUDGET, includesHidden: true, onSkip: () => undefined, visit };
     for (let next = wanted[0]; next !== undefined; next = wanted[found.length]) {
       const count = found.length;
-      const { stoppedAt } = await this.#deps.store.walkNames({ ...walk, from: { name: next.name, isInclusive: true } });
+      const { stoppedAt } = await this.#deps.store.scanner.walkNames({
+        ...walk,
+        from: { name: next.name, isInclusive: true },
+      });
       if (stoppedAt === null) break;
       if (found.length === count) found.push(null);
     }

@@ -26,7 +26,7 @@ import type { PeerLatencies } from '../bodies/peer-latencies.ts';
 import { buildOutOfSpaceRejection } from '../bodies/rejection.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { BodySourceDeps } from '../bodies/small-body-source.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { RegisterStore } from '../../storage/io/store.ts';
 import type { AcceptedBallots } from './accepted-ballots.ts';
 import type { OperationTimers } from './operation-timers.ts';
 import type { RetryBudget, RetryBudgetOptions } from './retry-budget.ts';

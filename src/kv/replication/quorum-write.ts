@@ -24,7 +24,7 @@ import { getNamePosition } from '../../common/domain/cluster/hasher.ts';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { AcceptRequest, PrepareRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
-import type { WriteOrigin } from '../../storage/io/register-store.ts';
+import type { WriteOrigin } from '../../storage/io/store.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { WriteIntent } from '../register/proposal.ts';

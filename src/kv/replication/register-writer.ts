@@ -25,7 +25,7 @@ import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-qu
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
 import { findMember, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
-import type { WriteOrigin } from '../../storage/io/register-store.ts';
+import type { WriteOrigin } from '../../storage/io/store.ts';
 import type { UpdateIntent } from '../register/proposal.ts';
 import type { FirstAttemptTime } from '../register/write-operation.ts';
 import { getBodyLocation } from './body-stager.ts';

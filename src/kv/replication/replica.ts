@@ -58,9 +58,9 @@ import {
   isBodyStored,
   type BodyBytes,
   type RegisterSummary,
-  type RegisterStore,
   type WriteOrigin,
-} from '../../storage/io/register-store.ts';
+  type Store,
+} from '../../storage/io/store.ts';
 import { isUnreadable } from '../../storage/io/unreadable.ts';
 import type { StoreOperationMetrics } from '../../storage/io/store-operations.ts';
 import type { AwaitedBody, BodyDownloads } from '../bodies/download.ts';
@@ -80,7 +80,7 @@ import { toFaultReply } from '../bodies/rejection.ts';
 import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/io/corrupt-copy.ts';
 
 export interface ReplicaDeps {
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'pins' | 'admission'>;
   readonly views: ViewSource;
   readonly caller: PeerCaller;
   readonly rules: Rules;
@@ -156,7 +156,7 @@ export class Replica {
     this.#options = options;
     this.#hotKeyHistory = new HotKeyHistory(options.hotKeys);
     this.#turns = new TurnQueues(deps.sleeper);
-    this.#indexLoads = new IndexLoads(deps.store, deps.sleeper.clock);
+    this.#indexLoads = new IndexLoads(deps.store.registers, deps.sleeper.clock);
     this.#fetches = new ReadQueue(deps.sleeper.clock, MAX_FETCHES);
     this.#probes = new ReadQueue(deps.sleeper.clock, Infinity);
     this.#smallReads = new ReadQueue(deps.sleeper.clock, MAX_SMALL_READS);
@@ -180,25 +180,25 @@ export class Replica {
     const stagedBody =
       request.staged === null ? null : { bodyId: request.staged.bodyId, bytes: request.body ?? Buffer.alloc(0) };
     const { codedBodyId } = request;
-    const confirming = codedBodyId === undefined ? null : store.confirmBody(held.key, codedBodyId);
+    const confirming = codedBodyId === undefined ? null : store.bodies.confirmBody(held.key, codedBodyId);
     if (confirming !== null) await confirming;
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, held);
     if (register.kind !== 'admitted') return register;
     // If this replica is full but the others accept the write, this replica can still fetch the body on ACCEPT.
-    const rejection = request.origin === 'client' ? store.checkCapacity('client') : null;
+    const rejection = request.origin === 'client' ? store.admission.checkCapacity('client') : null;
     const origin = request.origin === 'frees-space' ? 'frees-space' : 'replica';
     if (rejection !== null) return toFaultReply(rejection);
     const { key, summary, state } = register;
     const isPromised = decidePrepare(state, request.ballot, rules) === 'promise';
     // Stage the body even if the PREPARE is rejected, because the retry will need it (R5).
     const logWrite = isPromised
-      ? store.promise(key, request.name, request.ballot, stagedBody, origin)
+      ? store.registers.promise(key, request.name, request.ballot, stagedBody, origin)
       : stagedBody === null
-        ? store.whenDurable(key)
-        : store.stage(key, stagedBody.bodyId, stagedBody.bytes, origin);
+        ? store.registers.whenDurable(key)
+        : store.bodies.stage(key, stagedBody.bodyId, stagedBody.bytes, origin);
     // No await separates the pin from the promise, so the sweeper sees both or neither (C1, C4).
-    const pin = isPromised && codedBodyId !== undefined ? store.pinShard(key, request.name, codedBodyId) : null;
+    const pin = isPromised && codedBodyId !== undefined ? store.pins.pinShard(key, request.name, codedBodyId) : null;
     if (!rules.durablePromise) pin?.catch(() => undefined);
     const durable =
       pin === null || !rules.durablePromise ? logWrite : Promise.all([logWrite, pin]).then(() => undefined);
@@ -238,7 +238,7 @@ export class Replica {
     const { store, views, rules, lostBodies } = this.#deps;
     const body = request.record.kind === 'object' ? request.record.body : null;
     const origin = getAcceptOrigin(request);
-    const confirming = body === null ? null : store.confirmBody(held.key, body.bodyId);
+    const confirming = body === null ? null : store.bodies.confirmBody(held.key, body.bodyId);
     if (confirming !== null) await confirming;
     let wasFetched = false;
     for (;;) {
@@ -250,28 +250,28 @@ export class Replica {
         body === null ||
         !rules.acceptNeedsBody ||
         (!rules.acceptNeedsShard && body.dataShards !== undefined) ||
-        isBodyStored(store, key, body) ||
+        isBodyStored(store.bodies, key, body) ||
         lostBodies.canAcceptWithout(key, body.bodyId) ||
         this.#defersRepair(register, request);
       const decision = decideAccept(state, request.ballot, hasBody, rules);
       switch (decision) {
         case 'reject':
-          await this.#waitDurable(store.whenDurable(key));
+          await this.#waitDurable(store.registers.whenDurable(key));
           return buildAcceptReply(request.epoch, 'rejected', getBallotToExceed(state));
         case 'duplicate':
           // If the body had to be fetched again, rewrite the record to reference the new
           // copy, which would otherwise be garbage-collected.
           await this.#waitDurable(
             wasFetched
-              ? store.accept(key, request.name, request.ballot, request.record, origin)
-              : store.whenDurable(key),
+              ? store.registers.accept(key, request.name, request.ballot, request.record, origin)
+              : store.registers.whenDurable(key),
           );
           return buildAcceptReply(request.epoch, 'accepted', state.promised);
         case 'accept':
           await this.#storeAccepted(key, request);
           return buildAcceptReply(request.epoch, 'accepted', request.ballot);
         case 'fetch-body': {
-          const rejection = store.checkCapacity(origin) ?? this.#checkSlowDisk(key, request);
+          const rejection = store.admission.checkCapacity(origin) ?? this.#checkSlowDisk(key, request);
           if (rejection !== null) return toFaultReply(rejection);
           if (body?.where === 'file') {
             if (wasFetched) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
@@ -287,7 +287,7 @@ export class Replica {
           if (body === null || bytes === null) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
           wasFetched = true;
           // The log is ordered, so the body becomes durable before the record that references it.
-          if (bytes !== 'lost') await store.stage(key, body.bodyId, bytes, origin);
+          if (bytes !== 'lost') await store.bodies.stage(key, body.bodyId, bytes, origin);
           break;
         }
         default:
@@ -322,7 +322,7 @@ export class Replica {
   /** Returns null also if the entry is not in memory, and then starts to load it. Only for predictions. */
   getCachedSummary(key: ObjectKey): RegisterSummary | null {
     let summary: RegisterSummary | null = null;
-    this.#indexLoads.hold(key, () => (summary = this.#deps.store.getSummary(key))).catch(() => undefined);
+    this.#indexLoads.hold(key, () => (summary = this.#deps.store.registers.getSummary(key))).catch(() => undefined);
     return summary;
   }
 
@@ -361,7 +361,7 @@ export class Replica {
     const wantsBody = request.wantBody && this.#hasSmallBody(summary) && summary.dataShards === 1;
     const { bodyId = null, size = 0 } = wantsBody ? summary : {};
     const body = bodyId === null ? null : this.#readInline(key, bodyId, size, remainingMs).catch(() => null);
-    const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
+    const accepted = await this.#loadAccepted(key, request.name, summary, store.registers.whenDurable(key));
     if (typeof accepted === 'string') {
       operations.end('read', startedAt, false);
       return buildReadFault(accepted);
@@ -386,8 +386,8 @@ export class Replica {
   /** A cached body does not wait, or the reads of a frequently overwritten key would always come too late. */
   #readInline(key: ObjectKey, bodyId: BodyId, size: number, remainingMs: number): Promise<BodyBytes | null> {
     const { store } = this.#deps;
-    const read = (): Promise<BodyBytes | null> => store.readBody(key, bodyId, 0, size);
-    return store.isBodyCached(key, bodyId) ? read() : this.#smallReads.run(bodyId, remainingMs, read);
+    const read = (): Promise<BodyBytes | null> => store.bodies.readBody(key, bodyId, 0, size);
+    return store.bodies.isBodyCached(key, bodyId) ? read() : this.#smallReads.run(bodyId, remainingMs, read);
   }
 
   /**
@@ -412,7 +412,9 @@ export class Replica {
 
   #getDurableBallot(key: ObjectKey): Ballot | null {
     const { store, rules } = this.#deps;
-    return !rules.replyAfterFsync || store.isKeyDurable(key) ? (store.getSummary(key)?.accepted ?? ZERO_BALLOT) : null;
+    return !rules.replyAfterFsync || store.registers.isKeyDurable(key)
+      ? (store.registers.getSummary(key)?.accepted ?? ZERO_BALLOT)
+      : null;
   }
 
   /** Serves a `chunk-fetch` of a shard, with the accepted ballot if `readBallots` would report it at once. */
@@ -444,7 +446,8 @@ export class Replica {
     const isGranted = await this.#turns.acquire(name, nodeId, remainingMs / 2);
     const layout = views.current()?.layout;
     const key = layout && objectKey(name, layout.keyBits);
-    const summary = key === undefined ? null : await tryHold(store, key, () => store.getSummary(key));
+    const summary =
+      key === undefined ? null : await tryHold(store.registers, key, () => store.registers.getSummary(key));
     return { kind: 'turn-reply', isGranted, promised: summary?.promised ?? ZERO_BALLOT };
   }
 
@@ -463,9 +466,10 @@ export class Replica {
 
   #readChunks(request: ChunkFetchRequest, remainingMs: number): Promise<ChunkFetchReply | FaultReply> {
     const { key, bodyId, shardBytes, length } = request;
-    const isSmall = shardBytes !== null && shardBytes <= length && this.#hasSmallBody(this.#deps.store.getSummary(key));
+    const isSmall =
+      shardBytes !== null && shardBytes <= length && this.#hasSmallBody(this.#deps.store.registers.getSummary(key));
     const queue = length === 0 ? this.#probes : isSmall ? this.#smallReads : this.#fetches;
-    if (queue === this.#fetches && queue.isFull) this.#deps.store.expectBodyRead(bodyId);
+    if (queue === this.#fetches && queue.isFull) this.#deps.store.bodies.expectBodyRead(bodyId);
     const read = (): Promise<ChunkFetchReply | FaultReply> =>
       serveChunkFetch(this.#deps, request).catch(() => buildReadFault('read-failed'));
     return queue.run(bodyId, remainingMs, read).then((reply) => reply ?? BUSY_DISK_FAULT);
@@ -480,11 +484,11 @@ export class Replica {
     const layout = views.current()?.layout;
     if (layout === undefined) return buildFault('DHT_ERR_NOT_READY', 'this node has no layout yet');
     const key = objectKey(request.name, layout.keyBits);
-    const { summary, accepted } = await store.hold(key, async () => {
-      const current = store.getSummary(key);
+    const { summary, accepted } = await store.registers.hold(key, async () => {
+      const current = store.registers.getSummary(key);
       return {
         summary: current,
-        accepted: await this.#loadAccepted(key, request.name, current, store.whenDurable(key)),
+        accepted: await this.#loadAccepted(key, request.name, current, store.registers.whenDurable(key)),
       };
     });
     if (typeof accepted === 'string') return buildReadFault(accepted);
@@ -504,11 +508,11 @@ export class Replica {
   async rejectShard(request: RequestOf<'shard-mismatch'>): Promise<ReplyOf<'shard-mismatch'>> {
     const { store } = this.#deps;
     const { key, bodyId, offset, length, sha256 } = request;
-    await store.hold(key, async () => {
-      const stored = await store.readBody(key, bodyId, offset, Math.min(length, MAX_FRAME_BODY_BYTES));
+    await store.registers.hold(key, async () => {
+      const stored = await store.bodies.readBody(key, bodyId, offset, Math.min(length, MAX_FRAME_BODY_BYTES));
       if (stored !== null && stored.shard === undefined) this.#deps.onSuspectCopy(key);
       if (stored?.shard !== undefined && createHash('sha256').update(stored.bytes).digest('hex') === sha256)
-        store.markWrongShard(key, bodyId);
+        store.bodies.markWrongShard(key, bodyId);
     });
     return { kind: 'shard-mismatch-reply' };
   }
@@ -524,7 +528,7 @@ export class Replica {
     const startedAt = clock.monotonicNow();
     const hasher = createHash('sha256');
     for (let offset = 0; offset < size; offset += MAX_FRAME_BODY_BYTES) {
-      const stored = await store
+      const stored = await store.bodies
         .readBody(key, bodyId, offset, Math.min(MAX_FRAME_BODY_BYTES, size - offset))
         .catch(() => null);
       if (stored === null || elapsedMs(startedAt, clock.monotonicNow()) > remainingMs) return null;
@@ -567,14 +571,14 @@ export class Replica {
     if (layout === undefined) return NO_LAYOUT_REPLY;
     const admission = skipsFence ? ADMITTED : this.#checkEpochAndOwnership(epoch, key);
     if (admission.kind !== 'admitted') return admission;
-    const summary = store.getSummary(key);
+    const summary = store.registers.getSummary(key);
     const state = {
       promised: maxBallot(
         summary?.promised ?? ZERO_BALLOT,
-        rules.enforcesPromiseCeiling ? store.recoveredPromiseCeiling : ZERO_BALLOT,
+        rules.enforcesPromiseCeiling ? store.registers.recoveredPromiseCeiling : ZERO_BALLOT,
       ),
       accepted: summary?.accepted ?? ZERO_BALLOT,
-      watermark: store.watermark(key),
+      watermark: store.registers.watermark(key),
     };
     return { kind: 'admitted', layout, key, summary, state };
   }
@@ -591,9 +595,9 @@ export class Replica {
       return null;
     }
     const { store, sleeper } = this.#deps;
-    const loadPromise = loadUnlessCorrupt(store, key, summary, () => sleeper.wait(READ_RETRY_DELAY_MS))
+    const loadPromise = loadUnlessCorrupt(store.registers, key, summary, () => sleeper.wait(READ_RETRY_DELAY_MS))
       .then(async (found) =>
-        found === 'corrupt' ? { name, record: await describeCorruptRecord(store, key, summary) } : found,
+        found === 'corrupt' ? { name, record: await describeCorruptRecord(store.bodies, key, summary) } : found,
       )
       .catch(classifyReadError);
     await this.#waitDurable(logWrite);
@@ -613,7 +617,9 @@ export class Replica {
     const joinsNextCommit = isCoded && uploadSessions.expectsCommit;
     let isOk = false;
     try {
-      await this.#waitDurable(store.accept(key, name, ballot, record, getAcceptOrigin(request), joinsNextCommit));
+      await this.#waitDurable(
+        store.registers.accept(key, name, ballot, record, getAcceptOrigin(request), joinsNextCommit),
+      );
       this.#hotKeyHistory.add(name, record.ops);
       this.#deps.lostBodies.refresh(key, name);
       isOk = true;

@@ -20,7 +20,7 @@ import type { Random } from '../../common/ports/random.ts';
 import type { SiblingDrives } from '../../common/ports/sibling-drives.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import type { RegisterStore } from '../../storage/io/register-store.ts';
+import type { Store } from '../../storage/io/store.ts';
 import type { StoreOperationMetrics } from '../../storage/io/store-operations.ts';
 import type { HotKeyHistoryOptions } from './hot-key-history.ts';
 import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
@@ -37,7 +37,7 @@ export interface ReplicationDeps {
   readonly meter: Meter;
   readonly rules: Rules;
   readonly caller: PeerCaller;
-  readonly store: RegisterStore;
+  readonly store: Store;
   readonly views: ViewSource;
   readonly operations: StoreOperationMetrics;
   readonly transfers: Transfers;

@@ -27,8 +27,7 @@ import type { Rules } from '../../common/domain/rules.ts';
 import type { SpaceLevel } from '../../common/domain/drives/space-level.ts';
 import { RetryQueue } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { LocalStore } from '../../storage/local-store.ts';
-import type { RegisterStore, RegisterSummary, ShardPin } from '../../storage/io/register-store.ts';
+import type { RegisterSummary, ShardPin, Store } from '../../storage/io/store.ts';
 import { tryHold } from '../bodies/try-hold.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { isNoOpVersion } from '../register/proposal.ts';
@@ -37,8 +36,9 @@ import type { AcceptedBallots } from './accepted-ballots.ts';
 import type { Coordinator } from './coordinator.ts';
 
 export interface ShardSweeperDeps {
-  readonly store: RegisterStore &
-    Pick<LocalStore, 'loadPinnedRecord'> & { spaceView(): { readonly level: SpaceLevel } };
+  readonly store: Pick<Store, 'registers' | 'pins' | 'totals'> & {
+    readonly space: { view(): { readonly level: SpaceLevel } };
+  };
   readonly coordinator: Pick<Coordinator, 'settle'> & { readonly acceptedBallots: Pick<AcceptedBallots, 'query'> };
   readonly views: ViewSource;
   readonly scope: TaskScope;
@@ -91,9 +91,12 @@ export class ShardSweeper {
     this.#deps = deps;
     this.#options = options;
     this.#queue = new RetryQueue(
-      { scope: deps.scope, attempt: async (key) => (await tryHold(deps.store, key, () => this.#retry(key))) ?? false },
       {
-        pendingMax: deps.store.pinsMax,
+        scope: deps.scope,
+        attempt: async (key) => (await tryHold(deps.store.registers, key, () => this.#retry(key))) ?? false,
+      },
+      {
+        pendingMax: deps.store.pins.pinsMax,
         workersMax: WRITE_BACK_CONCURRENCY,
         delayMinMs: 2 * options.intervalMs,
         delayMaxMs: options.retryMaxMs,
@@ -104,7 +107,7 @@ export class ShardSweeper {
   /** Sweeps whenever there are pins, until the scope stops. */
   start(): void {
     const { store } = this.#deps;
-    store.setPinListener(() => void this.#run());
+    store.pins.setPinListener(() => void this.#run());
     if (store.totals().pinnedShards > 0) void this.#run();
   }
 
@@ -141,7 +144,9 @@ export class ShardSweeper {
       if (start > 0) await scope.wait(BATCH_DELAY_MS);
       if (this.#getUsableView() === null) return;
       const batch = due.slice(start, start + BATCH_KEYS);
-      await Promise.all(batch.map(([key, pins]) => tryHold(store, key, () => this.#releaseOrQueue(key, pins))));
+      await Promise.all(
+        batch.map(([key, pins]) => tryHold(store.registers, key, () => this.#releaseOrQueue(key, pins))),
+      );
     }
   }
 
@@ -168,7 +173,7 @@ export class ShardSweeper {
     for (const [i, pin] of pins.entries()) {
       if (i % BATCH_KEYS === BATCH_KEYS - 1) await scope.wait(BATCH_DELAY_MS);
       if (this.#getUsableView() === null) return;
-      await tryHold(store, pin.key, () => this.#sweepCopy(pin));
+      await tryHold(store.registers, pin.key, () => this.#sweepCopy(pin));
     }
   }
 
@@ -179,12 +184,12 @@ export class ShardSweeper {
     if (isYoung && this.#isRetained(pin)) return;
     if (isYoung && (await this.#isRestorableRow(pin))) this.#restorableRows.add(pin);
     else if (this.#getUsableView() !== null && this.#isCurrent(pin))
-      store.releasePin(pin.key, pin.bodyId, 'delete').catch(() => undefined);
+      store.pins.releasePin(pin.key, pin.bodyId, 'delete').catch(() => undefined);
   }
 
   /** A version with an ID is only ever deleted explicitly, which no restore undoes. Its space returns at once. */
   async #isRestorableRow({ key, ballot }: ShardPin): Promise<boolean> {
-    const pinned = await this.#deps.store.loadPinnedRecord(key, ballot, 'inclusive').catch(() => null);
+    const pinned = await this.#deps.store.pins.loadPinnedRecord(key, ballot, 'inclusive').catch(() => null);
     return !(pinned?.record && holdsVersionWithId(pinned.record));
   }
 
@@ -194,7 +199,7 @@ export class ShardSweeper {
     const retentionMs = this.#getRetentionMs();
     const due: ShardPin[] = [];
     const undecided: ShardPin[] = [];
-    for (const pin of store.listPins()) {
+    for (const pin of store.pins.listPins()) {
       const ageMs = elapsedMs(pin.pinnedAt, now);
       if (ageMs < this.#options.ageMinMs) break;
       if (ageMs >= retentionMs) due.push(pin);
@@ -203,7 +208,9 @@ export class ShardSweeper {
     for (let start = 0; start < undecided.length && !scope.isStopped; start += BATCH_KEYS) {
       if (start > 0) await scope.wait(0);
       const batch = undecided.slice(start, start + BATCH_KEYS);
-      const retained = await Promise.all(batch.map((pin) => tryHold(store, pin.key, () => this.#isRetained(pin))));
+      const retained = await Promise.all(
+        batch.map((pin) => tryHold(store.registers, pin.key, () => this.#isRetained(pin))),
+      );
       due.push(...batch.filter((_, i) => retained[i] === false));
     }
     return due;
@@ -217,7 +224,7 @@ export class ShardSweeper {
 
   /** The key must be held. */
   #isRetained(pin: ShardPin): boolean {
-    const summary = this.#deps.store.getSummary(pin.key);
+    const summary = this.#deps.store.registers.getSummary(pin.key);
     // The collector has already waited for readers and snapshots, and a restore does not undo the deletion of a part.
     if (summary?.kind === 'tombstone' && pin.name.startsWith(PART_PREFIX)) return false;
     if (summary?.kind === 'tombstone' && !pin.shard && pin.name.startsWith(VERSION_PREFIX))
@@ -227,7 +234,7 @@ export class ShardSweeper {
 
   #getRetentionMs(): number {
     const { store } = this.#deps;
-    const isUrgent = store.spaceView().level !== 'ample' || 2 * store.totals().pinnedShards >= store.pinsMax;
+    const isUrgent = store.space.view().level !== 'ample' || 2 * store.totals().pinnedShards >= store.pins.pinsMax;
     return isUrgent ? 0 : this.#options.retentionMs;
   }
 
@@ -240,12 +247,12 @@ export class ShardSweeper {
   /** The key must stay held until the release, so that no load separates that from its checks. */
   #inspect(key: ObjectKey, pins: readonly ShardPin[]): Candidate | null {
     const { store, rules } = this.#deps;
-    const name = store.getPinnedName(key);
+    const name = store.pins.getPinnedName(key);
     const view = this.#getUsableView();
     if (name === null || view === null) return null;
     const sets = findReplicasOf(view.layout, key);
-    const summary = store.getSummary(key);
-    const promised = maxBallot(summary?.promised ?? ZERO_BALLOT, store.recoveredPromiseCeiling);
+    const summary = store.registers.getSummary(key);
+    const promised = maxBallot(summary?.promised ?? ZERO_BALLOT, store.registers.recoveredPromiseCeiling);
     return { key, name, pins, view, sets, summary, minBallot: rules.sweepPromise ? promised : ZERO_BALLOT };
   }
 
@@ -268,7 +275,7 @@ export class ShardSweeper {
   /** The placeholder of a damaged record may not know which body the record references. */
   async #isDamaged({ key, summary }: Candidate): Promise<boolean> {
     if (summary?.kind !== 'object') return false;
-    const loaded = await this.#deps.store.load(key, summary).catch(() => null);
+    const loaded = await this.#deps.store.registers.load(key, summary).catch(() => null);
     return loaded === null || isLostRecord(loaded.record);
   }
 
@@ -318,7 +325,7 @@ export class ShardSweeper {
 
   /** A shard that a later round has pinned again needs a higher ballot. */
   #isCurrent(pin: ShardPin): boolean {
-    const current = this.#deps.store.getPin(pin.bodyId);
+    const current = this.#deps.store.pins.getPin(pin.bodyId);
     return this.#deps.rules.sweepPromise ? current === pin : current !== null;
   }
 
@@ -326,7 +333,7 @@ export class ShardSweeper {
     if (this.#getUsableView()?.layout.epoch !== view.layout.epoch) return;
     for (const { bodyId, wasAccepted } of pins.filter((pin) => this.#isCurrent(pin))) {
       // The coordinator of a shard that was never accepted may still propose it again.
-      const released = this.#deps.store.releasePin(key, bodyId, release ?? (wasAccepted ? 'delete' : 'unpin'));
+      const released = this.#deps.store.pins.releasePin(key, bodyId, release ?? (wasAccepted ? 'delete' : 'unpin'));
       // The store reports a disk failure itself, and any other rejection leaves the pin for the next pass.
       released.catch(() => undefined);
     }

@@ -27,7 +27,7 @@ import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
 import { getUploadWeight } from '../../kv/replication/body-stager.ts';
-import type { NodeStateStore, RegisterStore } from '../../storage/io/register-store.ts';
+import type { Store } from '../../storage/io/store.ts';
 import { renewIdentity } from '../../storage/directory/identity-renewal.ts';
 import type {
   CapacityView,
@@ -141,7 +141,7 @@ export class DhtNode implements NodeService {
     );
     registerMaintenanceMetrics(
       meter,
-      readIfStarted(({ store }) => store.maintenanceStats()),
+      readIfStarted(({ store }) => store.maintenance.report()),
     );
     registerClockMetrics(
       meter,
@@ -196,7 +196,7 @@ export class DhtNode implements NodeService {
     const events = { ...node.#createEventHandlers(onBlocked), onStartupWait };
     node.#componentsOrNull = await Promise.race([failure, assembleNode(deps, options, node.#counters, events)]);
     const { store } = node.#componentsOrNull;
-    const member = store.layout()?.members.find(({ nodeId }) => nodeId === store.nodeId);
+    const member = store.node.layout()?.members.find(({ nodeId }) => nodeId === store.node.nodeId);
     node.#hasChangedHost = member !== undefined && member.machine !== options.machine;
     node.#startComponents();
     return node;
@@ -261,7 +261,7 @@ export class DhtNode implements NodeService {
     systemRecords.start();
     this.#components.lostKeys.start();
     this.#components.drives?.start();
-    const layout = store.layout();
+    const layout = store.node.layout();
     this.#commands.joinAtStartup(layout);
     if (layout !== null) repair.resume(layout);
     if (layout !== null) this.#ungatedLayout.onLayout(layout);
@@ -270,7 +270,7 @@ export class DhtNode implements NodeService {
   }
 
   /** The local store, exposed for the simulator's invariant checkers. */
-  get store(): RegisterStore & NodeStateStore {
+  get store(): Store {
     return this.#components.store;
   }
 
@@ -322,7 +322,7 @@ export class DhtNode implements NodeService {
 
   /** Never rejects. After a failure, the next start finds that the restore is complete. */
   finishRestore(): Promise<void> {
-    return this.#components.store.saveRestoreProgress(null).catch(() => undefined);
+    return this.#components.store.node.saveRestoreProgress(null).catch(() => undefined);
   }
 
   /** Cluster events observed since this process started. */
@@ -334,7 +334,7 @@ export class DhtNode implements NodeService {
   summary(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'> {
     const { store, member } = this.#components;
     return {
-      nodeId: store.nodeId,
+      nodeId: store.node.nodeId,
       state: this.#status.state().state,
       epoch: member.driver.current()?.layout.epoch ?? 0,
     };
@@ -380,7 +380,7 @@ export class DhtNode implements NodeService {
   }
 
   get nodeId(): string {
-    return this.#components.store.nodeId;
+    return this.#components.store.node.nodeId;
   }
 
   /** Null until the node has bootstrapped or joined a cluster. It is the node ID of the bootstrap node. */
@@ -391,13 +391,13 @@ export class DhtNode implements NodeService {
   /** Whether this node is the only member of its cluster. */
   get isSingleNode(): boolean {
     const layout = this.#components.member.driver.current()?.layout;
-    return layout !== undefined && isSoleMember(layout, this.#components.store.nodeId);
+    return layout !== undefined && isSoleMember(layout, this.#components.store.node.nodeId);
   }
 
   /** Returns the names of this node and of all members, or null unless it is one of several. */
   getMemberNames(): { readonly self: string; readonly all: readonly string[]; readonly isOneHost: boolean } | null {
     const members = this.#components.member.driver.current()?.layout.members ?? [];
-    const self = members.find(({ nodeId }) => nodeId === this.#components.store.nodeId);
+    const self = members.find(({ nodeId }) => nodeId === this.#components.store.node.nodeId);
     if (self === undefined || members.length === 1) return null;
     // Servers that share a host name differ in their machine labels.
     const isOneHost = members.every(
@@ -608,7 +608,7 @@ export class DhtNode implements NodeService {
     const loss = this.#termination?.kind === 'identity-lost' ? this.#termination : null;
     // If all volumes were rolled back, every node would discard its data. The next start decides (open-store.ts).
     if (loss?.isRolledBack === true)
-      await this.#components.store.markRolledBack(this.#options.restore?.id ?? '').catch((error: unknown) => {
+      await this.#components.store.node.markRolledBack(this.#options.restore?.id ?? '').catch((error: unknown) => {
         this.#deps.log.error('Failed to record the rollback; the next start checks again', { detail: String(error) });
       });
     await this.#components.close();

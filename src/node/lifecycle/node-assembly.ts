@@ -139,7 +139,7 @@ export async function assembleNode(
     conflicts,
     server,
     coordinator: replication.coordinator,
-    eventLog: new EventLog(store.bootCount),
+    eventLog: new EventLog(store.node.bootCount),
     history,
     drives,
     halt: () => {
@@ -182,7 +182,7 @@ async function openNodeStorage(
     onBodyDamaged: (bodyId) => late.core?.transfers.lostBodies.forget(bodyId),
   });
   const { store } = storage;
-  const options = withKeyBits(requested, store.layout()?.keyBits ?? requested.ring.keyBits);
+  const options = withKeyBits(requested, store.node.layout()?.keyBits ?? requested.ring.keyBits);
   const directory = getNodeDirectory(options.dataDirectory, address);
   const isRestoring = (): boolean => findUnfinishedRestore(store) !== null;
   return { ...storage, deps, options, address, names, directory, meters, late, onCorrupt, isRestoring };
@@ -203,7 +203,7 @@ function createDriveRecords(
   caller: PeerCaller,
 ): Pick<NodeComponents, 'history' | 'drives'> & { readonly scope: TaskScope } {
   const measureUsage = (): Omit<CapacitySample, 'atMs'> => {
-    const { totalBytes, freeBytes } = store.spaceView();
+    const { totalBytes, freeBytes } = store.space.view();
     return { usedBytes: totalBytes - freeBytes, bodyBytes: store.totals().bodyBytes };
   };
   const disk = guard.wrap(deps.disk);
@@ -298,7 +298,7 @@ function createMaintenance(assembly: Assembly, core: NodeCore, caller: PeerCalle
   const systemRecords = createSystemRecords({ ...deps, caller, store, file }, core, options);
   const { lostItems, transfers } = core;
   const lostKeys = new LostKeys({ ...deps, files, lostItems, repair, sleeper: transfers.sleeper });
-  store.setAcceptListener((key, name) => {
+  store.registers.setAcceptListener((key, name) => {
     systemRecords.onAccepted(key, name);
     repair.onAccepted(key);
   });
@@ -337,7 +337,7 @@ function describeWeight(
   store: LocalStore,
 ): Pick<RingMemberOptions, 'weight' | 'weightRequest'> {
   if (typeof policy === 'number') return { weight: policy };
-  const { totalBytes } = store.spaceView();
+  const { totalBytes } = store.space.view();
   const directoryCount = drive?.directoryCount ?? 1;
   const weight = policy === 'auto' ? getVolumeWeight(totalBytes, directoryCount) : 1;
   return { weight, weightRequest: { policy, totalBytes, directoryCount } };
@@ -352,10 +352,10 @@ function createMemberDrives(
   if (drive === undefined) return null;
   return new MemberDrives({
     ...deps,
-    self: store.nodeId,
+    self: store.node.nodeId,
     getView: () => getMember()?.driver.current() ?? null,
     isQuiet: () => getMember()?.driver.isQuietSince(deps.scope.clock.monotonicNow()) === true,
-    describeOwnDrive: () => ({ ...drive, totalBytes: store.spaceView().totalBytes }),
+    describeOwnDrive: () => ({ ...drive, totalBytes: store.space.view().totalBytes }),
   });
 }
 
@@ -367,7 +367,7 @@ function createSystemRecords(
   const onRepaired = (key: ObjectKey, name: string): void => {
     transfers.lostBodies.refresh(key, name);
     // Recovery must not replay the corrupt data.
-    deps.store.requestCheckpoint();
+    deps.store.maintenance.requestCheckpoint();
   };
   const views = member.driver;
   const queueRepair = (key: ObjectKey): void => repair.add(key, 'corrupt');

@@ -137,7 +137,7 @@ export function buildCore(
   new ShardSweeper({ ...sharedDeps, coordinator, scope, isRestoring }, tuning.shardSweeper).start();
   const cacheInvalidator = new CacheInvalidator(
     { ...sharedDeps, sleeper: transfers.sleeper, invalidateCaches: deps.invalidateCaches },
-    store.layout(),
+    store.node.layout(),
   );
   const router = new RequestRouter({
     clockMonitor,

@@ -59,8 +59,8 @@ export function createNodePeers(
 ): NodePeers {
   const { clock, random, network, log, rules } = deps;
   const { versions, tuning, join } = options;
-  const identity: PeerIdentity = { ...names, nodeId: store.nodeId, bootCount: store.bootCount };
-  const getLayout = (): Layout | null => store.layout();
+  const identity: PeerIdentity = { ...names, nodeId: store.node.nodeId, bootCount: store.node.bootCount };
+  const getLayout = (): Layout | null => store.node.layout();
   const onAddressRejected = (): void => discovery.requestRound();
   const addressBook = new AddressBook({ self: identity, getLayout, onAddressRejected }, join);
   const local: LocalNode = {
@@ -73,11 +73,14 @@ export function createNodePeers(
       return conflicts;
     },
     identity: () => identity,
-    clusterId: () => store.layout()?.clusterId ?? null,
-    bootPosition: () => ({ bootCount: store.bootCount, position: member()?.position() ?? store.recoveredPosition }),
+    clusterId: () => store.node.layout()?.clusterId ?? null,
+    bootPosition: () => ({
+      bootCount: store.node.bootCount,
+      position: member()?.position() ?? store.node.recoveredPosition,
+    }),
     epoch: () => member()?.driver.current()?.layout.epoch ?? 0,
-    isMember: (nodeId) => store.layout()?.members.some((member) => member.nodeId === nodeId) === true,
-    countMembers: () => store.layout()?.members.length ?? 0,
+    isMember: (nodeId) => store.node.layout()?.members.some((member) => member.nodeId === nodeId) === true,
+    countMembers: () => store.node.layout()?.members.length ?? 0,
     onPeerSeen: (peer, epoch, bootPosition) => {
       conflicts.onPeerAccepted(peer.advertise);
       member()?.onPeerSeen(peer, epoch, bootPosition);

@@ -28,25 +28,13 @@ import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { openIfExists } from '../../storage/io/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { BulkEntry } from '../../storage/index/bulk-reader.ts';
-import type { NamedEntry } from '../../storage/io/register-store.ts';
+import type { NamedEntry } from '../../storage/io/store.ts';
 import { isUnreadable } from '../../storage/io/unreadable.ts';
 import { indexReports, type ReportCollector } from '../status/report-collector.ts';
 import { computeScanPenalties, findScanOwner, type ScanPenalties } from './scan-owner.ts';
 
 export interface NodeReplicaDeps {
-  readonly store: Pick<
-    LocalStore,
-    | 'scanWork'
-    | 'subscribeToWork'
-    | 'walkNames'
-    | 'hold'
-    | 'getSummary'
-    | 'totals'
-    | 'load'
-    | 'bulkReader'
-    | 'revision'
-    | 'retryWhileExhausted'
-  >;
+  readonly store: Pick<LocalStore, 'scanner' | 'registers' | 'totals' | 'bulkReader' | 'identity'>;
   /** Returns null before the node has joined a cluster, and after it has terminated. */
   readonly getView: () => ClusterView | null;
   readonly collector?: Pick<ReportCollector, 'refresh' | 'refreshForScrape' | 'reports'>;
@@ -116,13 +104,13 @@ export class NodeReplica implements LocalReplica {
     // An idle node polls for work, which must not wake its disk.
     if (this.#deps.store.totals().registersWithWork === 0) return Promise.resolve(END_OF_SCAN);
     return this.#scan(async () => {
-      const { entries, isLast } = await this.#deps.store.scanWork(after, limit);
+      const { entries, isLast } = await this.#deps.store.scanner.scanWork(after, limit);
       return { entries, next: isLast ? null : (entries.at(-1)?.name ?? null) };
     });
   }
 
   subscribeToWork(listener: () => void): () => void {
-    return this.#deps.store.subscribeToWork(listener);
+    return this.#deps.store.registers.subscribeToWork(listener);
   }
 
   scanNames(prefix: string, after: string | null, limit: number): Promise<LocalPage> {
@@ -133,11 +121,11 @@ export class NodeReplica implements LocalReplica {
       return 'continue';
     };
     const walk = { prefix, from, until: null, budget: limit, includesHidden: true, onSkip: () => undefined, visit };
-    return this.#scan(async () => ({ entries, next: (await this.#deps.store.walkNames(walk)).stoppedAt }));
+    return this.#scan(async () => ({ entries, next: (await this.#deps.store.scanner.walkNames(walk)).stoppedAt }));
   }
 
   getRevision(): number {
-    return this.#deps.store.revision;
+    return this.#deps.store.registers.revision;
   }
 
   async load(name: string): Promise<LiveRecord | null> {
@@ -145,9 +133,9 @@ export class NodeReplica implements LocalReplica {
     const layout = getView()?.layout;
     if (layout === undefined) return null;
     const key = computeObjectKey(name, layout.keyBits);
-    const record = await store.hold(key, async () => {
-      const summary = store.getSummary(key);
-      return summary?.kind === 'object' ? (await store.load(key, summary))?.record : null;
+    const record = await store.registers.hold(key, async () => {
+      const summary = store.registers.getSummary(key);
+      return summary?.kind === 'object' ? (await store.registers.load(key, summary))?.record : null;
     });
     if (isLostRecord(record)) throw new DhtError('DHT_ERR_DATA_DAMAGED', RECORD_LOST.detail);
     return record?.kind === 'object' ? record : null;
@@ -186,7 +174,7 @@ export class NodeReplica implements LocalReplica {
     const bytes = Buffer.from(`${text}\n${crc32(Buffer.from(text))}\n`);
     const padding = Buffer.alloc(Math.max(0, MIN_FILE_BYTES - bytes.length), ' ');
     let isNew = false;
-    await store.retryWhileExhausted(async () => {
+    await store.identity.retryWhileExhausted(async () => {
       const existing = await openIfExists(disk, this.#getPath(name), 'update');
       isNew ||= existing === null;
       const file = existing ?? (await disk.open(this.#getPath(name), 'create'));

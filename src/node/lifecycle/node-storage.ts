@@ -66,7 +66,7 @@ export async function openStorage(
   };
   const random = deps.random.fork('lease');
   let store: LocalStore | null = null;
-  const callbacks = { onWait, onLost: onFailure, onOutOfSpace: () => void store?.releaseBallast() };
+  const callbacks = { onWait, onLost: onFailure, onOutOfSpace: () => void store?.space.releaseBallast() };
   const guard = new DirectoryGuard({ ...deps, ...callbacks, disk: diskMonitor.disk, random }, directory);
   const { disk } = guard;
   const context = { deps, options, address, directory, disk, meters, counters, onFailure, onWait, ...listeners };

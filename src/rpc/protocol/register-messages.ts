@@ -27,7 +27,7 @@ export interface PrepareRequest {
   readonly epoch: Epoch;
   readonly name: string;
   readonly ballot: Ballot;
-  /** Selects the capacity limits that apply (see WriteOrigin in register-store.ts). */
+  /** Selects the capacity limits that apply (see WriteOrigin in store.ts). */
   readonly origin: 'client' | 'replica' | 'frees-space';
   /** Describes `body`. Null if the request has no body, as in a delete. */
   readonly staged: StagedBodyRef | null;

@@ -48,14 +48,14 @@ import {
 import { BodyDirectories } from './body-directories.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';
 import { BodyFileWriter, SYNC_INTERVAL_CHUNKS } from './body-writer.ts';
-import type { BodyCheck, BodyContent, BodyWriter, LinkOutcome } from '../io/register-store.ts';
+import type { BodyCheck, BodyContent, BodyWriter, LinkOutcome } from '../io/store.ts';
 import type { StoreState } from '../index/store-state.ts';
 
 export interface BodyFilesDeps {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly log: Log;
-  readonly state: Pick<StoreState, 'index' | 'isReplaced'>;
+  readonly state: Pick<StoreState, 'index' | 'bodies'>;
   /** Called when an fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
   /** Called when a body is rejected for lack of space. */
@@ -216,7 +216,8 @@ export class BodyFiles {
               if (hasLeftoverFile) this.removeStaged(bodyId);
             } else {
               if (hasLeftoverFile || wasOrphan) this.#addAttemptOrphan(bodyId, key);
-              if (this.#deps.state.isReplaced(key, bodyId)) this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
+              if (this.#deps.state.bodies.isReplaced(key, bodyId))
+                this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
             }
             this.#resumeUnlink(bodyId);
             onReleased();
@@ -604,7 +605,7 @@ export class BodyFiles {
     const { log, state } = this.#deps;
     // A link or a resumed transfer may have committed the body while earlier orphans were being removed.
     if (!this.#isIdleOrphan(bodyId, minAgeMs) || this.#orphans.get(bodyId)?.key !== key) return;
-    if (key !== null && !state.isReplaced(key, bodyId)) return;
+    if (key !== null && !state.bodies.isReplaced(key, bodyId)) return;
     this.#orphans.delete(bodyId);
     this.#keptUnderPressure.delete(bodyId);
     this.#unlinksInFlight.add(bodyId);

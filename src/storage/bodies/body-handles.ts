@@ -17,7 +17,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import type { BodyBytes } from '../io/register-store.ts';
+import type { BodyBytes } from '../io/store.ts';
 import {
   getBodyPath,
   getFileBytes,

@@ -361,7 +361,7 @@ export class BodyInventory {
     const { state } = this.#deps;
     const { fileBytes, missingBodies } = state.index.totals;
     this.#range = { from, to };
-    for (const bodyId of state.listStagedFiles()) this.#visit(null, bodyId, true);
+    for (const bodyId of state.staged.listFiles()) this.#visit(null, bodyId, true);
     if (!this.#listed.isEmpty || this.#leftovers.size > 0 || fileBytes > 0 || missingBodies > 0)
       await this.#walkIndex();
     while (this.#unlisted.size > 0) await this.#confirmUnlisted();
@@ -492,7 +492,7 @@ export class BodyInventory {
   #addOrphan(key: ObjectKey | null, bodyId: BodyId, isReplaced: boolean): void {
     const { files, sharedFiles, state } = this.#deps;
     sharedFiles.remove(bodyId);
-    if (key !== null && state.isBodyAt(key, bodyId, 0)) return files.addOrphan(bodyId, key);
+    if (key !== null && state.bodies.isBodyAt(key, bodyId, 0)) return files.addOrphan(bodyId, key);
     if (isReplaced) files.unlink([bodyId], Promise.resolve());
     // A replaced body may also have a staged file, if a delayed sender restarted the transfer.
     files.addOrphan(bodyId);
@@ -513,7 +513,12 @@ export class BodyInventory {
       await this.#hold([key, firstKey], () => {
         if (!this.#hasFile(key, bodyId)) return;
         if (first === bodyId || !this.#hasFile(firstKey, first)) firstLinks.set(fileId, bodyId);
-        else sharedFiles.merge(first, bodyId, state.getBodySize(null, bodyId) || state.getBodySize(key, bodyId));
+        else
+          sharedFiles.merge(
+            first,
+            bodyId,
+            state.bodies.getBodySize(null, bodyId) || state.bodies.getBodySize(key, bodyId),
+          );
       });
     }
     this.#links.clear();
@@ -527,7 +532,7 @@ export class BodyInventory {
   }
 
   #hasFile(key: ObjectKey | null, bodyId: BodyId): boolean {
-    return this.#deps.state.isBodyAt(key, bodyId, BODY_IN_FILE);
+    return this.#deps.state.bodies.isBodyAt(key, bodyId, BODY_IN_FILE);
   }
 
   /** Pauses for as long as the inventory has worked, which leaves clients half of the disk and of the event loop. */

@@ -14,7 +14,7 @@ import { UNKNOWN_DIGEST } from '../../common/domain/registers/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
-import type { BodyContent, BodyIdentity, LinkOutcome, RegisterStore } from '../io/register-store.ts';
+import type { BodyContent, BodyIdentity, LinkOutcome, BodyStore } from '../io/store.ts';
 import type { StoreState } from '../index/store-state.ts';
 import { catchUnreadable, readWithRetry } from '../io/unreadable.ts';
 import type { BodyFiles } from './body-files.ts';
@@ -41,15 +41,15 @@ export interface BodyLinksDeps {
     readonly locate: (key: ObjectKey, bodyId: BodyId) => BodyLocation | null;
     readonly getMark: (key: ObjectKey, bodyId: BodyId) => DamageMark | undefined;
     readonly clearMark: (key: ObjectKey, bodyId: BodyId) => void;
-    readonly has: RegisterStore['hasBody'];
-    readonly hasPartial: RegisterStore['hasPartialBody'];
-    readonly read: RegisterStore['readBody'];
-    readonly readDamaged: RegisterStore['readDamagedChunk'];
+    readonly has: BodyStore['hasBody'];
+    readonly hasPartial: BodyStore['hasPartialBody'];
+    readonly read: BodyStore['readBody'];
+    readonly readDamaged: BodyStore['readDamagedChunk'];
     readonly openWriter: (
       key: ObjectKey,
       bodyId: BodyId,
       check: 'partial' | 'size',
-    ) => ReturnType<RegisterStore['openBody']>;
+    ) => ReturnType<BodyStore['openBody']>;
   };
   /** Logs that the body's file is at its final path. Resolves when that is durable. */
   readonly logFile: (key: ObjectKey, bodyId: BodyId, content: BodyContent) => Promise<void>;
@@ -78,7 +78,7 @@ export class BodyLinks {
   #getExpectedContent(key: ObjectKey, { bodyId, size, digest, dataShards }: BodyIdentity): BodyContent | null {
     if (dataShards === undefined) return { size, digest };
     const index =
-      this.#deps.state.findSlot(this.#deps.self, key) ?? this.#deps.bodies.locate(key, bodyId)?.shard?.index;
+      this.#deps.state.bodies.findSlot(this.#deps.self, key) ?? this.#deps.bodies.locate(key, bodyId)?.shard?.index;
     return index === undefined ? null : { size, digest, shard: { dataShards, index } };
   }
 
@@ -111,7 +111,7 @@ export class BodyLinks {
   }
 
   /**
-   * See `RegisterStore.linkIdenticalBody`. Disk errors propagate.
+   * See `BodyStore.linkIdenticalBody`. Disk errors propagate.
    *
    * @param triesMarked - Also tries the files that are marked as corrupt. They come last, or the versions of one body
    *   could settle on different files.
@@ -181,7 +181,7 @@ export class BodyLinks {
       return this.#deps.logFile(key, bodyId, content);
     };
     const isReferenced = (): boolean =>
-      this.#deps.bodies.locate(key, bodyId) !== null || !this.#deps.state.isReplaced(key, bodyId);
+      this.#deps.bodies.locate(key, bodyId) !== null || !this.#deps.state.bodies.isReplaced(key, bodyId);
     const request = { key, shard: content.shard, isUsable, onCommit, isReferenced };
     return this.#deps.files.relink(sourceId, bodyId, request).catch((error: unknown) => {
       if (body.dataShards !== undefined && isOutOfSpace(error)) throw error;
@@ -201,7 +201,7 @@ export class BodyLinks {
     return own === null || own.table.equals(source.table) !== isWrong;
   }
 
-  /** See `RegisterStore.linkPartialBody`. Disk errors propagate. */
+  /** See `BodyStore.linkPartialBody`. Disk errors propagate. */
   async linkPartial(key: ObjectKey, body: BodyIdentity): Promise<void> {
     const { bodyId, size, dataShards } = body;
     const content = this.#getExpectedContent(key, body);
@@ -223,7 +223,7 @@ export class BodyLinks {
         await this.#deps.marks.flush();
         await this.#deps.logFile(key, bodyId, content);
       },
-      isReferenced: () => !this.#deps.state.isReplaced(key, bodyId),
+      isReferenced: () => !this.#deps.state.bodies.isReplaced(key, bodyId),
     });
   }
 

@@ -18,7 +18,7 @@ import { Coalescer } from '../../common/pacing/coalescer.ts';
 import type { InclusiveSpan } from '../index/bucket-table.ts';
 import { getBodyTag } from '../index/entry-format.ts';
 import { ALL_POSITIONS, SKIP_GAPS, type EntryView, type EntryVisitor, type KeyIndex } from '../index/key-index.ts';
-import type { RegisterStore, UnreferencedBody } from '../io/register-store.ts';
+import type { UnreferencedBody, Store } from '../io/store.ts';
 
 export interface BodyReference {
   readonly bodyId: BodyId;
@@ -52,11 +52,14 @@ const MAX_LOCATED_TAGS = 65_536;
  * it may not, although each member has its own. A body that fails this test needs the remains of its other links.
  */
 export function isFullyStored(
-  store: Pick<RegisterStore, 'hasBody' | 'getSummary'>,
+  store: Pick<Store, 'bodies' | 'registers'>,
   layout: Layout | null,
   { key, bodyId }: BodyReference,
 ): boolean {
-  return store.hasBody(key, bodyId) && (store.getSummary(key)?.dataShards ?? 1) <= (layout?.members.length ?? Infinity);
+  return (
+    store.bodies.hasBody(key, bodyId) &&
+    (store.registers.getSummary(key)?.dataShards ?? 1) <= (layout?.members.length ?? Infinity)
+  );
 }
 
 /**

@@ -8,7 +8,7 @@ import { freeBody } from '../../common/domain/bodies/body-memory.ts';
 import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { BodyHasher } from '../../common/encoding/body-digest.ts';
-import type { BodyBytes, DamagedChunk } from '../io/register-store.ts';
+import type { BodyBytes, DamagedChunk } from '../io/store.ts';
 import { catchUnreadable, readWithRetry } from '../io/unreadable.ts';
 import {
   CHUNK_CHECKSUM_BYTES,

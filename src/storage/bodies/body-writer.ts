@@ -47,7 +47,7 @@ import {
   CHUNK_CHECKSUM_BYTES,
   getChecksumsPath,
 } from './body-format.ts';
-import type { BodyCheck, BodyContent, BodyWriter, DamagedChunk, SyncScheduler } from '../io/register-store.ts';
+import type { BodyCheck, BodyContent, BodyWriter, DamagedChunk, SyncScheduler } from '../io/store.ts';
 
 export interface BodyFileWriterDeps {
   readonly disk: Disk;

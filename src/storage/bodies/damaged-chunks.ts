@@ -7,7 +7,7 @@
  * Source: protocol#lost-bodies.
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
-import type { DamagedChunk } from '../io/register-store.ts';
+import type { DamagedChunk } from '../io/store.ts';
 
 /** Stored for a chunk that is known to be wrong, but whose checksum is lost. */
 const PADDING_CHECKSUM = 0;

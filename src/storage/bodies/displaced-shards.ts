@@ -15,13 +15,13 @@ import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import type { UnreferencedBody } from '../io/register-store.ts';
+import type { BodyBytes, BodyStore, DamagedChunk, UnreferencedBody } from '../io/store.ts';
 import { catchUnreadable, readWithRetry } from '../io/unreadable.ts';
 import { getBodyPath, getRepairDirectory } from './body-format.ts';
 import type { BodyReference } from './body-references.ts';
 import { BodyVerifier } from './body-verifier.ts';
 import { isLinkUnsupported, removeIfExists, withFile } from '../io/disk-errors.ts';
-import type { StoredFile } from './stored-files.ts';
+import { StoredFileReader, type StoredFile } from './stored-files.ts';
 
 export interface DisplacedShardsDeps {
   readonly disk: Disk;
@@ -41,6 +41,8 @@ interface Entry {
 
 /** The bodies of one turn, each with its key if that is known. */
 type OverflowPage = Map<BodyId, ObjectKey | null>;
+
+type DisplacedRange = Parameters<BodyStore['readDisplacedShard']>;
 
 const OVERFLOW_NAME = 'displaced';
 /** The last digits of a body ID are random. With four, 50 million bodies have 800 files per directory. */
@@ -91,6 +93,7 @@ export class DisplacedShards {
   readonly #deps: DisplacedShardsDeps;
   readonly #directory: string;
   readonly #chunkBytes: number;
+  readonly #reader: StoredFileReader;
   readonly #entries = new Map<BodyId, Entry>();
   readonly #countMax: number;
   #hasOverflow = false;
@@ -110,6 +113,7 @@ export class DisplacedShards {
     this.#deps = deps;
     this.#directory = directory;
     this.#chunkBytes = chunkBytes;
+    this.#reader = new StoredFileReader(deps.disk, chunkBytes);
   }
 
   /** @param names - The files in `repair/` at startup. */
@@ -165,6 +169,17 @@ export class DisplacedShards {
   async listFiles(bodyId: BodyId): Promise<readonly DisplacedFile[]> {
     const overflow = this.#hasOverflow ? await listOverflowFiles(this.#deps.disk, this.#directory, bodyId) : [];
     return [...(this.#entries.get(bodyId)?.files ?? []), ...overflow];
+  }
+
+  /** See `BodyStore.readDisplacedShard`. */
+  async read(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<BodyBytes | null> {
+    const files = (await this.listFiles(bodyId)).filter(({ shard }) => shard.index === index);
+    return readWithRetry(() => this.#reader.read(files, { bodyId, size, shard: files[0]?.shard }, offset, length));
+  }
+
+  async readDamaged(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<DamagedChunk | null> {
+    const files = (await this.listFiles(bodyId)).filter(({ shard }) => shard.index === index);
+    return this.#reader.readDamaged(files, { bodyId, size }, offset, length);
   }
 
   /** Omits the overflow. */

@@ -36,15 +36,7 @@ import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
 import type { DamageKind, LogRecord } from '../log/log-record.ts';
 import { parseAcceptedRecord } from '../log/stored-record.ts';
-import type {
-  BodyBytes,
-  BodyCheck,
-  BodyContent,
-  BodyIdentity,
-  BodyWriter,
-  DamagedChunk,
-  RegisterStore,
-} from '../io/register-store.ts';
+import type { BodyBytes, BodyCheck, BodyContent, BodyIdentity, BodyWriter, DamagedChunk } from '../io/store.ts';
 import { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from '../index/staged-bodies.ts';
 import { listBodyFiles, StoredFileReader, type BodyFilesQuery, type StoredFile } from './stored-files.ts';
@@ -87,8 +79,6 @@ export interface LocalBodiesOptions extends BodyInventoryOptions {
   readonly keepsDisplaced: boolean;
 }
 
-type DisplacedRange = Parameters<RegisterStore['readDisplacedShard']>;
-
 const EMPTY_BODY: BodyBytes = { bytes: Buffer.alloc(0), size: 0 };
 /** Bytes verified between throttling delays. */
 const VERIFY_CHUNK_BYTES = 1024 * 1024;
@@ -112,12 +102,12 @@ export async function findInlineBodies(
 }
 
 export class LocalBodies {
+  readonly files: BodyFiles;
   readonly displaced: DisplacedShards;
   readonly links: BodyLinks;
   readonly inventory: BodyInventory;
   readonly references: BodyReferences;
   readonly #deps: LocalBodiesDeps;
-  readonly #files: BodyFiles;
   readonly #cache: LogCache;
   readonly #directory: string;
   readonly #sharedFiles = new SharedFiles();
@@ -146,7 +136,7 @@ export class LocalBodies {
     };
     const mayBeUnknownOrphan = (id: BodyId): boolean => this.inventory.mayBeUnknownOrphan(id);
     const dropExpired = (): readonly BodyId[] => this.#dropExpired();
-    this.#files = new BodyFiles({ ...deps, beforeReplace, mayBeUnknownOrphan, dropExpired }, options);
+    this.files = new BodyFiles({ ...deps, beforeReplace, mayBeUnknownOrphan, dropExpired }, options);
     this.inventory = this.#createInventory(options);
     this.references = new BodyReferences(deps.state.index);
     this.#cache = new LogCache(options.cacheBytes);
@@ -155,7 +145,7 @@ export class LocalBodies {
     this.#marks = new DamageMarks(deps.disk, options.directory);
     this.#marksMax = options.bodies.damageMarksMax;
     this.#storedFiles = new StoredFileReader(deps.disk, chunkBytes);
-    const syncDirectory = (path: string): Promise<void> => this.#files.syncDirectory(path);
+    const syncDirectory = (path: string): Promise<void> => this.files.syncDirectory(path);
     this.displaced = new DisplacedShards(
       { disk: deps.disk, syncDirectory },
       options.directory,
@@ -165,7 +155,7 @@ export class LocalBodies {
     this.links = new BodyLinks({
       ...deps,
       chunkBytes,
-      files: this.#files,
+      files: this.files,
       marks: this.#marks,
       sharedFiles: this.#sharedFiles,
       bodies: this,
@@ -186,13 +176,13 @@ export class LocalBodies {
       if (key === null) this.#addMark(null, bodyId, CORRUPT);
       else this.#markCorrupt(key, bodyId, CORRUPT, 'is unreadable');
     };
-    const deps = { ...this.#deps, files: this.#files, sharedFiles: this.#sharedFiles, onMissing, onUnreadable };
+    const deps = { ...this.#deps, files: this.files, sharedFiles: this.#sharedFiles, onMissing, onUnreadable };
     return new BodyInventory(deps, options);
   }
 
   /** Returns the disk space used by complete body files. A file with several links counts once. */
   sumFileBytes(): number {
-    return this.#deps.state.sumFileBytes() - this.#sharedFiles.savedBytes;
+    return this.#deps.state.bodies.sumFileBytes() - this.#sharedFiles.savedBytes;
   }
 
   /** Returns whether the body is stored and not known to be corrupt or the shard of another slot. */
@@ -200,7 +190,9 @@ export class LocalBodies {
     const { state, self } = this.#deps;
     const location = this.locate(key, bodyId);
     return (
-      location !== null && this.getMark(key, bodyId) === undefined && !state.isForeignShard(self, key, location.shard)
+      location !== null &&
+      this.getMark(key, bodyId) === undefined &&
+      !state.bodies.isForeignShard(self, key, location.shard)
     );
   }
 
@@ -218,7 +210,7 @@ export class LocalBodies {
   #findIndexedDamage(key: ObjectKey, bodyId: BodyId): DamageKind | undefined {
     const { state } = this.#deps;
     // A staged copy is read instead of the one that the entry describes.
-    if (state.index.totals.missingBodies === 0 || this.locate(key, bodyId) === state.findStaged(bodyId))
+    if (state.index.totals.missingBodies === 0 || this.locate(key, bodyId) === state.staged.peek(bodyId))
       return undefined;
     const entry = state.index.findStored(key);
     return entry?.bodyId === bodyId ? entry.damage : undefined;
@@ -235,7 +227,7 @@ export class LocalBodies {
   #moveExcessMark(key: ObjectKey, bodyId: BodyId): void {
     const { state } = this.#deps;
     const kind = this.#marks.get(bodyId) && this.getMark(key, bodyId)?.kind;
-    if (kind === undefined || state.findStaged(bodyId) !== null || !state.hasAcceptedBody(key, bodyId)) return;
+    if (kind === undefined || state.staged.peek(bodyId) !== null || !state.bodies.hasAcceptedBody(key, bodyId)) return;
     // A mismatch in the index makes every link suspect (`BodyLinks.mayMismatch`), so those get more room.
     if (this.#marks.size <= this.#marksMax * (kind === 'mismatch' ? 2 : 1) && !this.#findIndexedDamage(key, bodyId))
       return;
@@ -251,21 +243,21 @@ export class LocalBodies {
     const { state } = this.#deps;
     if (state.stagedMarks.size === 0) return;
     for (const [bodyId, { key, damage }] of state.stagedMarks) {
-      const at = state.findStaged(bodyId)?.at;
+      const at = state.staged.peek(bodyId)?.at;
       if (at !== undefined) this.#marks.add(bodyId, MARKS[damage]);
       if (at !== undefined && at !== BODY_IN_FILE) this.#corruptInline.set(key, bodyId);
     }
     state.stagedMarks.clear();
   }
 
-  /** See `RegisterStore.scanSuspectBodies`. Needs no hold. */
+  /** See `BodyStore.scanSuspectBodies`. Needs no hold. */
   isSuspect(key: ObjectKey, { bodyId, bodyAt, size, shard, damage }: IndexEntry): boolean {
     const { state, self } = this.#deps;
     if (bodyId === null || size === 0) return false;
     if (damage !== undefined) return true;
-    if (bodyAt === 0 || this.#marks.get(bodyId) !== undefined || state.findStaged(bodyId) !== null) return true;
+    if (bodyAt === 0 || this.#marks.get(bodyId) !== undefined || state.staged.peek(bodyId) !== null) return true;
     const memberCount = state.node.layout?.members.length ?? Infinity;
-    return shard !== undefined && (shard.dataShards > memberCount || state.isForeignShard(self, key, shard));
+    return shard !== undefined && (shard.dataShards > memberCount || state.bodies.isForeignShard(self, key, shard));
   }
 
   /** Returns whether any body is known to be corrupt or missing. */
@@ -278,7 +270,7 @@ export class LocalBodies {
     let count = 0;
     for (const bodyId of this.#corruptShards) {
       if (this.#marks.get(bodyId) === undefined) this.#corruptShards.delete(bodyId);
-      else if (this.#deps.state.findStaged(bodyId) === null) count++;
+      else if (this.#deps.state.staged.peek(bodyId) === null) count++;
     }
     return count;
   }
@@ -305,7 +297,7 @@ export class LocalBodies {
 
   /** Returns null if the body is not on this node. A corrupt file still has a location. */
   locate(key: ObjectKey, bodyId: BodyId): BodyLocation | null {
-    return this.#deps.state.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
+    return this.#deps.state.bodies.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
   }
 
   /** Returns null if the body is not stored or is corrupt. Disk errors propagate. */
@@ -314,7 +306,7 @@ export class LocalBodies {
     if (location === null) return null;
     const { at, size, shard } = location;
     if (at === BODY_IN_FILE) {
-      const metadata = await this.#files.readMetadata(bodyId);
+      const metadata = await this.files.readMetadata(bodyId);
       if (metadata === null || !isSameShard(metadata.shard, shard)) return null;
       const coding = shard && { size: getWholeSize(metadata), dataShards: shard.dataShards };
       return { bodyId, size, digest: metadata.digest, where: 'file', chunkCrcs: [], ...coding };
@@ -345,7 +337,7 @@ export class LocalBodies {
     knownSize?: number,
   ): Promise<BodyBytes | null> {
     const location = this.locate(key, bodyId);
-    if (location === null && this.#deps.state.hasEmptyBody(key, bodyId)) return EMPTY_BODY;
+    if (location === null && this.#deps.state.bodies.hasEmptyBody(key, bodyId)) return EMPTY_BODY;
     if (this.getMark(key, bodyId)?.kind === 'mismatch') {
       // Nothing but the other shards could show that another file of this shard is not just as wrong.
       const isCopy = location?.at === BODY_IN_FILE && location.shard === undefined;
@@ -386,15 +378,15 @@ export class LocalBodies {
     return reading;
   }
 
-  /** See `LocalStore.shareRemains`. Shards become displaced shards of the link, because a node can have several. */
+  /** See `UnreferencedBodies.shareRemains`. Shards become displaced shards, because a node can have several. */
   async shareRemains(source: BodyReference, link: BodyReference): Promise<boolean> {
     const { key, bodyId } = source;
     const listSources = (): readonly BodyReference[] => this.#remains.get(link.bodyId) ?? [];
     if (listSources().some((known) => known.bodyId === bodyId)) return true;
     const hasDisplaced = (await this.displaced.listFiles(bodyId)).length > 0;
-    if (!hasDisplaced && this.#deps.state.hasAcceptedBody(link.key, link.bodyId)) {
-      const fileId = await this.#files.getFileId(bodyId);
-      if (fileId !== null && fileId === (await this.#files.getFileId(link.bodyId))) return false;
+    if (!hasDisplaced && this.#deps.state.bodies.hasAcceptedBody(link.key, link.bodyId)) {
+      const fileId = await this.files.getFileId(bodyId);
+      if (fileId !== null && fileId === (await this.files.getFileId(link.bodyId))) return false;
     }
     const mark = this.getMark(key, bodyId);
     const own = mark?.kind === 'mismatch' ? null : { logged: this.locate(key, bodyId)?.shard };
@@ -411,8 +403,9 @@ export class LocalBodies {
     knownSize?: number,
   ): Promise<BodyBytes | null> {
     const { state } = this.#deps;
-    if (this.#files.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, null, offset, length);
-    const size = knownSize ?? (state.isReplaced(key, bodyId) ? undefined : state.getBodySize(key, bodyId));
+    if (this.files.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, null, offset, length);
+    const size =
+      knownSize ?? (state.bodies.isReplaced(key, bodyId) ? undefined : state.bodies.getBodySize(key, bodyId));
     // The log may have been rebuilt, or an operator may have put the file back.
     return await this.#storedFiles.read(this.#listFiles(key, bodyId), { bodyId, size }, offset, length);
   }
@@ -448,22 +441,11 @@ export class LocalBodies {
     return record?.kind === 'object' && record.body.bodyId === bodyId ? { linkIds, digest: record.body.digest } : null;
   }
 
-  /** See `RegisterStore.readDisplacedShard`. */
-  async readDisplaced(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<BodyBytes | null> {
-    const files = (await this.displaced.listFiles(bodyId)).filter(({ shard }) => shard.index === index);
-    return readWithRetry(() => this.#storedFiles.read(files, { bodyId, size, shard: files[0]?.shard }, offset, length));
-  }
-
-  async readDamagedDisplaced(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<DamagedChunk | null> {
-    const files = (await this.displaced.listFiles(bodyId)).filter(({ shard }) => shard.index === index);
-    return this.#storedFiles.readDamaged(files, { bodyId, size }, offset, length);
-  }
-
-  /** See `RegisterStore.readDamagedChunk`. */
+  /** See `BodyStore.readDamagedChunk`. */
   async readDamaged(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
     const location = this.locate(key, bodyId);
     if (location === null || location.at === BODY_IN_FILE) {
-      const size = location?.size ?? this.#deps.state.getBodySize(key, bodyId);
+      const size = location?.size ?? this.#deps.state.bodies.getBodySize(key, bodyId);
       const chunk = await this.#storedFiles.readDamaged(this.#listFiles(key, bodyId), { bodyId, size }, offset, length);
       const shard = chunk?.shard ?? this.#findUnchangedShard(key, bodyId, location);
       return chunk && shard ? { ...chunk, shard } : chunk;
@@ -502,8 +484,8 @@ export class LocalBodies {
     const { key, check } = request;
     // The scrub may have just cleared the mark, and the links must still follow the new file.
     const isReplacement = this.#marks.get(bodyId) !== undefined || this.locate(key, bodyId) !== null;
-    const corruptFileId = isReplacement ? await this.#files.getFileId(bodyId) : null;
-    return this.#files.openWriter(bodyId, {
+    const corruptFileId = isReplacement ? await this.files.getFileId(bodyId) : null;
+    return this.files.openWriter(bodyId, {
       ...request,
       onCommit: async (content) => {
         const { shard } = content;
@@ -516,7 +498,7 @@ export class LocalBodies {
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
         // A new body counts only once its pin (C1) or accept (R6) is durable, and that commit covers this record.
-        const isNew = !isReplacement && this.#deps.state.isReplaced(key, bodyId);
+        const isNew = !isReplacement && this.#deps.state.bodies.isReplaced(key, bodyId);
         await this.#logFile(key, bodyId, content, isNew && (check === 'upload' || check === 'single-chunk'));
         if (corruptFileId !== null && mayReplaceLinks)
           await this.links.replaceLinks(corruptFileId, { key, bodyId }, content);
@@ -530,20 +512,7 @@ export class LocalBodies {
   /** Unlinks the files that the last change left unreferenced, once that change is durable. */
   unlinkUnreferenced(durable: Promise<void>): void {
     const unreferenced = this.#takeUnreferenced();
-    if (unreferenced.length > 0) this.#files.unlink(unreferenced, durable);
-  }
-
-  listOrphans(minAgeMs: number): readonly BodyId[] {
-    return this.#files.listOrphans(minAgeMs);
-  }
-
-  removeOrphans(bodyIds: readonly BodyId[], minAgeMs: number): Promise<void> {
-    return this.#files.removeOrphans(bodyIds, minAgeMs);
-  }
-
-  /** Waits for the unlinks started so far and makes them durable. Disk errors propagate. */
-  syncUnlinks(): Promise<void> {
-    return this.#files.syncUnlinks();
+    if (unreferenced.length > 0) this.files.unlink(unreferenced, durable);
   }
 
   /** Restores what is known about damage, and starts the inventory. See `BodyInventory.run` for the result. */
@@ -576,7 +545,7 @@ export class LocalBodies {
       // The search skips discarded registers, whose bodies have yet to become staged.
       if (hasGap || state.index.discards.spans.length > 0) return;
       const isUnchanged = this.#marks.get(bodyId) === marks.get(bodyId);
-      if (isUnchanged && !state.isBodyAt(null, bodyId, BODY_IN_FILE)) this.#marks.delete(bodyId);
+      if (isUnchanged && !state.bodies.isBodyAt(null, bodyId, BODY_IN_FILE)) this.#marks.delete(bodyId);
     };
     const references = hasGap
       ? await this.references.findReadable(marks)
@@ -587,9 +556,9 @@ export class LocalBodies {
     for (const { key, bodyId } of references)
       await state.index.hold(key, () => {
         if (this.inventory.isStopped || this.#marks.get(bodyId) === undefined) return;
-        if (!state.hasAcceptedBody(key, bodyId)) return deleteUnlessStaged(bodyId);
+        if (!state.bodies.hasAcceptedBody(key, bodyId)) return deleteUnlessStaged(bodyId);
         this.#trackIfCorruptShard(key, bodyId);
-        if (!state.isBodyAt(key, bodyId, BODY_IN_FILE)) this.#reportMarkedInline(key, bodyId);
+        if (!state.bodies.isBodyAt(key, bodyId, BODY_IN_FILE)) this.#reportMarkedInline(key, bodyId);
         else this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
         this.#moveExcessMark(key, bodyId);
       });
@@ -602,7 +571,7 @@ export class LocalBodies {
 
   async close(): Promise<void> {
     this.inventory.stop();
-    await this.#files.close();
+    await this.files.close();
     await this.#marks.flush();
   }
 
@@ -640,7 +609,7 @@ export class LocalBodies {
 
   async #readAndReport(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
     const location = this.locate(key, bodyId);
-    const result = await this.#files.read(bodyId, offset, length, location?.size);
+    const result = await this.files.read(bodyId, offset, length, location?.size);
     // The file of another replica has valid checksums too. Its footer tells what it holds.
     if (result.kind === 'read' && result.isTrailerIntact && isSameShard(result.shard, location?.shard)) return result;
     // The body may have been replaced and unlinked during the read, which is not corruption.
@@ -658,7 +627,7 @@ export class LocalBodies {
    */
   #isReplacingShard(key: ObjectKey, bodyId: BodyId, before: BodyLocation | null): boolean {
     const shard = this.locate(key, bodyId)?.shard;
-    return shard !== undefined && (this.#files.isInUse(bodyId) || !isSameShard(shard, before?.shard));
+    return shard !== undefined && (this.files.isInUse(bodyId) || !isSameShard(shard, before?.shard));
   }
 
   /** Returns the shard that the index names for a file without a footer, unless that changed since `before`. */
@@ -666,13 +635,9 @@ export class LocalBodies {
     return isSameShard(before?.shard, this.locate(key, bodyId)?.shard) ? before?.shard : undefined;
   }
 
-  expectRead(bodyId: BodyId): void {
-    this.#files.expectRead(bodyId);
-  }
-
   /** Keeps the handle of a replaced body, because a download in progress could not reopen its file. */
   invalidateHandle(key: ObjectKey, bodyId: BodyId): void {
-    if (this.locate(key, bodyId) !== null) this.#files.invalidateHandle(bodyId);
+    if (this.locate(key, bodyId) !== null) this.files.invalidateHandle(bodyId);
   }
 
   markWrongShard(key: ObjectKey, bodyId: BodyId): void {
@@ -707,7 +672,7 @@ export class LocalBodies {
   async #verifyFile(key: ObjectKey, body: BodyIdentity, throttle: (bytes?: number) => Promise<void>): Promise<boolean> {
     const { bodyId, digest } = body;
     const shard = this.locate(key, bodyId)?.shard;
-    if (this.#deps.state.isForeignShard(this.#deps.self, key, shard)) return false;
+    if (this.#deps.state.bodies.isForeignShard(this.#deps.self, key, shard)) return false;
     const size = getShardSize(body.size, shard?.dataShards);
     const readIntact = async (offset: number): Promise<Buffer | null> => {
       const read = await readWithRetry(() => this.#readAndReport(key, bodyId, offset, VERIFY_CHUNK_BYTES), throttle);
@@ -719,13 +684,14 @@ export class LocalBodies {
     // Only the other shards can verify this one.
     if (shard !== undefined && mark?.kind === 'mismatch') return false;
     // A cached handle would hide a deleted file or a damaged footer.
-    this.#files.invalidateHandle(bodyId);
+    this.files.invalidateHandle(bodyId);
     // Repair verifies a corrupt file before every attempt, so start where it failed.
-    if (mark !== undefined && (await readIntact(mark.offset)) === null) return this.#deps.state.isReplaced(key, bodyId);
+    if (mark !== undefined && (await readIntact(mark.offset)) === null)
+      return this.#deps.state.bodies.isReplaced(key, bodyId);
     const hasher = shard === undefined ? BodyHasher.like(digest) : null;
     for (let offset = 0; offset < size; offset += VERIFY_CHUNK_BYTES) {
       const bytes = await readIntact(offset);
-      if (bytes === null) return this.#deps.state.isReplaced(key, bodyId);
+      if (bytes === null) return this.#deps.state.bodies.isReplaced(key, bodyId);
       hasher?.update(bytes);
       await throttle(bytes.length);
     }
@@ -742,7 +708,7 @@ export class LocalBodies {
   }
 
   #dropExpired(): readonly BodyId[] {
-    this.#deps.state.dropExpired(this.#deps.clock.monotonicNow());
+    this.#deps.state.staged.dropExpired(this.#deps.clock.monotonicNow());
     return this.#takeUnreferenced();
   }
 
@@ -812,7 +778,7 @@ export class LocalBodies {
 
   #markFileMissing(key: ObjectKey | null, bodyId: BodyId, cause?: 'body'): void {
     // The expiry of a staged body is not logged, so a restart brings its entry back.
-    const isStaged = key === null || !this.#deps.state.hasAcceptedBody(key, bodyId);
+    const isStaged = key === null || !this.#deps.state.bodies.hasAcceptedBody(key, bodyId);
     const isExpected = isStaged && this.inventory.isUnconfirmed(key, bodyId);
     this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
     this.#sharedFiles.remove(bodyId);

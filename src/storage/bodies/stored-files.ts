@@ -8,7 +8,7 @@ import { LRUCache } from 'lru-cache';
 import { isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import type { BodyBytes, DamagedChunk } from '../io/register-store.ts';
+import type { BodyBytes, DamagedChunk } from '../io/store.ts';
 import { catchUnreadable, isUnreadable, readWithRetry } from '../io/unreadable.ts';
 import { getBodyPath, getQuarantinePath, getSetAsideDirectory, readBodyMetadata } from './body-format.ts';
 import { BodyVerifier, type ExpectedFile } from './body-verifier.ts';
@@ -106,7 +106,7 @@ export class StoredFileReader {
     return null;
   }
 
-  /** See `RegisterStore.readDamagedChunk`. Uses the first file that exists. */
+  /** See `BodyStore.readDamagedChunk`. Uses the first file that exists. */
   async readDamaged(
     files: Files,
     wanted: Pick<ExpectedFile, 'bodyId' | 'size'>,

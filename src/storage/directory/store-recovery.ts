@@ -191,7 +191,7 @@ async function replayLog(
   };
   if (end.position < minEnd && segments.last() !== null)
     return fail(end.position, `the log ends at position ${end.position}, but had reached ${minEnd}`);
-  state.markStagedBodiesLost((at) => corruptBodies.has(at));
+  state.staged.deleteLost((at) => corruptBodies.has(at));
   const danglingAt = await checkMissingSegments(base, segments, new Set(names.map(parseSegmentName)));
   if (danglingAt !== null)
     return fail(danglingAt, `the segment containing referenced log position ${danglingAt} is missing`);

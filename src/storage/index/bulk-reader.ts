@@ -19,7 +19,7 @@ import { yieldIfDue } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { KeyIndex } from './key-index.ts';
-import type { NamedEntry } from '../io/register-store.ts';
+import type { NamedEntry } from '../io/store.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
 import type { LogCache } from '../log/log-cache.ts';
 import { RECORD_HEADER_BYTES } from '../log/log-format.ts';

@@ -1,5 +1,5 @@
 /** Reads the registers in name order. See the methods of the same names in `RegisterStore`. */
-import type { NamedEntry, NamedPage, NameInterval, NameWalk, NameWalkResult } from '../io/register-store.ts';
+import type { NamedEntry, NamedPage, NameInterval, NameWalk, NameWalkResult } from '../io/store.ts';
 import type { ScanOptions } from '../tables/table-set.ts';
 import { SKIP_GAPS, type EntryVisitor, type KeyIndex } from './key-index.ts';
 import { WORK_PREFIX, type EntryView } from './row-format.ts';

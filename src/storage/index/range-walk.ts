@@ -4,11 +4,12 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type {
   GapHandling,
   KeyBallot,
-  RegisterStore,
   RegisterSummary,
   ScanEntry,
   TombstoneEntry,
-} from '../io/register-store.ts';
+  RegisterScanner,
+  BodyStore,
+} from '../io/store.ts';
 import type { ScanOptions } from '../tables/table-set.ts';
 import { positionToBucket, type InclusiveSpan } from './bucket-table.ts';
 import type { IndexEntry } from './entry-format.ts';
@@ -30,7 +31,7 @@ export async function scan(
   after: ObjectKey | null,
   limit: number,
   gaps: GapHandling = 'reject',
-): ReturnType<RegisterStore['scan']> {
+): ReturnType<RegisterScanner['scan']> {
   const entries: ScanEntry[] = [];
   const result = await walkSpans(index, spans, { after, ...(gaps === 'skip' ? SKIP_GAPS : {}) }, (entry) => {
     if (entries.length === limit) return 'stop';
@@ -45,7 +46,7 @@ export async function scanTombstones(
   spans: Spans,
   after: ObjectKey | null,
   maxScanned: number,
-): ReturnType<RegisterStore['scanTombstones']> {
+): ReturnType<RegisterScanner['scanTombstones']> {
   const entries: TombstoneEntry[] = [];
   const promises: KeyBallot[] = [];
   const next = await walkPage(index, spans, { after, maxScanned }, (entry) => {
@@ -62,7 +63,7 @@ export async function scanSuspectBodies(
   after: ObjectKey | null,
   maxScanned: number,
   isSuspect: (key: ObjectKey, entry: IndexEntry) => boolean,
-): ReturnType<RegisterStore['scanSuspectBodies']> {
+): ReturnType<BodyStore['scanSuspectBodies']> {
   const keys: ObjectKey[] = [];
   const next = await walkPage(index, [ALL_POSITIONS], { after, maxScanned }, (entry) => {
     if (entry.kind === 'object' && isSuspect(entry.key, entry.decode())) keys.push(entry.key);

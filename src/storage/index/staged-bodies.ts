@@ -21,7 +21,8 @@ import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import type { ShardPin, UnreferencedBody } from '../io/register-store.ts';
+import type { ShardPin, UnreferencedBody } from '../io/store.ts';
+import { BODY_IN_FILE } from '../log/log-format.ts';
 
 export interface BodyLocation {
   /** Offset in the write-ahead log, or BODY_IN_FILE if the body has its own file. */
@@ -180,7 +181,7 @@ export class StagedBodies {
     if (body !== undefined) this.#bodies.set(bodyId, { ...body, at });
   }
 
-  /** Returns the location even if the entry has expired, or null if the body is not staged. */
+  /** Returns the location even if the entry has expired, or null if the body is not staged. A change replaces it. */
   peek(bodyId: BodyId): BodyLocation | null {
     return this.#bodies.get(bodyId) ?? this.#getExempt(bodyId);
   }
@@ -210,6 +211,21 @@ export class StagedBodies {
     yield* this.#bodies;
     yield* this.#retained;
     yield* this.#pins;
+  }
+
+  /** Yields the staged and the pinned bodies that have their own file. */
+  *listFiles(): Generator<BodyId, void> {
+    for (const [bodyId, { at }] of this.entries()) if (at === BODY_IN_FILE) yield bodyId;
+  }
+
+  /** Includes inline bodies but not pinned shards, and counts every hard link. */
+  sumBytes(): number {
+    return this.snapshot().locations.reduce((bytes, { size }) => bytes + size, 0);
+  }
+
+  /** Deletes the staged and pinned inline bodies whose log positions satisfy `isLost`. */
+  deleteLost(isLost: (at: number) => boolean): void {
+    for (const [bodyId, { at }] of this.entries()) if (at > BODY_IN_FILE && isLost(at)) this.delete(bodyId);
   }
 
   delete(bodyId: BodyId): void {

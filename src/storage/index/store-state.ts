@@ -18,10 +18,9 @@ import {
   ZERO_BALLOT,
   type Ballot,
 } from '../../common/domain/registers/ballot.ts';
-import { getShardSize, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
+import { type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import { ID_HEX_LENGTH, type BodyId, type NodeId } from '../../common/domain/ids.ts';
-import { findLayoutRange } from '../../common/domain/cluster/layout.ts';
 import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
 import { SYSTEM_PREFIX } from '../../common/domain/registers/partition.ts';
 import { mayBeUndone } from '../../common/domain/cluster/restore.ts';
@@ -36,7 +35,6 @@ import type { RecordBody } from '../../common/domain/registers/stored-object.ts'
 import {
   keyToBucket,
   findOverlappingBuckets,
-  toSpans,
   findContainedBuckets,
   spansOverlap,
   type InclusiveSpan,
@@ -44,25 +42,16 @@ import {
 import type { DiscardedSpan } from './discards.ts';
 import { WatermarkMap } from './watermark-map.ts';
 import type { IndexEntry } from './entry-format.ts';
+import { BodyLocator, toBodyLocation } from './body-locator.ts';
+import { IndexScanner } from './index-scanner.ts';
 import { KeyIndex } from './key-index.ts';
 import type { AppendResult } from '../log/write-ahead-log.ts';
 import { CompactionDebt } from './compaction-debt.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import { type DamageKind, listRecordKeys, type LogRecord } from '../log/log-record.ts';
-import { scanNames, scanWork, walkNames } from './name-walk.ts';
-import { computeDigests, countObjects, scan, scanTombstones, toRegisterSummary } from './range-walk.ts';
+import { toRegisterSummary } from './range-walk.ts';
 import { NodeState } from './node-state.ts';
-import type {
-  NamedPage,
-  NameInterval,
-  NameWalk,
-  NameWalkResult,
-  RegisterSummary,
-  RegisterStore,
-  ShardPin,
-  StoreTotals,
-  UnreferencedBody,
-} from '../io/register-store.ts';
+import type { RegisterSummary, ShardPin, StoreTotals } from '../io/store.ts';
 import type { TableSet } from '../tables/table-set.ts';
 import { StagedBodies, type BodyLocation, type PinnedShard } from './staged-bodies.ts';
 
@@ -85,13 +74,15 @@ const FILE_WITHOUT_RECORD = { at: BODY_IN_FILE, recordAt: 0, recordBytes: 0 };
 
 export class StoreState {
   readonly index: KeyIndex;
+  readonly scanner: IndexScanner;
+  readonly staged: StagedBodies;
+  readonly bodies: BodyLocator;
   readonly watermarks = new WatermarkMap();
   readonly node = new NodeState();
   readonly debt = new CompactionDebt();
   /** The marks of the bodies that have left the index to become staged or pinned. `LocalBodies` takes them. */
   readonly stagedMarks = new Map<BodyId, { readonly key: ObjectKey; readonly damage: DamageKind }>();
   readonly #workListeners = new Set<() => void>();
-  readonly #stagedBodies: StagedBodies;
   /** Body files that are no longer referenced. */
   #unreferencedBodyFiles = new Set<BodyId>();
   /**
@@ -104,7 +95,7 @@ export class StoreState {
   readonly pinsMax: number;
   /** See `LocalReplica.getRevision`. System records do not count, because every scan writes some. */
   revision = 0;
-  /** See `RegisterStore.setPinListener`. */
+  /** See `PinStore.setPinListener`. */
   onPin: (() => void) | null = null;
   /** Called after a body has got a file or a record, or has moved from the index to the staged bodies. */
   onBodyReference: ((key: ObjectKey, bodyId: BodyId) => void) | null = null;
@@ -116,7 +107,7 @@ export class StoreState {
     this.index = new KeyIndex(tables, options.keyBits, getMinCodedBytes(options.bodies));
     this.#rules = options.rules ?? ALL_RULES;
     this.pinsMax = options.stagedBodiesMax;
-    this.#stagedBodies = new StagedBodies({
+    this.staged = new StagedBodies({
       countMax: options.stagedBodiesMax,
       limits: options.bodies,
       expiresPins: !this.#rules.noExpiry,
@@ -133,6 +124,8 @@ export class StoreState {
         if (at === BODY_IN_FILE) this.#unreferencedBodyFiles.add(bodyId);
       },
     });
+    this.scanner = new IndexScanner(this.index, options.keyBits);
+    this.bodies = new BodyLocator(this, options.keyBits, this.#rules);
   }
 
   /** Must be called just before the record is appended to the log, because it may append base entries. */
@@ -160,8 +153,7 @@ export class StoreState {
       case 'promise': {
         const promised = this.index.find(record.key)?.promised ?? ZERO_BALLOT;
         this.index.setPromised(record.key, maxBallot(promised, record.ballot));
-        if (record.staged !== null)
-          this.#stagedBodies.add(record.key, record.staged, { at: at.bodyAt, size: bodyBytes }, now);
+        if (record.staged !== null) this.staged.add(record.key, record.staged, { at: at.bodyAt, size: bodyBytes }, now);
         return;
       }
       case 'accept':
@@ -176,7 +168,7 @@ export class StoreState {
         return;
       case 'stage':
         this.stagedMarks.delete(record.bodyId);
-        this.#stagedBodies.add(record.key, record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
+        this.staged.add(record.key, record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
         return;
       case 'watermark':
         for (const buckets of findOverlappingBuckets(record.range, this.#keyBits))
@@ -231,8 +223,8 @@ export class StoreState {
         this.#releasePin(record, now);
         return;
       case 'discard-body':
-        if (this.isDiscardable(record.key, record.bodyId) || isPinnedCopy(this.getPin(record.bodyId)))
-          this.#stagedBodies.drop(record.bodyId);
+        if (this.bodies.isDiscardable(record.key, record.bodyId) || isPinnedCopy(this.staged.getPin(record.bodyId)))
+          this.staged.drop(record.bodyId);
         return;
       default:
         assertNever(record);
@@ -245,12 +237,12 @@ export class StoreState {
     const entry = this.index.find(key);
     if (entry?.bodyId === bodyId && (entry.shard === undefined || shard !== undefined))
       this.index.setBodyPosition(key, BODY_IN_FILE, shard);
-    else this.#stagedBodies.add(key, bodyId, { at: BODY_IN_FILE, size, shard }, now);
+    else this.staged.add(key, bodyId, { at: BODY_IN_FILE, size, shard }, now);
     this.onBodyReference?.(key, bodyId);
   }
 
   #markBody({ key, bodyId, damage }: LogRecord & { kind: 'mark-body' }): void {
-    if (this.hasAcceptedBody(key, bodyId)) this.index.setDamage(key, damage ?? undefined);
+    if (this.bodies.hasAcceptedBody(key, bodyId)) this.index.setDamage(key, damage ?? undefined);
   }
 
   /** Must precede the step that stages or pins the entry's body. */
@@ -270,138 +262,52 @@ export class StoreState {
   #pin(pin: Omit<PinRecord, 'kind'>, pinnedAt: MonotonicMs): void {
     // Replay may have evicted the staged entry, because nothing expires during it.
     this.#unreferencedBodyFiles.delete(pin.bodyId);
-    if (this.hasAcceptedBody(pin.key, pin.bodyId)) return;
-    this.#stagedBodies.pin({ ...pin, pinnedAt });
+    if (this.bodies.hasAcceptedBody(pin.key, pin.bodyId)) return;
+    this.staged.pin({ ...pin, pinnedAt });
     this.onBodyReference?.(pin.key, pin.bodyId);
     this.onPin?.();
   }
 
   #releasePin({ key, bodyId, release }: LogRecord & { kind: 'release-pin' }, now: MonotonicMs): void {
-    const pin = this.#stagedBodies.getPin(bodyId);
+    const pin = this.staged.getPin(bodyId);
     if (pin === null) return;
-    if (release === 'delete') return this.#stagedBodies.drop(bodyId);
-    this.#stagedBodies.delete(bodyId);
-    this.#stagedBodies.add(key, bodyId, pin, now, release === 'retain' && this.#rules.keepPrevious);
+    if (release === 'delete') return this.staged.drop(bodyId);
+    this.staged.delete(bodyId);
+    this.staged.add(key, bodyId, pin, now, release === 'retain' && this.#rules.keepPrevious);
   }
 
   /** Returns the record that pins the shard of node `self`, or null if it is absent or there are too many pins. */
   buildPin(self: NodeId, key: ObjectKey, name: string, bodyId: BodyId, now: MonotonicMs): PinRecord | null {
-    const { size = 0, shard } = this.locateBody(key, bodyId, now) ?? {};
-    if (shard === undefined || shard.index !== this.findSlot(self, key)) return null;
-    const pin = this.#stagedBodies.getPin(bodyId);
-    const hasRoom = this.#stagedBodies.getPinTotals().pinnedShards < this.pinsMax || this.hasAcceptedBody(key, bodyId);
+    const { size = 0, shard } = this.bodies.locateBody(key, bodyId, now) ?? {};
+    if (shard === undefined || shard.index !== this.bodies.findSlot(self, key)) return null;
+    const pin = this.staged.getPin(bodyId);
+    const hasRoom = this.staged.getPinTotals().pinnedShards < this.pinsMax || this.bodies.hasAcceptedBody(key, bodyId);
     if (pin === null ? !hasRoom : pin.key !== key) return null;
     if (pin?.wasAccepted === true) return toPinRecord(pin);
     const ballot = this.index.find(key)?.promised ?? ZERO_BALLOT;
     return { kind: 'pin', key, name, bodyId, size, shard, ...FILE_WITHOUT_RECORD, wasAccepted: false, ballot };
   }
 
-  getPin(bodyId: BodyId): ShardPin | null {
-    return this.#stagedBodies.getPin(bodyId);
-  }
-
-  listPins(): Iterable<PinnedShard> {
-    return this.#stagedBodies.listPins();
-  }
-
-  /** Returns the key's pins that hold a record, newest first. */
-  listPinnedRecords(key: ObjectKey): readonly PinnedShard[] {
-    return this.#stagedBodies.listPinnedRecords(key);
-  }
-
-  getPinnedName(key: ObjectKey): string | null {
-    return this.#stagedBodies.getPinnedName(key);
-  }
-
   /** Returns the log records that recreate the pins. */
   snapshotPins(): readonly PinRecord[] {
-    return Array.from(this.#stagedBodies.listPins(), toPinRecord);
-  }
-
-  /** Returns the number of the shard that the node must store for the key, if any. */
-  findSlot(self: NodeId, key: ObjectKey): number | undefined {
-    const { layout } = this.node;
-    return layout === null ? undefined : findLayoutRange(layout, getKeyPosition(key, this.#keyBits))?.slots?.get(self);
-  }
-
-  /** Returns whether the file is a shard of another slot. To a previous replica, which has no slot, none is. */
-  isForeignShard(self: NodeId, key: ObjectKey, shard: ShardId | undefined): boolean {
-    return shard !== undefined && (this.findSlot(self, key) ?? shard.index) !== shard.index;
-  }
-
-  snapshotStaged(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
-    return this.#stagedBodies.snapshot();
-  }
-
-  /** Returns a staged or pinned body, even if it has expired. Every change to it replaces the object. */
-  findStaged(bodyId: BodyId): BodyLocation | null {
-    return this.#stagedBodies.peek(bodyId);
-  }
-
-  listStaged(minAgeMs: number, now: MonotonicMs): UnreferencedBody[] {
-    return this.#stagedBodies.listOlderThan(minAgeMs, now);
-  }
-
-  /** Includes inline bodies but not pinned shards, and counts every hard link. */
-  sumStagedBytes(): number {
-    return this.#stagedBodies.snapshot().locations.reduce((bytes, { size }) => bytes + size, 0);
+    return Array.from(this.staged.listPins(), toPinRecord);
   }
 
   /** A checkpoint does not say which shards were retained, so all of them are. */
   loadStaged(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
-    this.#stagedBodies.add(null, bodyId, location, now, this.#rules.keepPrevious);
-  }
-
-  /** Locates a body that is staged or referenced by the key's accepted record. Returns null if it is not stored. */
-  locateBody(key: ObjectKey, bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
-    const staged = this.#stagedBodies.get(bodyId, now);
-    if (staged !== null) return staged;
-    const entry = this.index.findStored(key);
-    return entry !== null && entry.bodyId === bodyId && entry.bodyAt !== 0 ? toBodyLocation(entry) : null;
+    this.staged.add(null, bodyId, location, now, this.#rules.keepPrevious);
   }
 
   /** Returns whether a restart could count a file of this body as stored, even if the body is not stored now. */
   mayLogNameBodyFile(key: ObjectKey, bodyId: BodyId): boolean {
-    const isNamed = this.#stagedBodies.peek(bodyId) !== null || this.index.findStored(key)?.bodyId === bodyId;
+    const isNamed = this.staged.peek(bodyId) !== null || this.index.findStored(key)?.bodyId === bodyId;
     return isNamed || this.#forgottenBodyFiles.has(hashBodyId(bodyId));
-  }
-
-  /** Returns whether the key's accepted record references a stored copy of this body. */
-  hasAcceptedBody(key: ObjectKey, bodyId: BodyId): boolean {
-    const entry = this.index.find(key);
-    return entry?.bodyId === bodyId && entry.bodyAt !== 0;
-  }
-
-  /** Returns whether the key's accepted record has this body and it is empty, which counts as stored. */
-  hasEmptyBody(key: ObjectKey, bodyId: BodyId): boolean {
-    const entry = this.index.find(key);
-    return entry?.bodyId === bodyId && entry.size === 0;
-  }
-
-  /** Returns whether the body is staged, is not pinned, and the key's accepted record does not reference it. */
-  isDiscardable(key: ObjectKey, bodyId: BodyId): boolean {
-    if (this.#rules.abortUnproposed && this.#stagedBodies.getPin(bodyId) !== null) return false;
-    return this.#stagedBodies.peek(bodyId) !== null && this.isReplaced(key, bodyId);
-  }
-
-  /** Returns the stored size of the key's accepted body or, if `key` is null, of a staged body. 0 if there is none. */
-  getBodySize(key: ObjectKey | null, bodyId: BodyId): number {
-    if (key === null) return this.#stagedBodies.peek(bodyId)?.size ?? 0;
-    const entry = this.index.find(key);
-    return entry === null ? 0 : toBodyLocation(entry).size;
-  }
-
-  /** Returns the total size of the accepted and staged bodies that have a file, counting every hard link. */
-  sumFileBytes(): number {
-    let bytes = this.index.totals.fileBytes;
-    for (const [, { at, size }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) bytes += size;
-    return bytes;
   }
 
   getTotals(): Omit<StoreTotals, 'logBytes'> {
     const { registers, objects, tombstones, registersWithWork, bodyBytes, fileBodies, missingShards } =
       this.index.totals;
-    const pins = this.#stagedBodies.getPinTotals();
+    const pins = this.staged.getPinTotals();
     const { emptyRegisters } = this.index.totals;
     return {
       registers,
@@ -416,31 +322,13 @@ export class StoreState {
     };
   }
 
-  /** Returns whether the staged bodies or the key's accepted record reference the body at this log position. */
-  isBodyAt(key: ObjectKey | null, bodyId: BodyId, at: number): boolean {
-    if (this.#stagedBodies.peek(bodyId)?.at === at) return true;
-    const entry = key === null ? null : this.index.findStored(key);
-    return entry !== null && entry.bodyId === bodyId && entry.bodyAt === at;
-  }
-
   /** Marks a corrupt or missing body as not stored. `key` is null for a staged body. */
   markBodyLost(key: ObjectKey | null, bodyId: BodyId, at: number): void {
     if (at === BODY_IN_FILE) this.#forgottenBodyFiles.add(hashBodyId(bodyId));
-    if (this.#stagedBodies.peek(bodyId)?.at === at) this.#stagedBodies.delete(bodyId);
-    if (key === null || !this.isBodyAt(key, bodyId, at)) return;
+    if (this.staged.peek(bodyId)?.at === at) this.staged.delete(bodyId);
+    if (key === null || !this.bodies.isBodyAt(key, bodyId, at)) return;
     this.index.prepareChange(key);
     this.index.setBodyPosition(key, 0);
-  }
-
-  /** Marks the staged and pinned inline bodies whose log positions satisfy `isLost` as not stored. */
-  markStagedBodiesLost(isLost: (at: number) => boolean): void {
-    for (const [bodyId, { at }] of this.#stagedBodies.entries())
-      if (at > BODY_IN_FILE && isLost(at)) this.#stagedBodies.delete(bodyId);
-  }
-
-  /** Returns whether the register no longer references the body. */
-  isReplaced(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.index.find(key)?.bodyId !== bodyId;
   }
 
   /** Returns and clears the body files that became unreferenced since the last call. */
@@ -449,15 +337,6 @@ export class StoreState {
     const unreferenced = [...this.#unreferencedBodyFiles];
     this.#unreferencedBodyFiles = new Set();
     return unreferenced;
-  }
-
-  dropExpired(now: MonotonicMs): void {
-    this.#stagedBodies.dropExpired(now);
-  }
-
-  /** Yields the staged and the pinned bodies that have their own file. */
-  *listStagedFiles(): Generator<BodyId, void> {
-    for (const [bodyId, { at }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) yield bodyId;
   }
 
   getSummary(key: ObjectKey): RegisterSummary | null {
@@ -476,30 +355,6 @@ export class StoreState {
       .reduce(maxBallot);
   }
 
-  scan(...[range, ...page]: Parameters<RegisterStore['scan']>): ReturnType<RegisterStore['scan']> {
-    return scan(this.index, this.toSpans([range]), ...page);
-  }
-
-  scanTombstones(
-    range: TokenRange,
-    after: ObjectKey | null,
-    maxScanned: number,
-  ): ReturnType<RegisterStore['scanTombstones']> {
-    return scanTombstones(this.index, this.toSpans([range]), after, maxScanned);
-  }
-
-  scanNames(prefix: string, from: NameInterval['from'], limit: number): Promise<NamedPage> {
-    return scanNames(this.index, prefix, from, limit);
-  }
-
-  walkNames(walk: NameWalk): Promise<NameWalkResult> {
-    return walkNames(this.index, walk);
-  }
-
-  scanWork(afterName: string | null, limit: number): Promise<NamedPage> {
-    return scanWork(this.index, afterName, limit);
-  }
-
   subscribeToWork(listener: () => void): () => void {
     this.#workListeners.add(listener);
     return () => void this.#workListeners.delete(listener);
@@ -514,27 +369,15 @@ export class StoreState {
     const entry = this.index.find(key);
     if (entry === null || !equalBallots(entry.promised, ballot)) return false;
     // The shard sweeper needs the promise to decide on a pin (C4).
-    if (entry.kind === 'none') return this.#stagedBodies.getPinnedName(key) === null;
+    if (entry.kind === 'none') return this.staged.getPinnedName(key) === null;
     return entry.kind === 'tombstone' && equalBallots(entry.accepted, ballot);
-  }
-
-  digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array> {
-    return computeDigests(this.index, this.toSpans(ranges), page);
-  }
-
-  countObjects(ranges: readonly TokenRange[]): Promise<number> {
-    return countObjects(this.index, this.toSpans(ranges));
-  }
-
-  toSpans(ranges: readonly TokenRange[]): readonly InclusiveSpan[] {
-    return ranges.flatMap((range) => toSpans(range, this.#keyBits));
   }
 
   #accept(record: AcceptRecord, at: AppendResult, now: MonotonicMs): void {
     const { key, ballot: accepted, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
     // The loss of a staged shard is not logged. If it stayed staged, a sweeper would delete the record's file.
-    const staged = body?.dataShards === undefined ? null : this.#stagedBodies.peek(body.bodyId);
+    const staged = body?.dataShards === undefined ? null : this.staged.peek(body.bodyId);
     const { at: storedAt, shard } = staged ?? { at: record.bodyAt, shard: record.shard };
     const missingShard = findMissingShard(body, shard);
     const bodyAt = body === null || missingShard !== undefined ? 0 : storedAt;
@@ -570,8 +413,8 @@ export class StoreState {
     else if (hasFile(previous) && (previous.bodyId !== body?.bodyId || bodyAt > BODY_IN_FILE))
       this.#retireFile(record, previous, now);
     // The loss of a pinned copy is not logged either. After a replay, its release would delete the repaired file.
-    if (body !== null && (bodyAt !== 0 || isPinnedCopy(this.getPin(body.bodyId))))
-      this.#stagedBodies.delete(body.bodyId);
+    if (body !== null && (bodyAt !== 0 || isPinnedCopy(this.staged.getPin(body.bodyId))))
+      this.staged.delete(body.bodyId);
     if (body !== null) this.onBodyReference?.(key, body.bodyId);
   }
 
@@ -590,7 +433,7 @@ export class StoreState {
         ? { bodyId: hash('sha256', key + formatBallot(ballot)).slice(0, ID_HEX_LENGTH) as BodyId, at: 0, size: 0 }
         : { bodyId, ...toBodyLocation(entry) };
     // No pin ends during a restore, whose merge can replace millions of records. It salvages those that it needs.
-    if (body.shard === undefined && this.#stagedBodies.getPinTotals().pinnedShards >= this.pinsMax) return null;
+    if (body.shard === undefined && this.staged.getPinTotals().pinnedShards >= this.pinsMax) return null;
     return { key, name, ...body, wasAccepted: true, ballot, recordAt, recordBytes };
   }
 
@@ -604,7 +447,7 @@ export class StoreState {
   }
 
   #moveBody({ key, bodyId, from }: LogRecord & { kind: 'move-body' }, to: number): void {
-    if (this.#stagedBodies.peek(bodyId)?.at === from) this.#stagedBodies.move(bodyId, to);
+    if (this.staged.peek(bodyId)?.at === from) this.staged.move(bodyId, to);
     const entry = key === null ? null : this.index.find(key);
     if (key !== null && entry !== null && entry.bodyId === bodyId && entry.bodyAt === from)
       this.index.setBodyPosition(key, to);
@@ -617,7 +460,7 @@ export class StoreState {
 
   #removeEntry(key: ObjectKey): IndexEntry | null {
     // A restore would resurrect them, because the record that has replaced them is gone.
-    this.#stagedBodies.dropPinnedRecords(key);
+    this.staged.dropPinnedRecords(key);
     const entry = this.index.findStored(key);
     this.debt.onEntryRemoved(entry);
     if (entry?.kind === 'object') this.revision++;
@@ -627,7 +470,7 @@ export class StoreState {
 
   /** Hides the registers in the ranges. A bucket's watermark is cleared only if the ranges cover the entire bucket. */
   #discard(ranges: readonly TokenRange[]): void {
-    if (this.index.totals.registers > 0) this.index.discards.add(this.toSpans(ranges));
+    if (this.index.totals.registers > 0) this.index.discards.add(this.scanner.toSpans(ranges));
     for (const buckets of findContainedBuckets(ranges, this.#keyBits)) this.watermarks.clear(buckets);
   }
 
@@ -641,9 +484,9 @@ export class StoreState {
     // The mark of an inline body would outlive its expiry.
     const isReusable = entry.bodyAt === BODY_IN_FILE || (entry.bodyAt !== 0 && entry.damage === undefined);
     // An inline copy that was staged since the discard may be the repair of this one.
-    if (entry.bodyId !== null && isReusable && (this.findStaged(entry.bodyId)?.at ?? 0) <= BODY_IN_FILE) {
+    if (entry.bodyId !== null && isReusable && (this.staged.peek(entry.bodyId)?.at ?? 0) <= BODY_IN_FILE) {
       this.#keepMark(key, entry);
-      this.#stagedBodies.add(key, entry.bodyId, toBodyLocation(entry), now, this.#rules.keepPrevious);
+      this.staged.add(key, entry.bodyId, toBodyLocation(entry), now, this.#rules.keepPrevious);
       this.onBodyReference?.(key, entry.bodyId);
     }
     this.#removeEntry(key);
@@ -672,7 +515,9 @@ export class StoreState {
   #listSettledSpans(): readonly InclusiveSpan[] {
     const ranges = this.node.layout?.ranges ?? [];
     return ranges.flatMap(({ old, new: replicas, end }, i) =>
-      replicas.every((id) => old.includes(id)) ? this.toSpans([{ from: ranges.at(i - 1)?.end ?? end, to: end }]) : [],
+      replicas.every((id) => old.includes(id))
+        ? this.scanner.toSpans([{ from: ranges.at(i - 1)?.end ?? end, to: end }])
+        : [],
     );
   }
 
@@ -685,7 +530,7 @@ export class StoreState {
     let rest = span;
     let after: ObjectKey | null = null;
     do {
-      if (mayDefer && !this.#stagedBodies.hasRoomToRetain) return false;
+      if (mayDefer && !this.staged.hasRoomToRetain) return false;
       const keys: ObjectKey[] = [];
       const result = await index.walk(rest, after, (entry) =>
         entry.generation < span.generation && keys.push(entry.key) === DISCARD_BATCH_SIZE ? 'stop' : 'continue',
@@ -709,10 +554,6 @@ function isPinnedCopy(pin: ShardPin | null): boolean {
 
 function toPinRecord({ pinnedAt: _, ...pin }: PinnedShard): PinRecord {
   return { ...pin, kind: 'pin' };
-}
-
-function toBodyLocation({ bodyAt: at, size, shard }: IndexEntry): BodyLocation {
-  return shard === undefined ? { at, size } : { at, size: getShardSize(size, shard.dataShards), shard };
 }
 
 /** Returns what the index stores for a coded body of which this node has no shard file. */

@@ -3,7 +3,7 @@
  * among those rows until a merge drops it, so a scan of the table costs as much as all recent tasks together.
  */
 import { compareNames } from '../../common/domain/registers/name-order.ts';
-import type { NamedEntry, NamedPage } from '../io/register-store.ts';
+import type { NamedEntry, NamedPage } from '../io/store.ts';
 
 /** A sweep of more registers costs more than skipping the markers. */
 export const MAX_CACHED_WORK = 4096;

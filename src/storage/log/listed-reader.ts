@@ -3,7 +3,7 @@
  * the thread pool costs more than copying the bytes between their records. So neighbors in the log share one read.
  */
 import { omitHistory, type ListedLocation, type ObjectRecord } from '../../common/domain/registers/stored-object.ts';
-import type { LoadedRecord } from '../io/register-store.ts';
+import type { LoadedRecord } from '../io/store.ts';
 import type { LogCache } from './log-cache.ts';
 import { parseListedRecord } from './stored-record.ts';
 import type { WriteAheadLog } from './write-ahead-log.ts';

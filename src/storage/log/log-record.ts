@@ -31,7 +31,7 @@ import {
 } from '../../common/encoding/field-codecs.ts';
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
-import type { PinRelease } from '../io/register-store.ts';
+import type { PinRelease } from '../io/store.ts';
 import { decodeBodyPosition, encodeBodyPosition } from './log-format.ts';
 
 /** `mismatch`: the chunk checksums match but the digest does not, so no chunk of the body can be trusted. */

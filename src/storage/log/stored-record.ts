@@ -5,7 +5,7 @@ import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.t
 import { readRecordSummary } from '../../common/encoding/record-encoding.ts';
 import { RECORD_HEADER_BYTES, computeRecordCrc } from './log-format.ts';
 import { getRecordTypeNumber, readLogRecord } from './log-record.ts';
-import type { LoadedRecord } from '../io/register-store.ts';
+import type { LoadedRecord } from '../io/store.ts';
 
 const ACCEPTED_TYPES = [getRecordTypeNumber('accept'), getRecordTypeNumber('move-record')];
 /** In both types, a ballot and a log position lie between the name and the object record. */

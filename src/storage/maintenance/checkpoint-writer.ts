@@ -78,7 +78,7 @@ class CheckpointEncoder {
   readonly #chunks: Buffer[];
   readonly #records: readonly LogRecord[];
   readonly #watermarks: ReturnType<StoreState['watermarks']['runs']>;
-  readonly #staged: ReturnType<StoreState['snapshotStaged']>;
+  readonly #staged: ReturnType<StoreState['staged']['snapshot']>;
   readonly #keyCount: number;
 
   constructor(state: StoreState, { nodeId, keyBits, salt }: CheckpointWriterOptions, request: CheckpointRequest) {
@@ -89,7 +89,7 @@ class CheckpointEncoder {
     this.#chunks = [encodeCheckpointHeader({ keyBits, position, sequence, nodeId, debtBytes: state.debt.bytes }, salt)];
     this.#records = [...state.node.toLogRecords(), ...state.snapshotPins()];
     this.#watermarks = state.watermarks.runs();
-    this.#staged = state.snapshotStaged();
+    this.#staged = state.staged.snapshot();
     this.#keyCount = index.totals.registers;
     this.#addBlock('node-ids', (writer) => {
       for (const id of index.nodeIds.getAll()) writer.hex(id, 16);

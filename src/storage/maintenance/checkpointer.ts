@@ -14,7 +14,7 @@ import { isOutOfSpace, isTransientDiskError } from '../io/disk-errors.ts';
 import { parseSegmentName } from '../log/log-format.ts';
 import type { Segment } from '../log/log-segments.ts';
 import type { WriteAheadLog } from '../log/write-ahead-log.ts';
-import type { WriteOrigin } from '../io/register-store.ts';
+import type { WriteOrigin } from '../io/store.ts';
 import type { StoreState } from '../index/store-state.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
 import {

@@ -128,12 +128,13 @@ class Compaction {
     for await (const { items, payload, from } of parseSegment(source, segment.position, log.salt)) {
       if (
         items.some(
-          ({ key, bodyId, position: at }) => key === null && bodyId !== null && !state.isBodyAt(null, bodyId, at),
+          ({ key, bodyId, position: at }) =>
+            key === null && bodyId !== null && !state.bodies.isBodyAt(null, bodyId, at),
         )
       )
         break;
       for (const item of items)
-        if (item.bodyId === null || state.getPin(item.bodyId) === null)
+        if (item.bodyId === null || state.staged.getPin(item.bodyId) === null)
           await this.#enqueue({ ...item, segment, stored: sliceItem(payload, from, item) });
       position = from + payload.length;
       if (position - throttledPosition < COPY_BATCH_BYTES && position < source.size) continue;
@@ -147,7 +148,7 @@ class Compaction {
 
   async copyByWalking(segments: readonly Segment[]): Promise<void> {
     const found = new LiveItemsByWindow(segments);
-    const { ids, locations } = this.#deps.state.snapshotStaged();
+    const { ids, locations } = this.#deps.state.staged.snapshot();
     locations.forEach(({ at, size }, i) => {
       found.add(at, size, null, ids[i] ?? null);
     });
@@ -240,7 +241,7 @@ class Compaction {
     const { state } = this.#deps;
     const { position: at, key, bodyId, segment, stored } = item;
     if (bodyId !== null) {
-      if (!state.isBodyAt(key, bodyId, at)) return true;
+      if (!state.bodies.isBodyAt(key, bodyId, at)) return true;
       const body = verifyInlineBody(stored, item.bytes);
       if (body !== null) return this.#append({ kind: 'move-body', key, bodyId, from: at }, body);
       if (key === null) state.markBodyLost(key, bodyId, at);

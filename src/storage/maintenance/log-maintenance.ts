@@ -473,7 +473,7 @@ export class LogMaintenance {
     if (recentBytes >= this.#shrinkThreshold) return haveDeletesSettled(startBytes, recentBytes);
     if (this.#isShrinkUnfinished || this.#pinnedSegments.length === 0) return this.#isShrinkUnfinished;
     const pins = new SegmentUsage(log.segments);
-    for (const pin of state.listPins()) pins.addPin(pin);
+    for (const pin of state.staged.listPins()) pins.addPin(pin);
     const released = this.#pinnedSegments.filter(({ number }) => !pins.isPinned(number));
     // Pins end one by one, and each round costs a checkpoint.
     return (

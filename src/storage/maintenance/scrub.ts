@@ -27,15 +27,21 @@ import { openIfExists } from '../io/disk-errors.ts';
 export type ScrubThrottle = (bytes?: number) => Promise<void>;
 
 export interface ScrubTarget {
-  /** Returns the next key after `after` (the first key if null), or null if there is none. */
-  findNextKey(after: ObjectKey | null): Promise<ObjectKey | null>;
-  /** Verifies a key's record and body, awaiting `throttle` between chunks. Disk errors propagate. */
-  verify(key: ObjectKey, throttle: ScrubThrottle): Promise<VerifyResult>;
-  /**
-   * Verifies the index checkpoints and replaces corrupt ones. Returns false if any was corrupt. Errors thrown by
-   * `throttle` propagate.
-   */
-  verifyCheckpoints(throttle: () => Promise<void>): Promise<boolean>;
+  readonly scanner: {
+    /** Returns the next key after `after` (the first key if null), or null if there is none. */
+    findNextKey(after: ObjectKey | null): Promise<ObjectKey | null>;
+  };
+  readonly registers: {
+    /** Verifies a key's record and body, awaiting `throttle` between chunks. Disk errors propagate. */
+    verify(key: ObjectKey, throttle: ScrubThrottle): Promise<VerifyResult>;
+  };
+  readonly maintenance: {
+    /**
+     * Verifies the index checkpoints and replaces corrupt ones. Returns false if any was corrupt. Errors thrown by
+     * `throttle` propagate.
+     */
+    verify(throttle: () => Promise<void>): Promise<boolean>;
+  };
   /** Returns the number of keys (each is one Paxos register) and the total body size. */
   totals(): { readonly registers: number; readonly bodyBytes: number };
 }
@@ -174,7 +180,7 @@ export class Scrub {
   async #findNextKey(): Promise<ObjectKey | null> {
     while (!this.#isStopped) {
       try {
-        return await this.#deps.store.findNextKey(this.#cursor);
+        return await this.#deps.store.scanner.findNextKey(this.#cursor);
       } catch {
         this.#deps.onVerified('error');
         await this.#sleep(INDEX_RETRY_MS);
@@ -257,7 +263,7 @@ export class Scrub {
 
   async #verify(key: ObjectKey, throttle: ScrubThrottle): Promise<number> {
     try {
-      const { bytes, isIntact } = await this.#deps.store.verify(key, throttle);
+      const { bytes, isIntact } = await this.#deps.store.registers.verify(key, throttle);
       if (this.#isStopped) return bytes;
       this.#deps.onVerified(isIntact ? 'ok' : 'corrupt');
       if (!isIntact) {
@@ -279,7 +285,7 @@ export class Scrub {
       if (this.#isStopped) throw new Error('the scrub was stopped');
     };
     try {
-      this.#deps.onVerified((await this.#deps.store.verifyCheckpoints(throttle)) ? 'ok' : 'corrupt');
+      this.#deps.onVerified((await this.#deps.store.maintenance.verify(throttle)) ? 'ok' : 'corrupt');
     } catch {
       if (!this.#isStopped) this.#deps.onVerified('error');
     }

@@ -181,7 +181,7 @@ export async function measureSegmentUsage(
   } finally {
     index.onWrite = null;
   }
-  for (const { at, size } of state.snapshotStaged().locations) usage.addBody(at, size);
-  for (const pin of state.listPins()) usage.addPin(pin);
+  for (const { at, size } of state.staged.snapshot().locations) usage.addBody(at, size);
+  for (const pin of state.staged.listPins()) usage.addPin(pin);
   return usage;
 }

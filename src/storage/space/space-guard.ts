@@ -44,7 +44,7 @@ import {
   withFile,
 } from '../io/disk-errors.ts';
 import { CopyBudget } from './copy-budget.ts';
-import type { WriteOrigin } from '../io/register-store.ts';
+import type { WriteOrigin } from '../io/store.ts';
 
 export interface SpaceGuardDeps {
   readonly disk: Disk;

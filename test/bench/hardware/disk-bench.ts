@@ -97,8 +97,8 @@ class DiskRun {
     const store = await openStore(directory, { name: outcome.identity.name, keyBits: outcome.identity.keyBits });
     this.#lastDrive.evictLog();
     const counts = await this.#count(async () => {
-      for (let key = await store.findNextKey(null); key !== null; key = await store.findNextKey(key))
-        await store.verify(key, () => Promise.resolve());
+      for (let key = await store.scanner.findNextKey(null); key !== null; key = await store.scanner.findNextKey(key))
+        await store.registers.verify(key, () => Promise.resolve());
     }).finally(() => store.close());
     this.#session.record('scrub', sum(counts, 'readSeeks') / files);
   }

@@ -48,8 +48,8 @@ async function writeCheckpoint(): Promise<void> {
     { ...NODE_TUNING.store, ...found.identity, ...flags, bodies: NODE_TUNING.bodies, directory },
   );
   assert(outcome.kind === 'opened');
-  outcome.store.requestCheckpoint();
-  while (outcome.store.maintenanceStats().checkpoints === 0) await fs.readdir(directory);
+  outcome.store.maintenance.requestCheckpoint();
+  while (outcome.store.maintenance.report().checkpoints === 0) await fs.readdir(directory);
   await outcome.store.close();
 }
 

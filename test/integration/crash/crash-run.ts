@@ -176,19 +176,19 @@ function applyToModel(model: Model, change: Change): Model {
 async function applyToStore(store: LocalStore, change: Change): Promise<void> {
   switch (change.kind) {
     case 'promise':
-      return store.promise(makeKey(change.keyNumber), `key ${change.keyNumber}`, ballot(change.step), null);
+      return store.registers.promise(makeKey(change.keyNumber), `key ${change.keyNumber}`, ballot(change.step), null);
     case 'delete':
-      return store.accept(
+      return store.registers.accept(
         makeKey(change.keyNumber),
         `key ${change.keyNumber}`,
         ballot(change.step),
         tombstone(ballot(change.step)),
       );
     case 'stage':
-      return store.stage(makeKey(change.keyNumber), bodyId(change.step), makeBody(change.step));
+      return store.bodies.stage(makeKey(change.keyNumber), bodyId(change.step), makeBody(change.step));
     case 'stage-large': {
       const bytes = makeBody(change.step);
-      const writer = await store.openBody(makeKey(change.keyNumber), bodyId(change.step), 'SHA256');
+      const writer = await store.bodies.openBody(makeKey(change.keyNumber), bodyId(change.step), 'SHA256');
       if (typeof writer === 'string') throw new Error(writer);
       try {
         for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES)
@@ -203,32 +203,32 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
     case 'accept': {
       const bytes = makeBody(change.body);
       const record = buildLiveRecord(ballot(change.step), bodyId(change.body), bytes.length);
-      return store.accept(makeKey(change.keyNumber), `key ${change.keyNumber}`, ballot(change.step), {
+      return store.registers.accept(makeKey(change.keyNumber), `key ${change.keyNumber}`, ballot(change.step), {
         ...record,
         body: { ...record.body, where: isLarge(change.body) ? 'file' : 'inline', digest: sha256(bytes) },
       });
     }
     case 'remove': {
       const accepted = change.accepted < 1000 ? change.accepted : Math.floor(change.accepted / 1000);
-      return store.dropRegisters([
+      return store.registers.dropRegisters([
         { key: makeKey(change.keyNumber), accepted: accepted === 0 ? ZERO_BALLOT : ballot(accepted) },
       ]);
     }
     case 'watermark':
-      return store.raiseWatermark(FULL_RING, ballot(change.step));
+      return store.registers.raiseWatermark(FULL_RING, ballot(change.step));
     case 'layout':
-      return store.adoptLayout(makeLayout(change.step), [DISCARDED_RANGE]);
+      return store.node.adoptLayout(makeLayout(change.step), [DISCARDED_RANGE]);
   }
 }
 
 /** Describes the first difference between the store and the model, or returns null if they match. */
 async function findDifference(store: LocalStore, model: Model): Promise<string | null> {
-  if ((store.layout()?.epoch ?? 0) !== model.epoch)
-    return `epoch ${store.layout()?.epoch ?? 0}, expected ${model.epoch}`;
+  if ((store.node.layout()?.epoch ?? 0) !== model.epoch)
+    return `epoch ${store.node.layout()?.epoch ?? 0}, expected ${model.epoch}`;
   // The watermark is the highest ballot of a purged tombstone. This key is outside DISCARDED_RANGE, so layout changes
   // do not clear its watermark. A ballot's `hlc` (hybrid logical clock) field holds the step number.
-  if (store.watermark(buildKeyAt(5)).hlc !== model.watermark)
-    return `watermark ${store.watermark(buildKeyAt(5)).hlc}, expected ${model.watermark}`;
+  if (store.registers.watermark(buildKeyAt(5)).hlc !== model.watermark)
+    return `watermark ${store.registers.watermark(buildKeyAt(5)).hlc}, expected ${model.watermark}`;
   const actual = peek(store)
     .listRegisters()
     .map(({ key }) => key);
@@ -245,21 +245,21 @@ async function findDifference(store: LocalStore, model: Model): Promise<string |
       );
     }
     if (accepted === 0) continue;
-    const loaded = await store.load(makeKey(keyNumber), entry);
+    const loaded = await store.registers.load(makeKey(keyNumber), entry);
     if (loaded?.name !== `key ${keyNumber}` || loaded.record.version.hlc !== accepted)
       return `record of key ${keyNumber}`;
     if (body !== null && !(await hasBody(store, keyNumber, body))) return `body ${body} of key ${keyNumber}`;
   }
   for (const [step, keyNumber] of model.staged)
     if (!(await hasBody(store, keyNumber % KEY_COUNT, step))) return `staged body ${step}`;
-  const names = (await store.scanNames('', null, 1000)).entries.length;
+  const names = (await store.scanner.scanNames('', null, 1000)).entries.length;
   const acceptedCount = [...model.registers.values()].filter(({ accepted }) => accepted !== 0).length;
   return names === acceptedCount ? null : `${names} names, expected ${acceptedCount}`;
 }
 
 async function hasBody(store: LocalStore, keyNumber: number, bodyNumber: number): Promise<boolean> {
   const expected = makeBody(bodyNumber);
-  return (await store.readBody(makeKey(keyNumber), bodyId(bodyNumber), 0, 1e6))?.bytes.equals(expected) === true;
+  return (await store.bodies.readBody(makeKey(keyNumber), bodyId(bodyNumber), 0, 1e6))?.bytes.equals(expected) === true;
 }
 
 /** One process lifetime, from startup to a crash or clean shutdown. Results that arrive after the crash are ignored. */
@@ -393,7 +393,7 @@ export class CrashRun {
     await tick();
     if (lifetime.hasEnded) return null;
     this.#disk.clearFaults();
-    this.#maintenance = store.maintenanceStats();
+    this.#maintenance = store.maintenance.report();
     return findDifference(store, this.#model);
   }
 

@@ -13,7 +13,7 @@ test.each(FAULTS)(
     const baseline = new IndexRun(fault);
     await baseline.runLifetime(STEPS);
     expect(baseline.store?.state.index.tables.stats().merges).toBeGreaterThan(0);
-    expect(baseline.store?.maintenanceStats().compactedSegments).toBeGreaterThan(0);
+    expect(baseline.store?.maintenance.report().compactedSegments).toBeGreaterThan(0);
     for (let faultAt = 1; faultAt <= baseline.writes; faultAt += scaled(29, 1)) {
       const run = new IndexRun(fault);
       await run.runLifetime(STEPS, fault, faultAt);
@@ -33,7 +33,7 @@ test.each(Array.from({ length: scaled(4, 20) }, (_, seed) => seed))(
     for (let i = 0; i < 30; i++)
       await run.runLifetime(50, FAULTS[random.intBelow(FAULTS.length)], random.intBelow(200));
     await run.runLifetime(2 * STEPS);
-    expect(run.store?.maintenanceStats().removedSegments).toBeGreaterThan(0);
+    expect(run.store?.maintenance.report().removedSegments).toBeGreaterThan(0);
   },
   TIMEOUT_MS,
 );

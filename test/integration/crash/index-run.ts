@@ -9,7 +9,7 @@ import type { BodyId } from '../../../src/common/domain/ids.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../src/common/domain/registers/ballot.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import type { RegisterSummary } from '../../../src/storage/io/register-store.ts';
+import type { RegisterSummary } from '../../../src/storage/io/store.ts';
 import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { assertIndexConsistent } from '../../unit/storage/index/index-consistency.ts';
 import {
@@ -112,7 +112,7 @@ export class IndexRun {
     this.#history = [await this.#verify(store, this.#history)];
     for (let i = 0; i < steps; i++) {
       const key = makeKey(this.#random.intBelow(KEY_COUNT));
-      const { done } = await store.hold(key, () => ({ done: this.#applyChange(store, key).catch(onError) }));
+      const { done } = await store.registers.hold(key, () => ({ done: this.#applyChange(store, key).catch(onError) }));
       if (this.#random.intBelow(3) === 0) await done;
     }
     if (steps > 0) await this.#verify(store, this.#history.slice(-1));
@@ -122,12 +122,12 @@ export class IndexRun {
     // New node IDs keep appearing, because base entries refer to them by number.
     const version = ballot(++this.#step, 1, 1 + this.#random.intBelow(this.#step));
     const model = new Map(this.#history.at(-1));
-    const position = store.appendedPosition();
+    const position = store.node.appendedPosition();
     const roll = this.#random.intBelow(20);
     if (roll === 0) return this.#loseBody(store, key);
     const done = roll < 5 ? this.#remove(store, key, model) : this.#write(store, key, model, version);
     // A log that waits for space rejects writes.
-    if (store.appendedPosition() === position)
+    if (store.node.appendedPosition() === position)
       return done.catch(() => new Promise((resolve) => void this.#clock.after(RETRY_MS, resolve)));
     this.#history.push(model);
     await done;
@@ -141,18 +141,18 @@ export class IndexRun {
     const register = { ...EMPTY, promised: version, accepted: version };
     if (roll === 0) {
       model.set(key, { ...(model.get(key) ?? EMPTY), promised: version });
-      return store.promise(key, makeName(key), version, null);
+      return store.registers.promise(key, makeName(key), version, null);
     }
     if (roll === 1) {
       model.set(key, { ...register, kind: 'tombstone' });
-      return store.accept(key, makeName(key), version, tombstone(version));
+      return store.registers.accept(key, makeName(key), version, tombstone(version));
     }
     const id = bodyId(version.hlc);
     const flags = { hasWork: roll % 2 === 0, isHidden: roll % 3 === 0 };
     model.set(key, { ...register, kind: 'object', bodyId: id, ...flags });
     // A volume that has just run out of space rejects bodies.
-    store.stage(key, id, makeBody(id)).catch(() => this.#lostBodies.add(id));
-    return store.accept(key, makeName(key), version, {
+    store.bodies.stage(key, id, makeBody(id)).catch(() => this.#lostBodies.add(id));
+    return store.registers.accept(key, makeName(key), version, {
       ...buildLiveRecord(version, id, makeBody(id).length),
       ...flags,
     });
@@ -163,12 +163,12 @@ export class IndexRun {
       const [first, count] = [this.#random.intBelow(KEY_COUNT), 1 + this.#random.intBelow(KEY_COUNT / 2)];
       for (let i = 0; i < count; i++) model.delete(makeKey(first + i));
       const range = tokenRange(first * KEY_SPACING, ((first + count) % KEY_COUNT) * KEY_SPACING);
-      return store.adoptLayout(makeSingleNodeLayout(this.#step), [range]);
+      return store.node.adoptLayout(makeSingleNodeLayout(this.#step), [range]);
     }
     const { kind, promised, accepted } = model.get(key) ?? EMPTY;
     model.delete(key);
-    if (kind === 'object') await store.dropRegisters([{ key, accepted }]);
-    else await store.purgeTombstones([{ key, ballot: promised }]);
+    if (kind === 'object') await store.registers.dropRegisters([{ key, accepted }]);
+    else await store.registers.purgeTombstones([{ key, ballot: promised }]);
   }
 
   #loseBody({ state }: LocalStore, key: ObjectKey): void {
@@ -180,20 +180,20 @@ export class IndexRun {
 
   /** Returns the candidate that the store matches. */
   async #verify(store: LocalStore, candidates: readonly Model[]): Promise<Model> {
-    const { entries } = await store.scan(tokenRange(0, 0), null, Infinity);
+    const { entries } = await store.scanner.scan(tokenRange(0, 0), null, Infinity);
     const model: Model = new Map(entries.map((entry) => [entry.key, entry]));
     const actual = formatModel(model);
     const expected = candidates.map(formatModel);
     if (!expected.includes(actual)) assert.equal(actual, expected.at(-1));
-    const { entries: listed } = await store.scanNames('', null, Infinity);
+    const { entries: listed } = await store.scanner.scanNames('', null, Infinity);
     assert.equal(listed.length, entries.filter(({ kind }) => kind !== 'none').length);
     const checks = listed.map(async (entry) => {
       const { key, accepted } = entry;
-      const [record] = await store.loadListed([entry]);
+      const [record] = await store.registers.loadListed([entry]);
       assert.deepEqual([entry.name, record?.version], [makeName(key), accepted]);
       const id = model.get(key)?.bodyId ?? null;
       if (id !== null && !this.#lostBodies.has(id))
-        assert.deepEqual((await store.readBody(key, id, 0, 1000))?.bytes, makeBody(id));
+        assert.deepEqual((await store.bodies.readBody(key, id, 0, 1000))?.bytes, makeBody(id));
     });
     await Promise.all(checks);
     assertIndexConsistent(store, this.#disk);

@@ -14,11 +14,11 @@ for (let batchStart = Number(firstWrite); ; batchStart += 8) {
   await Promise.all(
     Array.from({ length: 8 }, async (_, i) => {
       const keyIndex = ((batchStart + i) * 7919) % CRASH_TEST_KEY_COUNT;
-      void store.promise(buildKeyAt(keyIndex), `key ${keyIndex}`, ballot(batchStart + i), {
+      void store.registers.promise(buildKeyAt(keyIndex), `key ${keyIndex}`, ballot(batchStart + i), {
         bodyId: bodyId(batchStart + i),
         bytes: createCrashTestBody(batchStart + i),
       });
-      await store.accept(
+      await store.registers.accept(
         buildKeyAt(keyIndex),
         `key ${keyIndex}`,
         ballot(batchStart + i),

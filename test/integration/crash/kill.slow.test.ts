@@ -49,13 +49,13 @@ test(
         nextWriteNumber = Math.max(nextWriteNumber, writeNumber + 100);
       }
       const store = await openCrashTestStore(directory);
-      if (store.maintenanceStats().checkpointBytes > 0) checkpoints++;
+      if (store.maintenance.report().checkpointBytes > 0) checkpoints++;
       for (const [keyIndex, writeNumber] of lastAckedWriteByKey) {
-        const summary = await store.readSummary(buildKeyAt(keyIndex));
+        const summary = await store.registers.readSummary(buildKeyAt(keyIndex));
         // The workload stores its write number in the ballot's `hlc` (hybrid logical clock) field.
         expect(summary?.accepted.hlc ?? 0).toBeGreaterThanOrEqual(writeNumber);
         if (summary?.bodyId === undefined || summary.bodyId === null) throw new Error('no body');
-        const body = await store.readBody(buildKeyAt(keyIndex), summary.bodyId, 0, 1e6);
+        const body = await store.bodies.readBody(buildKeyAt(keyIndex), summary.bodyId, 0, 1e6);
         expect(body?.bytes.equals(createCrashTestBody(summary.accepted.hlc))).toBe(true);
       }
       await store.close();

@@ -62,15 +62,15 @@ beforeEach(async () => {
   root = await fs.mkdtemp(path.join(os.tmpdir(), 'dht-export-'));
   fixture = await StoreFixture.create({ versioning: 'enabled' });
   stores = await Promise.all([0, 1, 2, 3].map((node) => openStore(getDirectory(node), { segmentBytes: 1 << 20 })));
-  const members = stores.map(({ nodeId }, node) => buildMember(nodeId, `node:${node}`, [node]));
-  const replicas = stores.slice(0, 3).map(({ nodeId }) => nodeId);
+  const members = stores.map(({ node: { nodeId } }, node) => buildMember(nodeId, `node:${node}`, [node]));
+  const replicas = stores.slice(0, 3).map(({ node: { nodeId } }) => nodeId);
   const range = { end: 1 as Position, old: replicas, new: replicas, replicaStartEpochs: new Map() };
   layout = buildLayout(
     members.sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1)),
     replicas.toSorted(),
     [range],
   );
-  await Promise.all(stores.map((store) => store.adoptLayout(layout, [])));
+  await Promise.all(stores.map((store) => store.node.adoptLayout(layout, [])));
 });
 
 afterEach(async () => {
@@ -90,20 +90,20 @@ async function replicate(nodes: readonly number[], isIncluded = (_name: string):
       const key = objectKey(name, layout.keyBits);
       if (record.kind === 'object' && body.length > 0 && !peek(store).hasBody(key, record.body.bodyId)) {
         const { bodyId, where, digest } = record.body;
-        const writer = where === 'file' ? await store.openBody(key, bodyId, getDigestAlgorithm(digest)) : null;
-        if (writer === null || writer === 'busy') await store.stage(key, bodyId, Buffer.from(body));
+        const writer = where === 'file' ? await store.bodies.openBody(key, bodyId, getDigestAlgorithm(digest)) : null;
+        if (writer === null || writer === 'busy') await store.bodies.stage(key, bodyId, Buffer.from(body));
         else {
           for (let at = 0; at < body.length; at += CHUNK_BYTES)
             await writer.append(Buffer.from(body.subarray(at, at + CHUNK_BYTES)));
           await writer.finish(record.body);
         }
       }
-      await store.accept(key, name, record.version, record);
+      await store.registers.accept(key, name, record.version, record);
     });
   await Promise.all(nodes.flatMap((node) => copyTo(stores[node] as LocalStore)));
 }
 
-const toNodeIds = (...nodes: number[]): NodeId[] => nodes.map((node) => (stores[node] as LocalStore).nodeId);
+const toNodeIds = (...nodes: number[]): NodeId[] => nodes.map((node) => (stores[node] as LocalStore).node.nodeId);
 
 /** Has the nodes adopt the next layout, in which the only range has changed. */
 async function changeRange(
@@ -117,7 +117,7 @@ async function changeRange(
     ranges: [{ ...(layout.ranges[0] as LayoutRange), ...range }],
     ...rest,
   };
-  await Promise.all(nodes.map((node) => (stores[node] as LocalStore).adoptLayout(layout, [])));
+  await Promise.all(nodes.map((node) => (stores[node] as LocalStore).node.adoptLayout(layout, [])));
 }
 
 async function putObject(key: string, body: string | Buffer, encryption: EncryptionRequest | null): Promise<void> {
@@ -300,7 +300,7 @@ test.each([
   const restore = { epoch: layout.epoch + 1, fromEpoch: layout.epoch, atMs: 0, by: formatRestoreAuthor('a'), lost: [] };
   await changeRange(stage === 'gathering' ? [0] : [0, 1], {}, { recoveries: [restore] });
   if (stage !== 'gathering' && stage !== 'finished')
-    await stores[1]?.saveRestoreProgress({ id: 'a', stage, lastWriteMs: 0 });
+    await stores[1]?.node.saveRestoreProgress({ id: 'a', stage, lastWriteMs: 0 });
   await stopNodes();
   expect(await runExport([0, 1], ['--dry-run'])).toMatchObject({ code, summary: { exported: 1 } });
 });
@@ -385,8 +385,8 @@ test('reads a corrupt record from another replica, but never an older one in its
   await fixture.put('new', { tags: [['tag', 'on one node']] }, 'outdated');
   await replicate([0]);
   // Without a checkpoint, the log replay would fail, and the bits would be corrected.
-  stores[0]?.requestCheckpoint();
-  while (stores[0]?.maintenanceStats().checkpoints === 0) await sleep(10);
+  stores[0]?.maintenance.requestCheckpoint();
+  while (stores[0]?.maintenance.report().checkpoints === 0) await sleep(10);
   await stopNodes();
   for (const text of ['on both nodes', 'on one node']) await corrupt(0, Buffer.from(text));
   const { code, failures } = await runExport([0, 1]);
@@ -400,8 +400,8 @@ test('exports the versions behind a corrupt head and a corrupt row', async () =>
   const newer = await fixture.put('newer');
   await fixture.put('data', { tags: [['tag', 'in the head']] });
   await replicate([0]);
-  stores[0]?.requestCheckpoint();
-  while (stores[0]?.maintenanceStats().checkpoints === 0) await sleep(10);
+  stores[0]?.maintenance.requestCheckpoint();
+  while (stores[0]?.maintenance.report().checkpoints === 0) await sleep(10);
   await stopNodes();
   for (const text of ['in the row', 'in the head']) await corrupt(0, Buffer.from(text));
   const { code, failures } = await runExport([0, 1], ['--versions']);
@@ -453,7 +453,7 @@ test('decrypts with either line of the secret file and the copy of the system re
     .map(([name, entry]) => ({ ...entry, name, key: objectKey(name, layout.keyBits), accepted: entry.record.version }));
   await new SystemCopyFile({ disk: new NodeDisk(), log: silentLog }, getDirectory(1)).replace({
     clusterId: layout.clusterId,
-    watermark: (stores[1] as LocalStore).recoveredPromiseCeiling,
+    watermark: (stores[1] as LocalStore).registers.recoveredPromiseCeiling,
     changedSlices: new Set(records.map(({ key }) => getSlice(key))),
     buildSlice: (slice) => Promise.resolve(records.filter(({ key }) => getSlice(key) === slice)),
   });
@@ -475,7 +475,7 @@ test('decrypts with either line of the secret file and the copy of the system re
 test('rejects unsuitable directories and writes nothing', async () => {
   await fixture.put('data');
   await replicate([0, 1]);
-  await stores[3]?.adoptLayout({ ...layout, clusterId: 'e'.repeat(32) as ClusterId }, []);
+  await stores[3]?.node.adoptLayout({ ...layout, clusterId: 'e'.repeat(32) as ClusterId }, []);
   await expectRejection(runExport([0]), 3, 'running node');
   await stopNodes();
   await expectRejection(runExport([0, 3]), 2, 'different clusters');

@@ -50,7 +50,7 @@ test('a range that cannot be compared does not hold up the others of its batch',
     replaced.start();
     await scenario.sleep(20_000);
     const store = scenario.getInstance(retained).store as LocalStore;
-    expect(ranges.filter((range) => !store.caughtUpRanges().has(range.end))).toMatchObject([{ end }]);
+    expect(ranges.filter((range) => !store.node.caughtUpRanges().has(range.end))).toMatchObject([{ end }]);
   });
   expect(violations).toEqual([]);
 });

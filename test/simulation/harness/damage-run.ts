@@ -271,7 +271,7 @@ class DamageRun {
       this.#count(this.#records.mayBeLost(name) ? 'lost record' : 'corrupt record');
     }
     if (this.#sim.choose('no checkpoint', chance(random, 0.3))) return;
-    for (const { store } of this.#cluster.programs()) (store as LocalStore).requestCheckpoint();
+    for (const { store } of this.#cluster.programs()) (store as LocalStore).maintenance.requestCheckpoint();
     await this.#sim.clock.sleep(300);
   }
 
@@ -677,7 +677,9 @@ class DamageRun {
         const summary = peek(store)?.getSummary(key) ?? null;
         versions.add(summary?.bodyId ?? ABSENT);
         if (summary !== null && summary.kind !== 'none')
-          await store?.load(key, summary).catch(() => problems.push(`the record of "${name}" on ${node.name}`));
+          await store?.registers
+            .load(key, summary)
+            .catch(() => problems.push(`the record of "${name}" on ${node.name}`));
       }
       if (versions.size > 1) problems.push(`the replicas of "${name}" differ`);
     }

@@ -83,11 +83,11 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
       status: () => node.summary(),
       // Return the store's layout only after it is durable and the node has activated it.
       layout: () => {
-        const layout = node.store.layout();
+        const layout = node.store.node.layout();
         return layout?.epoch === node.summary().epoch ? layout : null;
       },
-      logPosition: () => node.store.durablePosition(),
-      getChangeCount: () => node.store.appendedPosition(),
+      logPosition: () => node.store.node.durablePosition(),
+      getChangeCount: () => node.store.node.appendedPosition(),
       stop: () => node.stop(),
     };
   };

@@ -194,7 +194,7 @@ export class DisasterRun {
     );
     if (newest === null) return { writeId: null, isCertain: true };
     const { node, store, summary } = newest;
-    const record = (await store.load(key, summary))?.record;
+    const record = (await store.registers.load(key, summary))?.record;
     const { bodyId, dataShards } = summary;
     const shards = sourceNodes.flatMap(({ disk }) => (bodyId && findShardFile(disk, bodyId)?.index) ?? []);
     const writeId = record?.kind === 'object' ? getWriteId(record) : null;

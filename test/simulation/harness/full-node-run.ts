@@ -384,7 +384,7 @@ export class FullNodeRun {
           nodeId,
           store: {
             getSummary: (key) => peek(store).getSummary(key),
-            watermark: (key) => store.watermark(key),
+            watermark: (key) => store.registers.watermark(key),
             hasBody: (key, bodyId) => peek(store).hasBody(key, bodyId) || node.mayHaveLostBody(bodyId),
           },
         } satisfies CheckedNode,

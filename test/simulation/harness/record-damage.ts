@@ -41,7 +41,7 @@ export async function corruptInlineBody(node: SimNode, name: string): Promise<bo
   if (instance === null || layout === null) return false;
   const key = objectKey(name, layout.keyBits);
   const bodyId = peek(instance.store).getSummary(key)?.bodyId ?? null;
-  const prefix = bodyId === null ? null : await instance.store.readBody(key, bodyId, 0, BODY_PREFIX_BYTES);
+  const prefix = bodyId === null ? null : await instance.store.bodies.readBody(key, bodyId, 0, BODY_PREFIX_BYTES);
   if (prefix === null) return false;
   const segments = [...node.disk.snapshot(SEGMENT_SUFFIX)].filter(([, bytes]) => bytes.includes(prefix.bytes));
   for (const [path, bytes] of segments) node.disk.flipBit(path, bytes.lastIndexOf(prefix.bytes), 0);

@@ -17,7 +17,7 @@ import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { Log } from '../../../src/common/ports/log.ts';
 import type { Meter } from '../../../src/common/ports/meter.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import type { RegisterStore } from '../../../src/storage/io/register-store.ts';
+import type { Store } from '../../../src/storage/io/store.ts';
 import { checkBodies } from './checkers/bodies.ts';
 import { ProcessGate } from './process-gate.ts';
 import type { WallSkew } from './process-clock.ts';
@@ -60,7 +60,7 @@ export interface SimNodeConfig {
 export interface NodeInstance {
   readonly service: NodeService;
   readonly objects: ObjectService;
-  readonly store: RegisterStore & { readonly isTakingInventory?: boolean };
+  readonly store: Store & { readonly isTakingInventory?: boolean };
   readonly lostItems: LostItems;
   /** The frequently polled subset of the node's view, which is cheaper to compute. */
   status(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'>;

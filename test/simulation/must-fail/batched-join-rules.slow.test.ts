@@ -68,7 +68,7 @@ async function deleteBeforeRebalance(scenario: CodedScenario, { name, departing,
   const ballot = { ...accepted, hlc: accepted.hlc + 1 };
   const record = { kind: 'tombstone', version: ballot, ops: [], historyWatermark: ZERO_BALLOT } as const;
   for (const node of departing)
-    await scenario.getInstance(node).store.accept(objectKey(name, KEY_BITS), name, ballot, record);
+    await scenario.getInstance(node).store.registers.accept(objectKey(name, KEY_BITS), name, ballot, record);
   const [copier, ...others] = retained.map((node) => node.name);
   const early = [NEWCOMERS[0], ...others];
   const isDeparting = (to: string): boolean => departing.some((node) => node.name === to);

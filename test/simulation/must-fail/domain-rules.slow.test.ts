@@ -182,7 +182,7 @@ describe('with two copies on one host', () => {
       const { store, layout } = scenario.getInstance(last);
       const hlc = (scenario.sim.clock.wallNow() + 1_000) * HLC_STEPS_PER_MS;
       const ballot = { epoch: layout()?.epoch ?? 0, hlc, nodeId: ZERO_BALLOT.nodeId };
-      await store.promise(objectKey('x', KEY_BITS), 'x', ballot, null, 'replica');
+      await store.registers.promise(objectKey('x', KEY_BITS), 'x', ballot, null, 'replica');
       expect(await scenario.put(entry, 'x', 'small')).toBe('stored');
       expect(scenario.getSummary(last, 'x')?.kind).toBe('object');
     }));
@@ -325,7 +325,7 @@ describe('on three hosts', () => {
         cast.last.crash();
         for (const node of cast.nodes.slice(0, -1))
           jest
-            .spyOn(cast.scenario.getInstance(node).store, 'openBody')
+            .spyOn(cast.scenario.getInstance(node).store.bodies, 'openBody')
             .mockRejectedValue(new DhtError('DHT_ERR_DISK_FULL', 'no space'));
       });
     expect(await run(THREE_HOSTS, {}, script)).toBe(4);
@@ -353,7 +353,7 @@ describe('on three hosts', () => {
       own.file.markSynced(own.file.changeCount);
       await scenario.waitUntil(() => scenario.findShard(entry, 'x')?.index === own.index, 'the shard is rebuilt');
       await scenario.sleep(5_000);
-      expect(await scenario.getInstance(entry).store.listDisplacedShards(own.bodyId)).toEqual([other.index]);
+      expect(await scenario.getInstance(entry).store.bodies.listDisplacedShards(own.bodyId)).toEqual([other.index]);
     }));
 });
 

@@ -24,7 +24,7 @@ async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
     const key = objectKey('file', KEY_BITS);
     const { store } = scenario.getInstance(third);
     const initialSummary = assertDefined(peek(store).getSummary(key), 'the record');
-    await store.promise(
+    await store.registers.promise(
       key,
       'file',
       { ...initialSummary.accepted, hlc: initialSummary.accepted.hlc + FUTURE_OFFSET_MS * HLC_STEPS_PER_MS },

@@ -33,7 +33,7 @@ const isolateUntilExpiry: Script['proceed'] = async (s, acceptor, others) => {
 
 const discardOnOthers: Script['proceed'] = async (s, acceptor, others) => {
   const bodyId = assertDefined(s.getSummary(acceptor, NAME)?.bodyId ?? null, 'the proposed body');
-  for (const other of others) await s.getInstance(other).store.discardBody(objectKey(NAME, KEY_BITS), bodyId);
+  for (const other of others) await s.getInstance(other).store.bodies.discardBody(objectKey(NAME, KEY_BITS), bodyId);
   await s.sleep(100);
 };
 

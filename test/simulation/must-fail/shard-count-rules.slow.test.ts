@@ -25,7 +25,7 @@ function isolate({ scenario, a, b, c }: Cast): void {
 
 /** Has the effect of the expiry or eviction of a staged body. */
 function evict({ scenario, c }: Cast, { name, descriptor }: StagedBody): Promise<void> {
-  return scenario.getInstance(c).store.discardBody(objectKey(name, KEY_BITS), descriptor.bodyId);
+  return scenario.getInstance(c).store.bodies.discardBody(objectKey(name, KEY_BITS), descriptor.bodyId);
 }
 
 async function commit({ registers }: Cast, body: StagedBody): Promise<void> {

@@ -15,8 +15,9 @@ import type { StoreView } from '../../support/peek.ts';
 import { RegisterChecker, type CheckedStore } from '../harness/checkers/registers.ts';
 import { checkReplicaSets } from '../harness/checkers/replica-sets.ts';
 import { LayoutChecker } from '../harness/checkers/layouts.ts';
-import type { RegisterSummary } from '../../../src/storage/io/register-store.ts';
+import type { RegisterSummary } from '../../../src/storage/io/store.ts';
 import { buildLayout, buildMember } from '../../support/builders.ts';
+import { createFakeStore } from '../../support/fake-store.ts';
 
 const KEY_BITS = 48;
 const node = (n: number): NodeId => String(n).padStart(32, '0') as NodeId;
@@ -51,14 +52,14 @@ function createStore(
   summary: RegisterSummary | null,
   watermark = ZERO_BALLOT,
 ): CheckedStore & Pick<StoreView, 'listRegisters'> {
-  return {
+  return createFakeStore({
     listRegisters: () => (summary === null ? [] : [{ key: KEY, ...summary }]),
     hasBody: () => true,
     hasPartialBody: () => false,
     getSummary: () => summary,
     watermark: () => watermark,
     waitForFlush: () => Promise.resolve(),
-  };
+  });
 }
 
 async function checkSamples(
@@ -100,10 +101,10 @@ describe('RegisterChecker', () => {
   });
 
   test('ignores samples that never became durable', async () => {
-    const unsyncedStore = {
+    const unsyncedStore = createFakeStore({
       ...createStore(createSummary(ballot(5), ballot(5))),
       waitForFlush: () => new Promise<void>(() => {}),
-    };
+    });
     expect(await checkSamples([stableLayout, 1, unsyncedStore], [stableLayout, 1, createStore(null)])).toBe('');
   });
 

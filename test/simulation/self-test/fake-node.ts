@@ -34,9 +34,9 @@ import {
 import { computeNodeKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { LostItems } from '../../../src/common/domain/status/lost-items.ts';
 import type { NodeAdapters, SimNodeConfig, NodeInstance, StartInstance } from '../harness/sim-node.ts';
-import type { RegisterStore } from '../../../src/storage/io/register-store.ts';
 import { buildLayout, buildMember, buildNodeView } from '../../support/builders.ts';
 import { buildReceipt } from '../../support/memory-objects.ts';
+import { createFakeStore } from '../../support/fake-store.ts';
 
 export type InjectedBug =
   | 'none'
@@ -119,13 +119,13 @@ export class FakeCluster {
     const name = `${nodeConfig.host}:${nodeConfig.port}`;
     let hasLeft = false;
     const watermark = { epoch: 2 ** 30, hlc: 0, nodeId: deriveId('watermark') };
-    const store = {
+    const store = createFakeStore({
       listPins: () => [],
       listRegisters: () => [],
       getSummary: () => null,
       watermark: () => watermark,
       waitForFlush: () => Promise.resolve(),
-    } as unknown as RegisterStore;
+    });
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     const repair = {
       underReplicatedObjects: 0,

@@ -27,7 +27,7 @@ test.each<[string, (index: KeyIndex) => unknown]>([
 
 test('a read without a hold fails the run, even if its error is caught', async () => {
   const violations = await findViolations((store) => {
-    for (const { key } of peekRows(store, 'keys')) expect(() => store.getSummary(key)).toThrow();
+    for (const { key } of peekRows(store, 'keys')) expect(() => store.registers.getSummary(key)).toThrow();
   });
   expect(violations[0]).toMatch(/^an assertion failed: .*the key must be held/);
 });

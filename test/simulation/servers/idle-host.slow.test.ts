@@ -48,7 +48,7 @@ class IdleHost extends ServerRun {
   }
 
   getGate(node: DhtNode): ProcessGate {
-    const member = node.store.layout()?.members.find(({ nodeId }) => nodeId === node.nodeId);
+    const member = node.store.node.layout()?.members.find(({ nodeId }) => nodeId === node.nodeId);
     return assertDefined(this.#ports.get(Number(member?.name.split(':')[1])), 'ports').gate;
   }
 
@@ -115,11 +115,11 @@ test('a late heartbeat alone makes no node a suspect', () =>
 test('a write resumes the polls, and the peers learn the new log position (R16)', () =>
   runIdleHost(async (host, [first, ...others]) => {
     const node = assertDefined(first, 'a node');
-    const before = { at: host.getNow(), position: node.store.durablePosition() };
+    const before = { at: host.getNow(), position: node.store.node.durablePosition() };
     await put(node.objects, buildPut('key', 'value'));
     await host.sim.clock.sleep(1_200);
     for (const { store } of others)
-      expect(store.getPeerPosition(node.store.nodeId)?.position).toBeGreaterThan(before.position);
+      expect(store.node.getPeerPosition(node.store.node.nodeId)?.position).toBeGreaterThan(before.position);
     await host.sim.clock.sleep(MINUTE_MS / 2);
     expect([before.at, host.getNow()].map(node.isQuietSince)).toEqual([false, true]);
   }));

@@ -61,7 +61,7 @@ export class ServerRun implements ServerWorld {
   onHeartbeat(node: DhtNode, { clusterSecret }: NodeSettings): void {
     if (!this.checksClusters) return;
     if ((this.#secret ??= clusterSecret) !== clusterSecret) this.sim.abort('there is a second cluster secret');
-    const layout = node.store.layout();
+    const layout = node.store.node.layout();
     if (layout === null) return;
     if ((this.#clusterId ??= layout.clusterId) !== layout.clusterId) this.sim.abort('there is a second cluster');
     const names = new Set(layout.members.map(({ name }) => name));
@@ -135,7 +135,7 @@ export class ServerRun implements ServerWorld {
       const outcome = await node.objects.get({ name, wantBody: true });
       if (outcome.kind !== 'found' || String(outcome.body) !== name) this.sim.fail(`${name} is lost: ${outcome.kind}`);
     }
-    return assertDefined(node.store.layout(), 'a layout');
+    return assertDefined(node.store.node.layout(), 'a layout');
   }
 
   #describeWrongMembers(urls: readonly string[], machines: readonly ServerMachine[]): string | null {
@@ -221,7 +221,7 @@ const NEW_NAMES = [
 export async function renameAtOnce(run: ServerRun): Promise<void> {
   const { random, sim } = run;
   const machines = await run.bootstrap(['h1', 'h2', 'h3'], pick(random, [1, 2]));
-  const before = assertDefined(machines[0]?.nodes[0]?.store.layout(), 'a layout');
+  const before = assertDefined(machines[0]?.nodes[0]?.store.node.layout(), 'a layout');
   for (const machine of machines) machine.crash();
   run.dns.clear();
   const urls = run.assignNames(pick(random, NEW_NAMES));

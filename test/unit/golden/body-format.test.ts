@@ -32,7 +32,11 @@ const baseRecord = buildLiveRecord(ballot(10), bodyId(0xabcd), BODY.length);
 const record: LiveRecord = { ...baseRecord, body: { ...baseRecord.body, where: 'file', digest } };
 
 async function writeBodyFile(store: LocalStore, byteCount: number): Promise<void> {
-  const writer = await store.openBody(buildKeyAt(1), bodyId(byteCount === BODY.length ? 0xabcd : 0xef), 'SHA256');
+  const writer = await store.bodies.openBody(
+    buildKeyAt(1),
+    bodyId(byteCount === BODY.length ? 0xabcd : 0xef),
+    'SHA256',
+  );
   if (typeof writer === 'string') throw new Error(writer);
   for (let offset = 0; offset < byteCount; offset += CHUNK_BYTES)
     await writer.append(BODY.subarray(offset, Math.min(offset + CHUNK_BYTES, byteCount)));
@@ -52,10 +56,16 @@ describe('body file format version 1', () => {
     }
     const store = await openStoreOrThrow(disk, OPTIONS);
     expect(peek(store).hasBody(buildKeyAt(1), bodyId(0xabcd))).toBe(true);
-    expect(await store.readBody(buildKeyAt(1), bodyId(0xabcd), 0, 100)).toEqual({ bytes: BODY, size: BODY.length });
+    expect(await store.bodies.readBody(buildKeyAt(1), bodyId(0xabcd), 0, 100)).toEqual({
+      bytes: BODY,
+      size: BODY.length,
+    });
     const summary = peek(store).getSummary(buildKeyAt(1));
-    expect(summary === null ? null : await store.load(buildKeyAt(1), summary)).toEqual({ name: 'käse.bin', record });
-    const writer = await store.openBody(buildKeyAt(1), bodyId(0xef), 'SHA256');
+    expect(summary === null ? null : await store.registers.load(buildKeyAt(1), summary)).toEqual({
+      name: 'käse.bin',
+      record,
+    });
+    const writer = await store.bodies.openBody(buildKeyAt(1), bodyId(0xef), 'SHA256');
     expect(writer).toMatchObject({ length: CHUNK_BYTES });
   });
 
@@ -63,7 +73,7 @@ describe('body file format version 1', () => {
     const disk = createTestDisk('golden');
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     await writeBodyFile(store, BODY.length);
-    await store.accept(buildKeyAt(1), 'käse.bin', ballot(10), record);
+    await store.registers.accept(buildKeyAt(1), 'käse.bin', ballot(10), record);
     await writeBodyFile(store, CHUNK_BYTES);
     await store.close();
     const written = Object.fromEntries(
@@ -75,6 +85,6 @@ describe('body file format version 1', () => {
         ]),
     );
     // `convertToCurrentVersion` updates only the data directory's version number in `node.json`.
-    expect(written).toEqual(convertToCurrentVersion(loadGolden(), { logEnd: store.durablePosition() }));
+    expect(written).toEqual(convertToCurrentVersion(loadGolden(), { logEnd: store.node.durablePosition() }));
   });
 });

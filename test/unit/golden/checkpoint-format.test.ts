@@ -60,21 +60,24 @@ const layout = makeSingleNodeLayout(3, 2, 'z1');
 
 /** Writes every kind of state that a checkpoint stores: cluster metadata, Paxos state, objects and tombstones. */
 async function populateStore(store: LocalStore): Promise<void> {
-  await store.savePromisedBootstrapNode(node(1));
-  await store.adoptLayout(layout, []);
-  await store.saveLayoutPaxosState({ promised: ballot(3), accepted: null });
-  await store.saveCaughtUpRanges(3, new Set([100 as Position]));
-  store.recordPeerPosition(node(2), 4, 12_345);
-  await store.promise(buildKeyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
-  await store.accept(buildKeyAt(1), 'käse.txt', ballot(10), buildLiveRecord(ballot(10), bodyId(1), 3));
-  await store.accept(buildKeyAt(2 ** 40), 'gone', ballot(11, 2, 2), tombstone(ballot(11)));
-  await store.promise(buildKeyAt(2 ** 40, 1), 'promised', ballot(12), null);
-  await store.stage(buildKeyAt(3), bodyId(3), Buffer.from('staged'));
-  await store.raiseWatermark(tokenRange(2 ** 33, 2 ** 40), ballot(9));
+  await store.node.savePromisedBootstrapNode(node(1));
+  await store.node.adoptLayout(layout, []);
+  await store.node.saveLayoutPaxosState({ promised: ballot(3), accepted: null });
+  await store.node.saveCaughtUpRanges(3, new Set([100 as Position]));
+  store.node.recordPeerPosition(node(2), 4, 12_345);
+  await store.registers.promise(buildKeyAt(1), 'käse.txt', ballot(10), {
+    bodyId: bodyId(1),
+    bytes: Buffer.from('one'),
+  });
+  await store.registers.accept(buildKeyAt(1), 'käse.txt', ballot(10), buildLiveRecord(ballot(10), bodyId(1), 3));
+  await store.registers.accept(buildKeyAt(2 ** 40), 'gone', ballot(11, 2, 2), tombstone(ballot(11)));
+  await store.registers.promise(buildKeyAt(2 ** 40, 1), 'promised', ballot(12), null);
+  await store.bodies.stage(buildKeyAt(3), bodyId(3), Buffer.from('staged'));
+  await store.registers.raiseWatermark(tokenRange(2 ** 33, 2 ** 40), ballot(9));
   const record = { ...buildLiveRecord(ballot(13), bodyId(4), 0), value: '{"é":1}', hasWork: true, isHidden: true };
-  await store.accept(buildKeyAt(4), 'marker', ballot(13), record);
-  await store.stage(buildKeyAt(5), bodyId(5), Buffer.from('discarded'));
-  await store.discardBody(buildKeyAt(5), bodyId(5));
+  await store.registers.accept(buildKeyAt(4), 'marker', ballot(13), record);
+  await store.bodies.stage(buildKeyAt(5), bodyId(5), Buffer.from('discarded'));
+  await store.bodies.discardBody(buildKeyAt(5), bodyId(5));
 }
 
 const COMPACTION_RECORDS: readonly LogRecord[] = [
@@ -122,7 +125,7 @@ describe('checkpoint format', () => {
     disk.flipBit(`${DIRECTORY}/log/000001.seg`, SEGMENT_HEADER_BYTES + 10, 0);
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect(await dumpStore(store, [{ key: buildKeyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
-    expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
+    expect(store.maintenance.report().sinceCheckpointBytes).toBe(0);
   });
 
   test('refuses a directory of version 1 and leaves it unchanged', async () => {

@@ -53,8 +53,8 @@ const createDisk = (stage: keyof Golden['files']): SimDisk => restoreFiles(creat
 
 async function readContents(store: LocalStore): Promise<unknown> {
   const dump = await dumpStore(store, GOLDEN.staged);
-  const digests = [...(await store.digests([tokenRange(0, 0)], null))];
-  const pins = Array.from(store.listPins(), ({ bodyId }) => bodyId).sort();
+  const digests = [...(await store.scanner.digests([tokenRange(0, 0)], null))];
+  const pins = Array.from(store.pins.listPins(), ({ bodyId }) => bodyId).sort();
   return JSON.parse(JSON.stringify({ dump, digests, pins }));
 }
 
@@ -65,9 +65,9 @@ test.each(['committed', 'converted'] as const)(
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect(await readContents(store)).toMatchObject(GOLDEN.contents);
     expect(readFiles(disk, /ckpt/)).toEqual({});
-    await store.promise(buildKeyAt(1), 'new', ballot(5000), null);
+    await store.registers.promise(buildKeyAt(1), 'new', ballot(5000), null);
     const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect(await reopened.readSummary(buildKeyAt(1))).toMatchObject({ promised: ballot(5000) });
+    expect(await reopened.registers.readSummary(buildKeyAt(1))).toMatchObject({ promised: ballot(5000) });
   },
 );
 
@@ -80,7 +80,7 @@ test('the converted directory can be salvaged', async () => {
 
 test('a renewed identity boots, although release 0.6.0 gave it an older format', async () => {
   const store = await openStoreOrThrow(createDisk('renewed').boot(), OPTIONS);
-  expect([store.bootCount, store.totals().registers]).toEqual([1, 0]);
+  expect([store.node.bootCount, store.totals().registers]).toEqual([1, 0]);
 });
 
 describe.each(['original', 'interrupted'] as const)('the %s directory is refused unchanged', (stage) => {

@@ -27,10 +27,10 @@ async function writeStore(disk: SimDisk): Promise<void> {
     for (const i of [1, 2]) await putShard(store, key, bodyId(10 * n + i), i);
     for (const i of [3, 4]) {
       await stageShard(store, key, bodyId(10 * n + i));
-      await store.hold(key, () => store.pinShard(key, key, bodyId(10 * n + i)));
+      await store.registers.hold(key, () => store.pins.pinShard(key, key, bodyId(10 * n + i)));
     }
-    await store.releasePin(key, bodyId(10 * n + 4), 'unpin');
-    if (n === 1) store.requestCheckpoint();
+    await store.pins.releasePin(key, bodyId(10 * n + 4), 'unpin');
+    if (n === 1) store.maintenance.requestCheckpoint();
     await waitTicks(20);
   }
 }
@@ -54,13 +54,13 @@ describe('shard storage format version 1', () => {
       await (await disk.open(file, 'create')).write(0, [Buffer.from(hex, 'hex'), Buffer.alloc(zeros)]);
     }
     const store = await openStoreOrThrow(disk, SHARD_OPTIONS);
-    expect(Array.from(store.listPins(), (pin) => [pin.bodyId, pin.wasAccepted])).toEqual(
+    expect(Array.from(store.pins.listPins(), (pin) => [pin.bodyId, pin.wasAccepted])).toEqual(
       [11, 13, 21, 23].map((id) => [bodyId(id), id % 10 === 1]),
     );
     for (const id of [11, 12, 13, 14, 21, 22, 23, 24]) {
       const key = buildKeyAt(Math.floor(id / 10));
       const shard = { dataShards: 2, index: SLOT };
-      expect(await store.readBody(key, bodyId(id), 0, 99)).toMatchObject({ bytes: getShard(), shard });
+      expect(await store.bodies.readBody(key, bodyId(id), 0, 99)).toMatchObject({ bytes: getShard(), shard });
       // A read marks the file as corrupt if its footer contradicts the index.
       expect(peek(store).hasBody(key, bodyId(id))).toBe(true);
     }

@@ -73,24 +73,27 @@ const makeLayout = (epoch: number): Layout => ({
 
 /** Writes each type of log record, including inline and empty bodies. */
 async function writeAllRecordTypes(store: LocalStore): Promise<void> {
-  await store.savePromisedBootstrapNode(node(1));
-  await store.adoptLayout(makeLayout(1), [tokenRange(100, 200)]);
-  await store.saveLayoutPaxosState({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
-  await store.saveCaughtUpRanges(1, new Set([100 as Position, 200 as Position]));
-  store.recordPeerPosition(node(2), 4, 12_345);
-  await store.promise(buildKeyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
-  await store.accept(buildKeyAt(1), 'käse.txt', ballot(10), buildLiveRecord(ballot(10), bodyId(1), 3));
+  await store.node.savePromisedBootstrapNode(node(1));
+  await store.node.adoptLayout(makeLayout(1), [tokenRange(100, 200)]);
+  await store.node.saveLayoutPaxosState({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
+  await store.node.saveCaughtUpRanges(1, new Set([100 as Position, 200 as Position]));
+  store.node.recordPeerPosition(node(2), 4, 12_345);
+  await store.registers.promise(buildKeyAt(1), 'käse.txt', ballot(10), {
+    bodyId: bodyId(1),
+    bytes: Buffer.from('one'),
+  });
+  await store.registers.accept(buildKeyAt(1), 'käse.txt', ballot(10), buildLiveRecord(ballot(10), bodyId(1), 3));
   await Promise.all([
-    store.promise(buildKeyAt(2), 'gone', ballot(11), null),
-    store.accept(buildKeyAt(2), 'gone', ballot(11), tombstone(ballot(11))),
+    store.registers.promise(buildKeyAt(2), 'gone', ballot(11), null),
+    store.registers.accept(buildKeyAt(2), 'gone', ballot(11), tombstone(ballot(11))),
   ]);
-  await store.stage(buildKeyAt(3), bodyId(3), Buffer.alloc(0));
-  await store.raiseWatermark(tokenRange(0, 2 ** 32), ballot(9));
-  await store.promise(buildKeyAt(4), 'left', ballot(12), null);
-  await store.dropRegisters([{ key: buildKeyAt(4), accepted: ZERO_BALLOT }]);
-  await store.abandonLayout(node(7) as string as ClusterId);
-  await store.accept(buildKeyAt(5), 'erased', ballot(13), tombstone(ballot(13)));
-  await store.purgeTombstones([{ key: buildKeyAt(5), ballot: ballot(13) }]);
+  await store.bodies.stage(buildKeyAt(3), bodyId(3), Buffer.alloc(0));
+  await store.registers.raiseWatermark(tokenRange(0, 2 ** 32), ballot(9));
+  await store.registers.promise(buildKeyAt(4), 'left', ballot(12), null);
+  await store.registers.dropRegisters([{ key: buildKeyAt(4), accepted: ZERO_BALLOT }]);
+  await store.node.abandonLayout(node(7) as string as ClusterId);
+  await store.registers.accept(buildKeyAt(5), 'erased', ballot(13), tombstone(ballot(13)));
+  await store.registers.purgeTombstones([{ key: buildKeyAt(5), ballot: ballot(13) }]);
 }
 
 describe('storage format version 1', () => {
@@ -103,17 +106,17 @@ describe('storage format version 1', () => {
       await file.close();
     }
     const store = await openStoreOrThrow(disk, { recordCacheBytes: 0, bodyCacheBytes: 0 });
-    expect(store.bootCount).toBe(2);
-    expect(store.promisedBootstrapNode()).toBe(node(1));
-    expect(store.layout()).toEqual(makeLayout(1));
-    expect(store.getLayoutSlot()).toEqual({
+    expect(store.node.bootCount).toBe(2);
+    expect(store.node.promisedBootstrapNode()).toBe(node(1));
+    expect(store.node.layout()).toEqual(makeLayout(1));
+    expect(store.node.getLayoutSlot()).toEqual({
       promised: ballot(3),
       accepted: { ballot: ballot(3), value: makeLayout(2) },
     });
-    expect(store.caughtUpRanges()).toEqual(new Set([100, 200]));
-    expect(store.getPeerPosition(node(2))).toEqual({ bootCount: 4, position: 12_345 });
-    expect(store.watermark(buildKeyAt(2 ** 32))).toEqual(ballot(9));
-    expect(store.watermark(buildKeyAt(5))).toEqual(ballot(13));
+    expect(store.node.caughtUpRanges()).toEqual(new Set([100, 200]));
+    expect(store.node.getPeerPosition(node(2))).toEqual({ bootCount: 4, position: 12_345 });
+    expect(store.registers.watermark(buildKeyAt(2 ** 32))).toEqual(ballot(9));
+    expect(store.registers.watermark(buildKeyAt(5))).toEqual(ballot(13));
     expect(peek(store).getSummary(buildKeyAt(5))).toBe(null);
     expect(store.totals()).toMatchObject({ registers: 2, objects: 1, bodyBytes: 3 });
     for (const [key, name, record] of [
@@ -121,9 +124,12 @@ describe('storage format version 1', () => {
       [buildKeyAt(2), 'gone', tombstone(ballot(11))],
     ] as const) {
       const summary = peek(store).getSummary(key);
-      expect(summary === null ? null : await store.load(key, summary)).toEqual({ name, record });
+      expect(summary === null ? null : await store.registers.load(key, summary)).toEqual({ name, record });
     }
-    expect(await store.readBody(buildKeyAt(1), bodyId(1), 0, 10)).toEqual({ bytes: Buffer.from('one'), size: 3 });
+    expect(await store.bodies.readBody(buildKeyAt(1), bodyId(1), 0, 10)).toEqual({
+      bytes: Buffer.from('one'),
+      size: 3,
+    });
     expect(peek(store).hasBody(buildKeyAt(3), bodyId(3))).toBe(true);
   });
 
@@ -142,7 +148,7 @@ describe('storage format version 1', () => {
         Object.entries(
           convertToCurrentVersion(loadGolden(), {
             members: ['a.example:7001', 'b.example:7002'],
-            logEnd: store.durablePosition(),
+            logEnd: store.node.durablePosition(),
           }),
         ).map(([name, hex]) => [name, hex.replace(/(00)+$/, '')]),
       ),

@@ -128,13 +128,13 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
   switch (kind) {
     case 'promise':
       return {
-        begin: (store) => store.promise(key, name, b, null),
+        begin: (store) => store.registers.promise(key, name, b, null),
         apply: (state) => void Object.assign(getRegister(state, keyIndex), { promised: b }),
       };
     case 'promise with body': {
       const bytes = createBytes(sequence, size);
       return {
-        begin: (store) => store.promise(key, name, b, { bodyId: id, bytes: Buffer.from(bytes) }),
+        begin: (store) => store.registers.promise(key, name, b, { bodyId: id, bytes: Buffer.from(bytes) }),
         apply: (state) => {
           getRegister(state, keyIndex).promised = b;
           getBodies(state, keyIndex).set(id, bytes);
@@ -144,7 +144,7 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
     case 'stage': {
       const bytes = createBytes(sequence, size);
       return {
-        begin: (store) => store.stage(key, id, Buffer.from(bytes)),
+        begin: (store) => store.bodies.stage(key, id, Buffer.from(bytes)),
         apply: (state) => void getBodies(state, keyIndex).set(id, bytes),
       };
     }
@@ -153,8 +153,8 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
       const record = buildLiveRecord(b, id, size);
       return {
         begin: async (store) => {
-          await store.stage(key, id, Buffer.from(bytes));
-          await store.accept(key, name, b, record);
+          await store.bodies.stage(key, id, Buffer.from(bytes));
+          await store.registers.accept(key, name, b, record);
         },
         apply: (state) => {
           accept(state, record);
@@ -169,12 +169,12 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
       const record: ObjectRecord = { ...inlineRecord, body: { ...inlineRecord.body, digest, where: 'file' } };
       return {
         begin: async (store) => {
-          const writer = await store.openBody(key, id, 'SHA256');
+          const writer = await store.bodies.openBody(key, id, 'SHA256');
           if (typeof writer === 'string') throw new Error(writer);
           for (let offset = 0; offset < bytes.length; offset += CHUNK_BYTES)
             await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));
           expect(await writer.finish({ size: bytes.length, digest })).toBe('stored');
-          await store.accept(key, name, b, record);
+          await store.registers.accept(key, name, b, record);
         },
         apply: (state) => {
           accept(state, record);
@@ -184,13 +184,13 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
     }
     case 'accept tombstone':
       return {
-        begin: (store) => store.accept(key, name, b, tombstone(b)),
+        begin: (store) => store.registers.accept(key, name, b, tombstone(b)),
         apply: (state) => accept(state, tombstone(b)),
       };
     case 'drop key': {
       const accepted = getRegister(model, keyIndex).accepted;
       return {
-        begin: (store) => store.dropRegisters([{ key, accepted }]),
+        begin: (store) => store.registers.dropRegisters([{ key, accepted }]),
         apply: (state) => {
           const { record } = getRegister(state, keyIndex);
           if (record?.kind === 'object') getBodies(state, keyIndex).delete(record.body.bodyId);
@@ -200,7 +200,7 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
     }
     default:
       return {
-        begin: (store) => store.raiseWatermark(tokenRange(0, 0), b),
+        begin: (store) => store.registers.raiseWatermark(tokenRange(0, 0), b),
         apply: (state) => {
           state.watermark = maxBallot(state.watermark, b);
         },
@@ -209,7 +209,7 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
 }
 
 async function assertMatchesModel(model: Model, { store }: SystemUnderTest): Promise<void> {
-  expect(store.watermark(toKey(0))).toEqual(model.watermark);
+  expect(store.registers.watermark(toKey(0))).toEqual(model.watermark);
   const accepted = [...model.registers].filter(([, { record }]) => record !== null);
   for (let keyIndex = 0; keyIndex < KEY_COUNT; keyIndex++) {
     const key = toKey(keyIndex);
@@ -218,10 +218,10 @@ async function assertMatchesModel(model: Model, { store }: SystemUnderTest): Pro
     expect(compareBallots(indexEntry?.promised ?? ZERO_BALLOT, expected?.promised ?? ZERO_BALLOT)).toBe(0);
     expect(compareBallots(indexEntry?.accepted ?? ZERO_BALLOT, expected?.accepted ?? ZERO_BALLOT)).toBe(0);
     if (indexEntry !== null)
-      expect((await store.load(key, indexEntry))?.record ?? null).toEqual(expected?.record ?? null);
+      expect((await store.registers.load(key, indexEntry))?.record ?? null).toEqual(expected?.record ?? null);
     for (const [id, bytes] of model.bodies.get(keyIndex) ?? []) {
       expect(peek(store).hasBody(key, id)).toBe(true);
-      const read = await store.readBody(key, id, 0, 10_000);
+      const read = await store.bodies.readBody(key, id, 0, 10_000);
       expect(read?.bytes.equals(bytes)).toBe(true);
     }
   }
@@ -230,7 +230,7 @@ async function assertMatchesModel(model: Model, { store }: SystemUnderTest): Pro
     .filter(({ kind }) => kind !== 'none')
     .map(({ key }) => key);
   expect(scanned).toEqual(accepted.map(([keyIndex]) => toKey(keyIndex)).sort());
-  const names = (await store.scanNames('', null, 100)).entries.map(({ name, kind }) => `${name} ${kind}`);
+  const names = (await store.scanner.scanNames('', null, 100)).entries.map(({ name, kind }) => `${name} ${kind}`);
   expect(names).toEqual(
     accepted
       .sort(([a], [b]) => compareNames(toName(a), toName(b)))
@@ -309,12 +309,12 @@ class CrashDuringChangeCommand implements StoreCommand {
     const sequence = model.count;
     if (
       compareBallots(indexEntry?.promised ?? ZERO_BALLOT, ballot(sequence)) === 0 ||
-      compareBallots(system.store.watermark(toKey(0)), ballot(sequence)) === 0
+      compareBallots(system.store.registers.watermark(toKey(0)), ballot(sequence)) === 0
     )
       change.apply(model);
     else if (peek(system.store).hasBody(toKey(keyIndex), bodyId(sequence))) {
       // The body is staged, but no record references it yet.
-      const read = await system.store.readBody(toKey(keyIndex), bodyId(sequence), 0, 10_000);
+      const read = await system.store.bodies.readBody(toKey(keyIndex), bodyId(sequence), 0, 10_000);
       getBodies(model, keyIndex).set(bodyId(sequence), read?.bytes ?? Buffer.alloc(0));
     }
     await assertMatchesModel(model, system);

@@ -61,9 +61,9 @@ class BadSectors {
 
 async function put(store: LocalStore, n: number, keyNumber = n): Promise<void> {
   const bytes = Buffer.alloc(BODY_BYTES, n & 255);
-  void store.promise(buildKeyAt(keyNumber), `name ${keyNumber}`, ballot(n), { bodyId: bodyId(n), bytes });
+  void store.registers.promise(buildKeyAt(keyNumber), `name ${keyNumber}`, ballot(n), { bodyId: bodyId(n), bytes });
   const record = buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES);
-  await store.accept(buildKeyAt(keyNumber), `name ${keyNumber}`, ballot(n), {
+  await store.registers.accept(buildKeyAt(keyNumber), `name ${keyNumber}`, ballot(n), {
     ...record,
     body: { ...record.body, digest: hash('sha256', bytes, 'hex') },
   });
@@ -126,7 +126,9 @@ describe('unreadable sectors', () => {
     sectors.markBad(path, disk.snapshot().get(path)?.lastIndexOf(text) ?? 0);
     const key = buildKeyAt(1);
     const read =
-      text === 'name 1' ? store.load(key, peek(store).getSummary(key) as never) : store.readBody(key, bodyId(1), 0, 1);
+      text === 'name 1'
+        ? store.registers.load(key, peek(store).getSummary(key) as never)
+        : store.bodies.readBody(key, bodyId(1), 0, 1);
     await expect(read).rejects.toThrow();
     expect(reported).toEqual([key]);
     await store.close();
@@ -145,7 +147,7 @@ describe('unreadable sectors', () => {
       else for (let i = 0; i < 2; i++) disk.failNext('open', 'EIO', 0, path);
     const reopened = await openWithClock(disk.boot());
     expect(reopened.totals().objects).toBe(100);
-    expect((await reopened.scanNames('', null, Infinity)).entries).toHaveLength(100);
+    expect((await reopened.scanner.scanNames('', null, Infinity)).entries).toHaveLength(100);
     await reopened.close();
   });
 
@@ -157,7 +159,7 @@ describe('unreadable sectors', () => {
     const sectors = new BadSectors();
     const store = await openStoreOrThrow(disk.boot());
     for (let n = 1; n <= 3; n++)
-      await store.stage(buildKeyAt(n), bodyId(n), Buffer.alloc(4 * RECOVERY_SECTOR_BYTES, n));
+      await store.bodies.stage(buildKeyAt(n), bodyId(n), Buffer.alloc(4 * RECOVERY_SECTOR_BYTES, n));
     await store.close();
     const { path, position } = findInLog(disk, Buffer.alloc(RECOVERY_SECTOR_BYTES, 1));
     sectors.markBad(path, position + RECOVERY_SECTOR_BYTES);
@@ -171,7 +173,7 @@ describe('unreadable sectors', () => {
     const disk = createTestDisk('bad');
     const sectors = new BadSectors();
     const store = await openStoreOrThrow(disk.boot());
-    for (let n = 1; n <= 3; n++) await store.stage(buildKeyAt(n), bodyId(n), Buffer.alloc(BODY_BYTES, n));
+    for (let n = 1; n <= 3; n++) await store.bodies.stage(buildKeyAt(n), bodyId(n), Buffer.alloc(BODY_BYTES, n));
     await store.close();
     const { path, position } = findInLog(disk, Buffer.alloc(BODY_BYTES, 3));
     sectors.markBad(path, position);
@@ -198,11 +200,13 @@ describe('unreadable sectors', () => {
     await waitTicks(50);
     expect(failures).toEqual([]);
     expect([...corruptKeys]).toEqual([buildKeyAt(1)]);
-    expect(store.maintenanceStats().removedSegments).toBeGreaterThan(5);
+    expect(store.maintenance.report().removedSegments).toBeGreaterThan(5);
     expect([...disk.snapshot().keys()]).toContain(path);
     // The data is intact once the sector becomes readable again.
     sectors.remainingErrors = 0;
-    expect((await store.readBody(buildKeyAt(1), bodyId(1), 0, BODY_BYTES))?.bytes).toEqual(Buffer.alloc(BODY_BYTES, 1));
+    expect((await store.bodies.readBody(buildKeyAt(1), bodyId(1), 0, BODY_BYTES))?.bytes).toEqual(
+      Buffer.alloc(BODY_BYTES, 1),
+    );
     await store.close();
   });
 
@@ -217,7 +221,7 @@ describe('unreadable sectors', () => {
     const { path, position } = findInLog(disk, Buffer.alloc(BODY_BYTES, 7));
     sectors.markBad(path, position + SECTOR_BYTES / 2);
     sectors.remainingErrors = errors;
-    expect(await store.verify(buildKeyAt(7), noDelay)).toMatchObject({ isIntact });
+    expect(await store.registers.verify(buildKeyAt(7), noDelay)).toMatchObject({ isIntact });
     expect(peek(store).hasBody(buildKeyAt(7), bodyId(7))).toBe(isIntact);
     await store.close();
   });

@@ -73,23 +73,23 @@ async function step(store: LocalStore, model: Model, n: number, random: Random):
     const register = model.register(key);
     switch (random.intBelow(6)) {
       case 0:
-        await store.promise(key, 'n', version, null);
+        await store.registers.promise(key, 'n', version, null);
         break;
       case 1:
-        await store.raiseWatermark(tokenRange(0, 0), version);
+        await store.registers.raiseWatermark(tokenRange(0, 0), version);
         model.watermark = version;
         return;
       case 2:
-        store.recordPeerPosition(node(2), id, id);
-        await store.accept(key, 'n', version, tombstone(version));
+        store.node.recordPeerPosition(node(2), id, id);
+        await store.registers.accept(key, 'n', version, tombstone(version));
         model.peerBootCount = Math.max(model.peerBootCount, id);
         if (compareBallots(version, register.accepted) > 0)
           Object.assign(register, { accepted: version, bodyId: null });
         break;
       default: {
         const bytes = makeBody(id);
-        await store.promise(key, 'n', version, { bodyId: bodyId(id), bytes });
-        await store.accept(key, 'n', version, buildLiveRecord(version, bodyId(id), bytes.length));
+        await store.registers.promise(key, 'n', version, { bodyId: bodyId(id), bytes });
+        await store.registers.accept(key, 'n', version, buildLiveRecord(version, bodyId(id), bytes.length));
         if (compareBallots(version, register.accepted) > 0)
           Object.assign(register, { accepted: version, bodyId: bodyId(id) });
       }
@@ -97,28 +97,28 @@ async function step(store: LocalStore, model: Model, n: number, random: Random):
     if (compareBallots(version, register.promised) > 0) register.promised = version;
   });
   await Promise.all(changes);
-  model.position = Math.max(model.position, store.durablePosition());
+  model.position = Math.max(model.position, store.node.durablePosition());
 }
 
 /** Checks that the store contains everything in the model. It may also contain later, unacknowledged changes. */
 async function checkAgainstModel(store: LocalStore, model: Model): Promise<void> {
-  expect(store.recoveredPosition).toBeGreaterThanOrEqual(model.position);
-  expect(store.bootCount).toBeGreaterThan(model.bootCount);
-  model.bootCount = store.bootCount;
+  expect(store.node.recoveredPosition).toBeGreaterThanOrEqual(model.position);
+  expect(store.node.bootCount).toBeGreaterThan(model.bootCount);
+  model.bootCount = store.node.bootCount;
   for (const [key, expected] of model.registers) {
     const summary = peek(store).getSummary(key);
     expect(compareBallots(summary?.promised ?? ZERO_BALLOT, expected.promised)).toBeGreaterThanOrEqual(0);
     expect(compareBallots(summary?.accepted ?? ZERO_BALLOT, expected.accepted)).toBeGreaterThanOrEqual(0);
     if (summary === null || summary.kind === 'none') continue;
-    const loaded = await store.load(key, summary);
+    const loaded = await store.registers.load(key, summary);
     expect(loaded?.record.version).toEqual(summary.accepted);
     if (summary.bodyId !== null) {
-      const read = await store.readBody(key, summary.bodyId, 0, 1e6);
+      const read = await store.bodies.readBody(key, summary.bodyId, 0, 1e6);
       expect(read?.bytes.equals(makeBody(Number(`0x${summary.bodyId}`)))).toBe(true);
     }
   }
-  expect(compareBallots(store.watermark(makeKey(0)), model.watermark)).toBeGreaterThanOrEqual(0);
-  expect(store.getPeerPosition(node(2))?.bootCount ?? 0).toBeGreaterThanOrEqual(model.peerBootCount);
+  expect(compareBallots(store.registers.watermark(makeKey(0)), model.watermark)).toBeGreaterThanOrEqual(0);
+  expect(store.node.getPeerPosition(node(2))?.bootCount ?? 0).toBeGreaterThanOrEqual(model.peerBootCount);
 }
 
 /**
@@ -234,8 +234,8 @@ describe('corruption', () => {
     const store = await openStoreOrThrow(disk.boot());
     const ends: number[] = [];
     for (const n of [1, 2, 3]) {
-      await store.promise(makeKey(n), 'n', ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
-      ends.push(store.durablePosition() + SEGMENT_HEADER_BYTES);
+      await store.registers.promise(makeKey(n), 'n', ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
+      ends.push(store.node.durablePosition() + SEGMENT_HEADER_BYTES);
     }
     if (isClosed) await store.close();
     else disk.crash();
@@ -281,7 +281,7 @@ describe('corruption', () => {
       disk.flipBit(LOG, position, 3);
       const outcome = await openStore(disk.boot());
       // A corrupt body does not prevent startup.
-      if (outcome.kind === 'opened') expect(outcome.store.recoveredPosition + SEGMENT_HEADER_BYTES).toBe(ends[2]);
+      if (outcome.kind === 'opened') expect(outcome.store.node.recoveredPosition + SEGMENT_HEADER_BYTES).toBe(ends[2]);
       else expect(outcome.kind).toBe('corrupt');
     }
   });
@@ -317,15 +317,15 @@ describe('corruption', () => {
       onCorruption: (detail) => corruptions.push(detail),
     });
     const bytes = makeBody(1);
-    await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes });
-    const bodyEnd = store.durablePosition() + SEGMENT_HEADER_BYTES;
-    await store.accept(makeKey(1), 'n', ballot(1), buildLiveRecord(ballot(1), bodyId(1), bytes.length));
+    await store.registers.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes });
+    const bodyEnd = store.node.durablePosition() + SEGMENT_HEADER_BYTES;
+    await store.registers.accept(makeKey(1), 'n', ballot(1), buildLiveRecord(ballot(1), bodyId(1), bytes.length));
     disk.flipBit(LOG, bodyEnd - 5, 1);
-    expect(await store.readBody(makeKey(1), bodyId(1), 0, 10)).toBeNull();
+    expect(await store.bodies.readBody(makeKey(1), bodyId(1), 0, 10)).toBeNull();
     expect(peek(store).hasBody(makeKey(1), bodyId(1))).toBe(false);
-    disk.flipBit(LOG, store.durablePosition() + SEGMENT_HEADER_BYTES - 5, 1);
+    disk.flipBit(LOG, store.node.durablePosition() + SEGMENT_HEADER_BYTES - 5, 1);
     const summary = peek(store).getSummary(makeKey(1));
-    await expect(summary === null ? null : store.load(makeKey(1), summary)).rejects.toMatchObject({
+    await expect(summary === null ? null : store.registers.load(makeKey(1), summary)).rejects.toMatchObject({
       code: 'DHT_ERR_DATA_DAMAGED',
     });
     expect(corruptions.length).toBe(2);
@@ -336,7 +336,7 @@ describe('corruption', () => {
     const copied = disk.snapshot().get(LOG)?.subarray(SEGMENT_HEADER_BYTES, ends[2]) ?? Buffer.alloc(0);
     const other = createTestDisk('other');
     const store = await openStoreOrThrow(other.boot(), {}, { random: createTestRandom('another salt') });
-    await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: copied });
+    await store.registers.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: copied });
     other.crash();
     await (await other.boot().open(LOG, 'update')).writeDurably(SEGMENT_HEADER_BYTES, [Buffer.alloc(448)]);
     expect((await openStore(other.boot(), {}, { random: createTestRandom('another salt') })).kind).toBe('opened');

@@ -30,14 +30,14 @@ function createDisk(seed: string, onOperation: (count: number) => void): SimDisk
 /** Writes 1 KB objects sequentially, enough to roll over to a new segment. */
 async function writeObjects(store: LocalStore): Promise<void> {
   for (const [i, key] of KEYS.entries()) {
-    await store.promise(key, 'n', ballot(i + 1), { bodyId: bodyId(i), bytes: Buffer.alloc(1000, i) });
-    await store.accept(key, 'n', ballot(i + 1), buildLiveRecord(ballot(i + 1), bodyId(i), 1000));
+    await store.registers.promise(key, 'n', ballot(i + 1), { bodyId: bodyId(i), bytes: Buffer.alloc(1000, i) });
+    await store.registers.accept(key, 'n', ballot(i + 1), buildLiveRecord(ballot(i + 1), bodyId(i), 1000));
   }
 }
 
 /** Returns the recovered log position and each key's promised and accepted Paxos ballots. */
 const readState = (store: LocalStore): readonly number[] => [
-  store.recoveredPosition,
+  store.node.recoveredPosition,
   ...KEYS.flatMap((key) => [
     peek(store).getSummary(key)?.promised.hlc ?? 0,
     peek(store).getSummary(key)?.accepted.hlc ?? 0,

@@ -37,7 +37,7 @@ const HISTORY = [
 ];
 
 async function stageFile(store: LocalStore, key: ObjectKey, id: BodyId, bytes: Buffer): Promise<void> {
-  const writer = await store.openBody(key, id, 'size');
+  const writer = await store.bodies.openBody(key, id, 'size');
   if (writer === 'busy') throw new Error('Expected a writer.');
   await writer.append(bytes);
   await writer.finish({ size: bytes.length, digest: hash('sha256', bytes) });
@@ -49,13 +49,13 @@ async function putCopy(store: LocalStore, hlc: number, size: number, name = 'x')
   const where = size > SHARD_OPTIONS.bodies.inlineBytesMax ? 'file' : 'inline';
   const body = { ...record.body, digest: hash('sha256', bytes), where } as const;
   if (where === 'file') await stageFile(store, key, body.bodyId, bytes);
-  else if (size > 0) await store.stage(key, body.bodyId, bytes);
-  await store.accept(key, name, ballot(hlc), { ...record, body });
+  else if (size > 0) await store.bodies.stage(key, body.bodyId, bytes);
+  await store.registers.accept(key, name, ballot(hlc), { ...record, body });
 }
 
 async function putCoded(store: LocalStore, hlc: number): Promise<void> {
   await stageShard(store, KEY, bodyId(hlc));
-  await store.accept(KEY, 'x', ballot(hlc), buildCodedRecord(hlc, bodyId(hlc)));
+  await store.registers.accept(KEY, 'x', ballot(hlc), buildCodedRecord(hlc, bodyId(hlc)));
 }
 
 /** Replaces an inline body, a full copy, a tombstone, two shards, and the head of a multipart object. */
@@ -67,7 +67,7 @@ async function createStore(): Promise<{ disk: SimDisk; store: LocalStore }> {
   await putCoded(store, 2);
   await putCopy(store, 3, 12);
   await putCoded(store, 4);
-  await store.accept(KEY, 'x', ballot(5), tombstone(ballot(5)));
+  await store.registers.accept(KEY, 'x', ballot(5), tombstone(ballot(5)));
   await putCoded(store, 6);
   await putCoded(store, 7);
   await putCopy(store, 8, 0);
@@ -77,10 +77,10 @@ async function createStore(): Promise<{ disk: SimDisk; store: LocalStore }> {
 
 async function readHistory(store: LocalStore): Promise<unknown[]> {
   const history = [];
-  let pinned = await store.loadPinnedRecord(KEY, ballot(99));
-  for (; pinned !== null; pinned = await store.loadPinnedRecord(KEY, pinned.ballot)) {
+  let pinned = await store.pins.loadPinnedRecord(KEY, ballot(99));
+  for (; pinned !== null; pinned = await store.pins.loadPinnedRecord(KEY, pinned.ballot)) {
     const stored =
-      pinned.record?.kind === 'object' ? await store.readBody(KEY, pinned.record.body.bodyId, 0, 99) : null;
+      pinned.record?.kind === 'object' ? await store.bodies.readBody(KEY, pinned.record.body.bodyId, 0, 99) : null;
     history.push([pinned.record?.version.hlc, stored?.bytes.length ?? 0]);
   }
   return history;
@@ -106,14 +106,14 @@ async function salvage({ disk, store }: { disk: SimDisk; store: LocalStore }): P
 test('survive checkpoints, compaction and a crash, and free their segments once released', async () => {
   const { disk, store: first } = await createStore();
   await churn(first, 100);
-  expect(first.maintenanceStats().removedSegments).toBeGreaterThan(0);
+  expect(first.maintenance.report().removedSegments).toBeGreaterThan(0);
   disk.crash();
   const store = await openStoreOrThrow(disk.boot(), OPTIONS);
   await churn(store, 200);
   expect(await readHistory(store)).toEqual(HISTORY);
 
   const [oldestSegment] = disk.files().find(([path]) => path.endsWith('.seg')) ?? [];
-  for (const pin of [...store.listPins()]) await store.releasePin(KEY, pin.bodyId, 'delete');
+  for (const pin of [...store.pins.listPins()]) await store.pins.releasePin(KEY, pin.bodyId, 'delete');
   await churn(store, 300);
   const paths = disk.files().map(([path]) => path);
   expect(paths).not.toContain(oldestSegment);
@@ -129,25 +129,25 @@ test('survive a salvage that rewrites the log', async () => {
 test('a salvage also keeps a shard that only a PREPARE has pinned', async () => {
   const { disk, store } = await createStore();
   await stageShard(store, KEY, bodyId(10));
-  await store.hold(KEY, () => store.pinShard(KEY, 'x', bodyId(10)));
+  await store.registers.hold(KEY, () => store.pins.pinShard(KEY, 'x', bodyId(10)));
   const salvaged = await salvage({ disk, store });
-  expect(salvaged.getPin(bodyId(10))).toMatchObject({ name: 'x', wasAccepted: false });
-  expect((await salvaged.readBody(KEY, bodyId(10), 0, 99))?.bytes).toHaveLength(SHARD_BYTES);
+  expect(salvaged.pins.getPin(bodyId(10))).toMatchObject({ name: 'x', wasAccepted: false });
+  expect((await salvaged.bodies.readBody(KEY, bodyId(10), 0, 99))?.bytes).toHaveLength(SHARD_BYTES);
 });
 
 test('survive a round that stages or pins their body again', async () => {
   const { store } = await createStore();
-  await store.stage(KEY, bodyId(1), Buffer.alloc(5, 'x'));
-  await store.hold(KEY, () => store.pinShard(KEY, 'x', bodyId(6)));
+  await store.bodies.stage(KEY, bodyId(1), Buffer.alloc(5, 'x'));
+  await store.registers.hold(KEY, () => store.pins.pinShard(KEY, 'x', bodyId(6)));
   expect(await readHistory(store)).toEqual(HISTORY);
 });
 
 test('go with their register, unlike the shards', async () => {
   const { store } = await createStore();
-  await store.accept(KEY, 'x', ballot(10), tombstone(ballot(10)));
-  await store.purgeTombstones([{ key: KEY, ballot: ballot(10) }]);
+  await store.registers.accept(KEY, 'x', ballot(10), tombstone(ballot(10)));
+  await store.registers.purgeTombstones([{ key: KEY, ballot: ballot(10) }]);
   expect(await readHistory(store)).toEqual([]);
-  expect(Array.from(store.listPins(), (pin) => pin.bodyId)).toEqual([2, 4, 6, 7, 9].map((id) => bodyId(id)));
+  expect(Array.from(store.pins.listPins(), (pin) => pin.bodyId)).toEqual([2, 4, 6, 7, 9].map((id) => bodyId(id)));
 });
 
 describe('without a code', () => {
@@ -155,7 +155,7 @@ describe('without a code', () => {
     const disk = createTestDisk('pinned copies');
     const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, stagedBodiesMax: 3 });
     const members = Array.from({ length: memberCount }, (_, i) => buildMember(node(i + 1), `node:${i}`, [i]));
-    await store.adoptLayout({ ...makeSingleNodeLayout(1, null), members }, []);
+    await store.node.adoptLayout({ ...makeSingleNodeLayout(1, null), members }, []);
     await putCopy(store, 1, 12);
     await putCopy(store, 2, 0);
     return { disk, store };
@@ -176,26 +176,26 @@ describe('without a code', () => {
   test('the damage mark of an inline body ends with its pin', async () => {
     const { disk, store } = await replaceWithMultipart(3);
     const record = buildLiveRecord(ballot(3), bodyId(3), 5);
-    await store.stage(KEY, bodyId(3), Buffer.from('wrong'));
-    await store.accept(KEY, 'x', ballot(3), record);
-    expect((await store.verify(KEY, () => Promise.resolve())).isIntact).toBe(false);
+    await store.bodies.stage(KEY, bodyId(3), Buffer.from('wrong'));
+    await store.registers.accept(KEY, 'x', ballot(3), record);
+    expect((await store.registers.verify(KEY, () => Promise.resolve())).isIntact).toBe(false);
     await putCopy(store, 4, 0);
-    await store.releasePin(KEY, bodyId(3), 'delete');
+    await store.pins.releasePin(KEY, bodyId(3), 'delete');
     await store.close();
     expect(disk.files().filter(([path]) => path.includes('/repair/'))).toEqual([]);
   });
 
   test('a replay does not pin a missing file that was accepted and repaired afterward', async () => {
     const { disk, store: first } = await replaceWithMultipart(3);
-    const { record } = assertDefined(await first.loadPinnedRecord(KEY, ballot(2)), 'a pin');
+    const { record } = assertDefined(await first.pins.loadPinnedRecord(KEY, ballot(2)), 'a pin');
     for (const [path] of disk.files()) if (path.includes('/bodies/')) disk.loseFile(path);
-    await first.hold(KEY, () => first.invalidateBodyHandle(KEY, bodyId(1)));
-    expect(await first.readBody(KEY, bodyId(1), 0, 12)).toBeNull();
-    await first.accept(KEY, 'x', ballot(3), assertDefined(record, 'a record'));
+    await first.registers.hold(KEY, () => first.bodies.invalidateBodyHandle(KEY, bodyId(1)));
+    expect(await first.bodies.readBody(KEY, bodyId(1), 0, 12)).toBeNull();
+    await first.registers.accept(KEY, 'x', ballot(3), assertDefined(record, 'a record'));
     await stageFile(first, KEY, bodyId(1), Buffer.alloc(12, 'x'));
     disk.crash();
     const second = await openStoreOrThrow(disk.boot(), OPTIONS);
-    for (const pin of [...second.listPins()]) await second.releasePin(KEY, pin.bodyId, 'delete');
+    for (const pin of [...second.pins.listPins()]) await second.pins.releasePin(KEY, pin.bodyId, 'delete');
     await waitTicks(50);
     expect(disk.files().filter(([path]) => path.includes('/bodies/'))).toHaveLength(1);
   });
@@ -206,7 +206,7 @@ describe('without a code', () => {
     disk.crash();
     const second = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect(await readHistory(second)).toEqual([[1, 12]]);
-    await second.releasePin(KEY, bodyId(1), 'delete');
+    await second.pins.releasePin(KEY, bodyId(1), 'delete');
     disk.crash();
     const third = await openStoreOrThrow(disk.boot(), OPTIONS);
     await waitTicks(50);

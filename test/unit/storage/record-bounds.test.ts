@@ -27,8 +27,8 @@ test.each([
 ])('rejects a record whose %s is too long and keeps the log readable', async (_, oversizedRecord) => {
   const disk = createTestDisk('1');
   const store = await openStoreOrThrow(disk.boot());
-  await store.promise(buildKeyAt(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: Buffer.from('x') });
-  await expect(store.accept(buildKeyAt(1), 'n', ballot(1), oversizedRecord)).rejects.toMatchObject({
+  await store.registers.promise(buildKeyAt(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: Buffer.from('x') });
+  await expect(store.registers.accept(buildKeyAt(1), 'n', ballot(1), oversizedRecord)).rejects.toMatchObject({
     code: 'DHT_ERR_REQUEST_INVALID',
   });
   await store.close();
@@ -47,10 +47,10 @@ test('the largest record survives a restart and fits in a frame', async () => {
     isHidden: false,
   };
   const disk = createTestDisk('1');
-  await (await openStoreOrThrow(disk.boot())).accept(buildKeyAt(1), name, ballot(1), largest);
+  await (await openStoreOrThrow(disk.boot())).registers.accept(buildKeyAt(1), name, ballot(1), largest);
   const store = await openStoreOrThrow(disk.boot());
   const summary = peek(store).getSummary(buildKeyAt(1));
-  expect(summary && (await store.load(buildKeyAt(1), summary))).toEqual({ name, record: largest });
+  expect(summary && (await store.registers.load(buildKeyAt(1), summary))).toEqual({ name, record: largest });
   const records = [{ key: buildKeyAt(1), name, ballot: ballot(1), record: largest, bodyOffset: 0, bodyLength: 0 }];
   const reply = { kind: 'records-reply', epoch: 1, coveredKeys: 1, records, body: null } as const;
   expect(encodeMessage(reply, { reqId: 1, epoch: 1, timeoutMs: 1 }).kind).toBe('encoded');

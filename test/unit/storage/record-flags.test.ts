@@ -4,7 +4,7 @@ import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position
 import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import { EntryView } from '../../../src/storage/index/row-format.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import { isBodyStored } from '../../../src/storage/io/register-store.ts';
+import { isBodyStored } from '../../../src/storage/io/store.ts';
 import { dumpStore } from './store-dump.ts';
 import {
   ballot,
@@ -21,29 +21,32 @@ import { peek } from '../../support/peek.ts';
 
 const toKey = (name: string): ObjectKey => objectKey(name, 48);
 const listWork = async (store: LocalStore): Promise<string[]> =>
-  (await store.scanWork(null, Infinity)).entries.map(({ name }) => name);
+  (await store.scanner.scanWork(null, Infinity)).entries.map(({ name }) => name);
 
 function put(store: LocalStore, name: string, hlc: number, fields: Partial<LiveRecord> = {}): Promise<void> {
-  return store.accept(toKey(name), name, ballot(hlc), { ...buildLiveRecord(ballot(hlc), bodyId(hlc), 0), ...fields });
+  return store.registers.accept(toKey(name), name, ballot(hlc), {
+    ...buildLiveRecord(ballot(hlc), bodyId(hlc), 0),
+    ...fields,
+  });
 }
 
 describe('scanWork', () => {
   test('pages through the registers with work in name order', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
     for (const name of ['d', 'b', 'c', 'a']) await put(store, name, 1, { hasWork: name !== 'c' });
-    await store.promise(toKey('b'), 'b', ballot(2), null);
-    expect(await store.scanWork(null, 2)).toMatchObject({
+    await store.registers.promise(toKey('b'), 'b', ballot(2), null);
+    expect(await store.scanner.scanWork(null, 2)).toMatchObject({
       entries: [{ name: 'a', key: toKey('a'), version: ballot(1), hasWork: true }, { name: 'b' }],
       isLast: false,
     });
-    expect(await store.scanWork('b', 2)).toMatchObject({ entries: [{ name: 'd' }], isLast: true });
+    expect(await store.scanner.scanWork('b', 2)).toMatchObject({ entries: [{ name: 'd' }], isLast: true });
     expect(store.totals().registersWithWork).toBe(3);
   });
 
   test('a subscriber hears of each register that gains work', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
     const heard: Promise<string[]>[] = [];
-    const unsubscribe = store.subscribeToWork(() => heard.push(listWork(store)));
+    const unsubscribe = store.registers.subscribeToWork(() => heard.push(listWork(store)));
     await put(store, 'a', 1);
     await put(store, 'b', 1, { hasWork: true });
     unsubscribe();
@@ -55,10 +58,10 @@ describe('scanWork', () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
     for (const name of ['rewritten', 'deleted', 'dropped', 'kept']) await put(store, name, 1, { hasWork: true });
     await put(store, 'rewritten', 2);
-    await store.accept(toKey('deleted'), 'deleted', ballot(2), tombstone(ballot(2)));
-    await store.dropRegisters([{ key: toKey('dropped'), accepted: ballot(1) }]);
+    await store.registers.accept(toKey('deleted'), 'deleted', ballot(2), tombstone(ballot(2)));
+    await store.registers.dropRegisters([{ key: toKey('dropped'), accepted: ballot(1) }]);
     expect(await listWork(store)).toEqual(['kept']);
-    await store.adoptLayout(makeSingleNodeLayout(1), [tokenRange(0, 0)]);
+    await store.node.adoptLayout(makeSingleNodeLayout(1), [tokenRange(0, 0)]);
     expect(await listWork(store)).toEqual([]);
     await tick();
     expect(store.totals().registersWithWork).toBe(0);
@@ -87,10 +90,10 @@ describe('scanWork', () => {
       const dump = await dumpStore(store);
       store = await openStoreOrThrow(disk.boot(), options);
       expect(await dumpStore(store)).toEqual(dump);
-      const { entries } = await store.scanNames('', null, Infinity);
-      expect((await store.scanWork(null, Infinity)).entries).toEqual(entries.filter(({ hasWork }) => hasWork));
+      const { entries } = await store.scanner.scanNames('', null, Infinity);
+      expect((await store.scanner.scanWork(null, Infinity)).entries).toEqual(entries.filter(({ hasWork }) => hasWork));
     }
-    expect(store.maintenanceStats().checkpointBytes).toBeGreaterThan(0);
+    expect(store.maintenance.report().checkpointBytes).toBeGreaterThan(0);
   });
 
   test('a checkpoint does not omit work that only an undurable change has cleared', async () => {
@@ -105,7 +108,7 @@ describe('scanWork', () => {
       for (const name of names) void put(store, name, 2);
     };
     disk.watchNext({ operation: 'write', pathFilter: '/index/', run: clearWork });
-    store.requestCheckpoint();
+    store.maintenance.requestCheckpoint();
     await tick();
     expect(await listWork(store)).toEqual([]);
     expect(await listWork(await openStoreOrThrow(disk.boot()))).toEqual(names.sort());
@@ -119,10 +122,10 @@ test('a hidden record is listed with its flag but is not counted as an object', 
   await put(store, 'b', 2, { isHidden: true });
   const position = parseInt(toKey('b').slice(0, 12), 16);
   expect(peek(store).getSummary(toKey('b'))).toMatchObject({ kind: 'object', isHidden: true, hasWork: false });
-  expect((await store.scanNames('', null, 10)).entries.map(({ isHidden }) => isHidden)).toEqual([false, true]);
+  expect((await store.scanner.scanNames('', null, 10)).entries.map(({ isHidden }) => isHidden)).toEqual([false, true]);
   expect(store.totals()).toMatchObject({ registers: 2, objects: 1, tombstones: 0 });
-  expect(await store.countObjects([tokenRange(0, 0)])).toBe(1);
-  expect(await store.countObjects([tokenRange(position - 1, position)])).toBe(0);
+  expect(await store.scanner.countObjects([tokenRange(0, 0)])).toBe(1);
+  expect(await store.scanner.countObjects([tokenRange(position - 1, position)])).toBe(0);
 });
 
 test('an empty body counts as stored without staging', async () => {
@@ -136,6 +139,6 @@ test('an empty body counts as stored without staging', async () => {
     true,
     false,
   ]);
-  expect(await store.readBody(toKey('a'), bodyId(1), 0, 10)).toEqual({ bytes: Buffer.alloc(0), size: 0 });
-  expect(await store.verify(toKey('a'), () => Promise.resolve())).toMatchObject({ isIntact: true });
+  expect(await store.bodies.readBody(toKey('a'), bodyId(1), 0, 10)).toEqual({ bytes: Buffer.alloc(0), size: 0 });
+  expect(await store.registers.verify(toKey('a'), () => Promise.resolve())).toMatchObject({ isIntact: true });
 });

@@ -56,12 +56,15 @@ const createSmallBody = (n: number): Buffer => Buffer.alloc(300, n);
 const createLargeBody = (n: number): Buffer => Buffer.alloc(3 * CHUNK_BYTES, n);
 
 async function putSmall(store: LocalStore, n: number): Promise<void> {
-  await store.promise(buildKeyAt(n), `small ${n}`, ballot(n), { bodyId: bodyId(n), bytes: createSmallBody(n) });
-  await store.accept(buildKeyAt(n), `small ${n}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), 300));
+  await store.registers.promise(buildKeyAt(n), `small ${n}`, ballot(n), {
+    bodyId: bodyId(n),
+    bytes: createSmallBody(n),
+  });
+  await store.registers.accept(buildKeyAt(n), `small ${n}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), 300));
 }
 
 async function putLarge(store: LocalStore, n: number): Promise<void> {
-  const writer = await store.openBody(buildKeyAt(n), bodyId(n), 'SHA256');
+  const writer = await store.bodies.openBody(buildKeyAt(n), bodyId(n), 'SHA256');
   if (typeof writer === 'string') throw new Error(writer);
   try {
     for (let offset = 0; offset < 3 * CHUNK_BYTES; offset += CHUNK_BYTES)
@@ -75,7 +78,10 @@ async function putLarge(store: LocalStore, n: number): Promise<void> {
     throw error;
   }
   const record = buildLiveRecord(ballot(n), bodyId(n), 3 * CHUNK_BYTES);
-  await store.accept(buildKeyAt(n), `large ${n}`, ballot(n), { ...record, body: { ...record.body, where: 'file' } });
+  await store.registers.accept(buildKeyAt(n), `large ${n}`, ballot(n), {
+    ...record,
+    body: { ...record.body, where: 'file' },
+  });
 }
 
 test.each(OPERATIONS)(
@@ -109,7 +115,7 @@ test.each(OPERATIONS)(
       expect(stored.size).toBeGreaterThanOrEqual(16 + 1);
       const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
       for (const [n, body] of stored)
-        expect((await reopened.readBody(buildKeyAt(n), bodyId(n), 0, body.length))?.bytes).toEqual(body);
+        expect((await reopened.bodies.readBody(buildKeyAt(n), bodyId(n), 0, body.length))?.bytes).toEqual(body);
       await reopened.close();
     }
   },
@@ -137,7 +143,7 @@ test('a store closes while its identity file waits for descriptors', async () =>
   const disk = createTestDisk('close');
   const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
   for (let i = 0; i < 1000; i++) disk.failNext('open', EXHAUSTION_CODE, 0, 'node.json.tmp');
-  const outcome = store.saveRestoreProgress(null).catch((error: unknown) => error);
+  const outcome = store.node.saveRestoreProgress(null).catch((error: unknown) => error);
   await tick();
   await store.close();
   expect(await outcome).toMatchObject({ code: EXHAUSTION_CODE });

@@ -6,7 +6,7 @@ import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position
 import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import { getBodyPath } from '../../../src/storage/bodies/body-format.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import type { BodyCheck, RegisterStore } from '../../../src/storage/io/register-store.ts';
+import type { BodyCheck, Store } from '../../../src/storage/io/store.ts';
 import { computeReferenceShard } from '../../support/reference-shards.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { ballot, buildLiveRecord, DIRECTORY, makeSingleNodeLayout, openStore } from './store-fixture.ts';
@@ -30,25 +30,25 @@ export function buildCodedRecord(hlc: number, bodyId: BodyId): LiveRecord {
 export function assignSlot(
   store: LocalStore,
   slot = SLOT,
-  discards: Parameters<LocalStore['adoptLayout']>[1] = [],
+  discards: Parameters<LocalStore['node']['adoptLayout']>[1] = [],
 ): Promise<void> {
-  const layout = makeSingleNodeLayout((store.layout()?.epoch ?? 0) + 1, null);
-  const { nodeId } = store;
+  const layout = makeSingleNodeLayout((store.node.layout()?.epoch ?? 0) + 1, null);
+  const { nodeId } = store.node;
   const members = layout.members.map((member) => ({ ...member, nodeId }));
   const replicas = { old: [nodeId], new: [nodeId], slots: new Map([[nodeId, slot]]) };
   const ranges = layout.ranges.map((range) => ({ ...range, ...replicas }));
   const code = { dataShards: 2, parityShards: 1 };
-  return store.adoptLayout({ ...layout, members, voters: [nodeId], code, ranges }, discards);
+  return store.node.adoptLayout({ ...layout, members, voters: [nodeId], code, ranges }, discards);
 }
 
 export async function stageShard(
-  store: RegisterStore,
+  store: Store,
   key: ObjectKey,
   bodyId: BodyId,
   index = SLOT,
   check: BodyCheck = 'size',
 ): Promise<void> {
-  const writer = await store.openBody(key, bodyId, check);
+  const writer = await store.bodies.openBody(key, bodyId, check);
   if (writer === 'busy') throw new Error(writer);
   const shard = getShard(index);
   for (let at = writer.length; at < shard.length; at += CHUNK_BYTES)
@@ -57,9 +57,9 @@ export async function stageShard(
 }
 
 /** Stages a shard and accepts its record at ballot `hlc`, under the key as its name. */
-export async function putShard(store: RegisterStore, key: ObjectKey, bodyId: BodyId, hlc: number): Promise<void> {
+export async function putShard(store: Store, key: ObjectKey, bodyId: BodyId, hlc: number): Promise<void> {
   await stageShard(store, key, bodyId);
-  await store.accept(key, key, ballot(hlc), buildCodedRecord(hlc, bodyId));
+  await store.registers.accept(key, key, ballot(hlc), buildCodedRecord(hlc, bodyId));
 }
 
 /** Restarts the store without the body's file. The inventory never finds that out, because its clock stands still. */

@@ -2,7 +2,7 @@
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import type { NamedEntry } from '../../../src/storage/io/register-store.ts';
+import type { NamedEntry } from '../../../src/storage/io/store.ts';
 import { buildKeyAt, node } from './store-fixture.ts';
 import { peek } from '../../support/peek.ts';
 
@@ -19,27 +19,27 @@ export async function dumpStore(store: LocalStore, staged: readonly StagedBody[]
   const registers: unknown[] = [];
   for (const { recordLocation: _recordAt, ...entry } of peek(store).listRegisters()) {
     const summary = peek(store).getSummary(entry.key);
-    const loaded = summary === null ? null : await store.load(entry.key, summary);
-    const body = entry.bodyId === null ? null : await store.readBody(entry.key, entry.bodyId, 0, 1e9);
+    const loaded = summary === null ? null : await store.registers.load(entry.key, summary);
+    const body = entry.bodyId === null ? null : await store.bodies.readBody(entry.key, entry.bodyId, 0, 1e9);
     registers.push({ ...entry, loaded, body: body === null ? null : body.bytes.toString('hex') });
   }
   const bodies: unknown[] = [];
   for (const { key, bodyId } of staged)
-    bodies.push((await store.readBody(key, bodyId, 0, 1e9))?.bytes.toString('hex') ?? null);
+    bodies.push((await store.bodies.readBody(key, bodyId, 0, 1e9))?.bytes.toString('hex') ?? null);
   const { logBytes: _logBytes, ...totals } = store.totals();
   return {
     registers,
     bodies,
     totals,
-    names: (await store.scanNames('', null, 1e6)).entries.map(omitLocation),
-    work: (await store.scanWork(null, 1e6)).entries.map(omitLocation),
-    watermarks: Array.from({ length: 64 }, (_, i) => store.watermark(buildKeyAt(i * 2 ** 42))),
-    layout: store.layout(),
-    slot: store.getLayoutSlot(),
-    caughtUpRanges: [...store.caughtUpRanges()],
-    bootstrapNode: store.promisedBootstrapNode(),
-    peers: [1, 2, 3].map((n) => store.getPeerPosition(node(n))),
-    nodeId: store.nodeId,
+    names: (await store.scanner.scanNames('', null, 1e6)).entries.map(omitLocation),
+    work: (await store.scanner.scanWork(null, 1e6)).entries.map(omitLocation),
+    watermarks: Array.from({ length: 64 }, (_, i) => store.registers.watermark(buildKeyAt(i * 2 ** 42))),
+    layout: store.node.layout(),
+    slot: store.node.getLayoutSlot(),
+    caughtUpRanges: [...store.node.caughtUpRanges()],
+    bootstrapNode: store.node.promisedBootstrapNode(),
+    peers: [1, 2, 3].map((n) => store.node.getPeerPosition(node(n))),
+    nodeId: store.node.nodeId,
   };
 }
 

@@ -24,7 +24,7 @@ import type { BootstrapAuthorization } from '../../../common/ports/cluster-info.
 import type { Log } from '../../../common/ports/log.ts';
 import type { FaultReply, PeerReply, RequestKind } from '../../../rpc/protocol/message.ts';
 import type { ClusterView, ViewSource } from '../../ring/cluster-view.ts';
-import type { NodeStateStore } from '../../../storage/io/register-store.ts';
+import type { NodeStateStore } from '../../../storage/io/store.ts';
 
 export interface MembershipDriverEvents {
   /** A newer layout is durable and current. */

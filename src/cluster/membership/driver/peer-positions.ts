@@ -10,7 +10,7 @@ import type { NodeId } from '../../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { BootPosition, PositionCheckReply, PositionCheckRequest } from '../../../rpc/protocol/message.ts';
-import type { NodeStateStore } from '../../../storage/io/register-store.ts';
+import type { NodeStateStore } from '../../../storage/io/store.ts';
 
 interface TrackedPosition extends BootPosition {
   readonly savedAt: MonotonicMs;

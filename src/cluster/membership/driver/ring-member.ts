@@ -20,7 +20,7 @@ import type { Meter } from '../../../common/ports/meter.ts';
 import type { VersionSpan } from '../../../common/domain/cluster/protocol-versions.ts';
 import type { Random } from '../../../common/ports/random.ts';
 import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
-import type { NodeStateStore, RegisterStore } from '../../../storage/io/register-store.ts';
+import type { NodeStateStore, Store } from '../../../storage/io/store.ts';
 import { BootConfirmation } from './boot-confirmation.ts';
 import { registerFailureDetectorMetrics } from './failure-detector-metrics.ts';
 import { MembershipDriver, type MembershipDriverDeps, type MembershipDriverEvents } from './membership-driver.ts';
@@ -32,7 +32,7 @@ export interface RingMemberDeps {
   readonly random: Random;
   readonly meter: Meter;
   readonly rules: Rules;
-  readonly store: RegisterStore & NodeStateStore;
+  readonly store: Pick<Store, 'node' | 'totals'>;
   readonly caller: PeerCaller;
   /** Called with this node's ID before it bootstraps a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
@@ -74,9 +74,9 @@ export class RingMember {
 
   constructor(deps: RingMemberDeps, options: RingMemberOptions, names: Pick<PeerIdentity, 'name' | 'advertise'>) {
     const { clock, store, rules } = deps;
-    this.#store = store;
+    this.#store = store.node;
     this.#peerLogPositions = new PeerPositions(
-      { clock, state: store },
+      { clock, state: store.node },
       { saveIntervalMs: options.tuning.peerPositionSaveIntervalMs },
     );
     this.membership = this.#buildMembership(deps, options, names);
@@ -114,17 +114,17 @@ export class RingMember {
         now: clock.monotonicNow(),
         metrics: { ...detectorMetrics, recordJoinAttempt: events.onJoinAttempted },
         durable: {
-          layout: store.layout(),
-          layoutAcceptorState: store.getLayoutSlot(),
-          caughtUpRanges: store.caughtUpRanges(),
-          promisedBootstrapNode: store.promisedBootstrapNode(),
+          layout: store.node.layout(),
+          layoutAcceptorState: store.node.getLayoutSlot(),
+          caughtUpRanges: store.node.caughtUpRanges(),
+          promisedBootstrapNode: store.node.promisedBootstrapNode(),
         },
       },
       {
-        self: { ...names, nodeId: store.nodeId },
-        bootCount: store.bootCount,
+        self: { ...names, nodeId: store.node.nodeId },
+        bootCount: store.node.bootCount,
         versionMax: versions.max,
-        zone: zone ?? store.layout()?.members.find(({ nodeId }) => nodeId === store.nodeId)?.zone ?? '',
+        zone: zone ?? store.node.layout()?.members.find(({ nodeId }) => nodeId === store.node.nodeId)?.zone ?? '',
         machine,
         weight,
         weightRequest,
@@ -145,7 +145,7 @@ export class RingMember {
         clock,
         log,
         caller,
-        state: store,
+        state: store.node,
         membership: this.membership,
         rules,
         getLogPosition: () => this.position(),
@@ -156,7 +156,7 @@ export class RingMember {
         recordPeerPosition: (peer, bootCount, position) => {
           this.#peerLogPositions.record(peer, { bootCount, position });
         },
-        authorizeBootstrap: authorizeBootstrap === null ? null : () => authorizeBootstrap(store.nodeId),
+        authorizeBootstrap: authorizeBootstrap === null ? null : () => authorizeBootstrap(store.node.nodeId),
         events,
       },
       { tickMs: tuning.tickMs, requestsMax: tuning.peerRequestsMax },
@@ -168,12 +168,12 @@ export class RingMember {
     { clock, caller, store, events }: RingMemberDeps,
     { tuning }: RingMemberOptions,
   ): BootConfirmation {
-    const recovered = { bootCount: store.bootCount, position: store.recoveredPosition };
+    const recovered = { bootCount: store.node.bootCount, position: store.node.recoveredPosition };
     return new BootConfirmation(
       {
         caller,
         clock,
-        self: store.nodeId,
+        self: store.node.nodeId,
         recoveredPosition: recovered,
         layout: () => this.driver.current()?.layout ?? null,
         onConfirmed: () => {

@@ -6,7 +6,7 @@
 import type { ClusterId } from '../../../common/domain/ids.ts';
 import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import { getSlice } from '../../../common/encoding/system-record-encoding.ts';
-import { isBodyStored, type RegisterStore } from '../../../storage/io/register-store.ts';
+import { isBodyStored, type Store } from '../../../storage/io/store.ts';
 import type { SystemCopyFile } from '../../../storage/directory/system-copy-file.ts';
 import { isCopyOf, rewriteRecord } from '../restore-record.ts';
 
@@ -15,22 +15,22 @@ import { isCopyOf, rewriteRecord } from '../restore-record.ts';
  * @throws DhtError if the disk fails or is full.
  */
 export async function repairFromCopy(
-  store: RegisterStore,
+  store: Pick<Store, 'registers' | 'bodies'>,
   file: SystemCopyFile,
   clusterId: ClusterId,
   key: ObjectKey,
 ): Promise<string | null> {
   const copy = (await file.readSlice(clusterId, getSlice(key))).records.find((candidate) => candidate.key === key);
-  return await store.hold(key, async () => {
-    const summary = store.getSummary(key);
+  return await store.registers.hold(key, async () => {
+    const summary = store.registers.getSummary(key);
     if (copy === undefined || summary === null) return null;
     const { name, record, body } = copy;
     if (!isCopyOf(record, summary)) return null;
     const writes: Promise<void>[] = [];
-    if (!isBodyStored(store, key, record.body))
-      writes.push(store.stage(key, record.body.bodyId, Buffer.from(body), 'frees-space'));
+    if (!isBodyStored(store.bodies, key, record.body))
+      writes.push(store.bodies.stage(key, record.body.bodyId, Buffer.from(body), 'frees-space'));
     // `stage` takes effect synchronously. If it was rejected, the record must not be stored without its body (R6).
-    if (isBodyStored(store, key, record.body)) writes.push(rewriteRecord(store, { key, name, record }, summary));
+    if (isBodyStored(store.bodies, key, record.body)) writes.push(rewriteRecord(store, { key, name, record }, summary));
     await Promise.all(writes);
     return name;
   });

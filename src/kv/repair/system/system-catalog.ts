@@ -11,13 +11,13 @@ import {
   type SystemEntry,
 } from '../../../common/encoding/system-record-encoding.ts';
 import type { Sleeper } from '../../../common/pacing/sleeper.ts';
-import type { RegisterStore } from '../../../storage/io/register-store.ts';
+import type { Store } from '../../../storage/io/store.ts';
 
 /** Names scanned between two turns of the event loop. */
 const SCAN_BATCH_SIZE = 2_048;
 
 export class SystemCatalog {
-  readonly #store: Pick<RegisterStore, 'hold' | 'getSummary' | 'scanNames'>;
+  readonly #store: Pick<Store, 'registers' | 'scanner'>;
   readonly #sleeper: Sleeper;
   readonly #inlineBytesMax: number;
   /** May include removed keys. They are dropped when their slice is next listed. */
@@ -25,11 +25,7 @@ export class SystemCatalog {
   readonly #digests = new Map<number, string>();
   #initialScan: Promise<void> | null = null;
 
-  constructor(
-    store: Pick<RegisterStore, 'hold' | 'getSummary' | 'scanNames'>,
-    sleeper: Sleeper,
-    inlineBytesMax: number,
-  ) {
+  constructor(store: Pick<Store, 'registers' | 'scanner'>, sleeper: Sleeper, inlineBytesMax: number) {
     this.#store = store;
     this.#sleeper = sleeper;
     this.#inlineBytesMax = inlineBytesMax;
@@ -83,7 +79,7 @@ export class SystemCatalog {
   /** Calls `use` in the step that lists the slice. @throws DhtError if the index cannot be read. */
   readSlice<T>(slice: number, use: (entries: SystemEntry[]) => T): Promise<T> {
     const held = new Set(this.#keysBySlice.get(slice));
-    return this.#store.hold([...held], () => {
+    return this.#store.registers.hold([...held], () => {
       const hasGrown = this.#keysBySlice.get(slice)?.isSubsetOf(held) === false;
       return hasGrown ? this.readSlice(slice, use) : use(this.#listSlice(slice));
     });
@@ -93,7 +89,7 @@ export class SystemCatalog {
     const keys = this.#keysBySlice.get(slice) ?? new Set();
     const entries: SystemEntry[] = [];
     for (const key of keys) {
-      const summary = this.#store.getSummary(key);
+      const summary = this.#store.registers.getSummary(key);
       // The object model stores every system record inline, and only such records are copied.
       if (summary === null || summary.kind === 'none' || summary.size > this.#inlineBytesMax) keys.delete(key);
       else entries.push({ key, accepted: summary.accepted });
@@ -110,7 +106,7 @@ export class SystemCatalog {
 
   async #scanStore(): Promise<void> {
     for (let from: { name: string; isInclusive: boolean } | null = null; ;) {
-      const { entries, isLast } = await this.#store.scanNames(SYSTEM_PREFIX, from, SCAN_BATCH_SIZE);
+      const { entries, isLast } = await this.#store.scanner.scanNames(SYSTEM_PREFIX, from, SCAN_BATCH_SIZE);
       for (const { key, name } of entries) this.onAccepted(key, name);
       const last = entries.at(-1);
       if (isLast || last === undefined) return;

@@ -19,7 +19,7 @@ import type { PeerReply } from '../../../rpc/protocol/message.ts';
 import { needsSystemRestore } from '../../../cluster/layout/recovery.ts';
 import type { ClusterView, ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets } from '../../../cluster/ring/placement.ts';
-import type { NodeStateStore, RegisterStore } from '../../../storage/io/register-store.ts';
+import type { Store } from '../../../storage/io/store.ts';
 import type { ScrubTarget } from '../../../storage/maintenance/scrub.ts';
 import type { SystemCopyFile } from '../../../storage/directory/system-copy-file.ts';
 import { refreshCopy } from './refresh-copy.ts';
@@ -35,7 +35,7 @@ export interface SystemRecordsDeps {
   readonly meter: Meter;
   readonly rules: Rules;
   readonly caller: PeerCaller;
-  readonly store: RegisterStore & NodeStateStore & Pick<ScrubTarget, 'verify'>;
+  readonly store: Pick<Store, 'registers' | 'scanner' | 'bodies' | 'node'> & Pick<ScrubTarget, 'registers'>;
   readonly views: ViewSource;
   readonly file: SystemCopyFile;
   readonly lostItems: LostItems;
@@ -161,7 +161,7 @@ export class SystemRecords {
     if (view?.layout.restoresSystemRecords !== true || this.#restoredEpoch === view.layout.epoch) return false;
     const { all, end } = findReplicaSets(view.layout, SYSTEM_POSITION);
     // Catch-up waits for the restore, so its persisted progress proves that the restore finished before a restart.
-    return all.includes(view.self) && !store.caughtUpRanges().has(end);
+    return all.includes(view.self) && !store.node.caughtUpRanges().has(end);
   }
 
   /** Whether a recovery needs the survivors' copies, and those lack some records. @throws DhtError */
@@ -215,16 +215,16 @@ export class SystemRecords {
   /** Never rejects. */
   async #repairIfCorrupt(key: ObjectKey): Promise<void> {
     const { store, file, log, queueRepair, onRepaired } = this.#deps;
-    const clusterId = store.layout()?.clusterId;
+    const clusterId = store.node.layout()?.clusterId;
     if (clusterId === undefined || this.#sleeper.isStopped) return;
     try {
       // The second round finds a corrupt body behind a corrupt record.
       for (let round = 0; round < 2; round++) {
-        if ((await store.verify(key, () => Promise.resolve())).isIntact) return;
+        if ((await store.registers.verify(key, () => Promise.resolve())).isIntact) return;
         const name = await repairFromCopy(store, file, clusterId, key);
         if (name === null) return queueRepair(key);
         log.info('Repaired a system record from the local copy', { key });
-        await store.hold(key, () => onRepaired(key, name));
+        await store.registers.hold(key, () => onRepaired(key, name));
       }
     } catch (error) {
       log.warn('Failed to repair a system record from the local copy', { key, detail: String(error) });

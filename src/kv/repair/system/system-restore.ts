@@ -18,7 +18,7 @@ import type { Epoch } from '../../../common/domain/ids.ts';
 import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import type { SystemRecord } from '../../../common/encoding/system-record-encoding.ts';
 import type { ViewSource } from '../../../cluster/ring/cluster-view.ts';
-import { isBodyStored, type RegisterStore } from '../../../storage/io/register-store.ts';
+import { isBodyStored, type Store } from '../../../storage/io/store.ts';
 import {
   fetchNewestRecords,
   findNewestEntries,
@@ -29,7 +29,7 @@ import {
 import { getAuthSlice, SYSTEM_LOSS_DETAIL } from './system-loss.ts';
 
 export interface RestoreContext extends HolderContext {
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'bodies'>;
   readonly views: ViewSource;
 }
 
@@ -51,7 +51,7 @@ export async function restoreSystemRecords(context: RestoreContext): Promise<num
   const slices = summaries.flatMap(({ digests }) => digests.map((digest) => digest.slice));
   for (const slice of new Set([getAuthSlice(context.layout), ...slices]))
     recordCount += await restoreSlice(context, await Promise.all(holders.map((holder) => holder.listSlice(slice))));
-  await context.store.waitForFlush();
+  await context.store.registers.waitForFlush();
   return recordCount;
 }
 
@@ -62,7 +62,7 @@ async function restoreSlice(context: RestoreContext, listings: readonly SliceLis
   const isDeleted = createDeletionTest(copies);
   const newest = findNewestEntries(listings);
   const keys = newest.map(({ key }) => key);
-  await context.store.hold(keys, async () => {
+  await context.store.registers.hold(keys, async () => {
     const records = await fetchNewestRecords(newest.filter(({ key }) => needsRestore(context, key)));
     if (context.views.layoutBarrier() !== null || context.views.current()?.layout.epoch !== epoch)
       throw new DhtError('DHT_ERR_CONFLICT', 'the layout has changed');
@@ -90,7 +90,7 @@ function createDeletionTest(copies: readonly SliceListing[]): (record: SystemRec
 
 /** A promise is never below the accepted ballot, so this also skips the keys that are already restored. */
 function needsRestore({ store, layout }: RestoreContext, key: ObjectKey): boolean {
-  return (store.getSummary(key)?.promised ?? ZERO_BALLOT).epoch < layout.epoch - 1;
+  return (store.registers.getSummary(key)?.promised ?? ZERO_BALLOT).epoch < layout.epoch - 1;
 }
 
 function toRestoredRecord(source: SystemRecord, recoveryEpoch: Epoch, isDeleted: boolean): SystemRecord {
@@ -105,12 +105,15 @@ function toRestoredRecord(source: SystemRecord, recoveryEpoch: Epoch, isDeleted:
 }
 
 /** Bypasses the disk space limits, because the cluster serves almost nothing without these records. */
-async function storeRecord(store: RegisterStore, { key, name, accepted, record, body }: SystemRecord): Promise<void> {
-  const hasBody = (): boolean => record.kind === 'tombstone' || isBodyStored(store, key, record.body);
+async function storeRecord(
+  store: Pick<Store, 'registers' | 'bodies'>,
+  { key, name, accepted, record, body }: SystemRecord,
+): Promise<void> {
+  const hasBody = (): boolean => record.kind === 'tombstone' || isBodyStored(store.bodies, key, record.body);
   const writes: Promise<void>[] = [];
   if (record.kind === 'object' && !hasBody())
-    writes.push(store.stage(key, record.body.bodyId, Buffer.from(body), 'frees-space'));
+    writes.push(store.bodies.stage(key, record.body.bodyId, Buffer.from(body), 'frees-space'));
   // `stage` takes effect synchronously. If it was rejected, the record must not be stored without its body (R6).
-  if (hasBody()) writes.push(store.accept(key, name, accepted, record, 'frees-space'));
+  if (hasBody()) writes.push(store.registers.accept(key, name, accepted, record, 'frees-space'));
   await Promise.all(writes);
 }

@@ -23,12 +23,7 @@ import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import { getSystemRange } from '../../../cluster/ring/system-range.ts';
 import { describeCorruptRecord } from '../../../storage/io/corrupt-copy.ts';
-import {
-  isBodyStored,
-  type LoadedRecord,
-  type RegisterStore,
-  type RegisterSummary,
-} from '../../../storage/io/register-store.ts';
+import { isBodyStored, type LoadedRecord, type RegisterSummary, type Store } from '../../../storage/io/store.ts';
 import type { SystemCopyFile } from '../../../storage/directory/system-copy-file.ts';
 import { checkEpochMismatch } from '../epoch-mismatch.ts';
 import type { SystemCatalog } from './system-catalog.ts';
@@ -36,7 +31,7 @@ import type { SystemCatalog } from './system-catalog.ts';
 export type SystemRequest = RequestOf<'system-digests' | 'system-slice' | 'system-records'>;
 
 export interface SystemSourceDeps {
-  readonly store: RegisterStore;
+  readonly store: Pick<Store, 'registers' | 'bodies'>;
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly catalog: SystemCatalog;
@@ -68,7 +63,7 @@ export class SystemSource {
       return staleEpochReply ?? { kind: 'stale-epoch', epoch: 0, layout: null };
     if (request.origin === 'replica' && isRestorePending()) throw createRestorePendingError();
     const reply = await this.#serve(request, layout);
-    await store.waitForFlush();
+    await store.registers.waitForFlush();
     return checkEpochMismatch(views, request.epoch, rules) ?? reply;
   }
 
@@ -111,7 +106,9 @@ export class SystemSource {
     let byteCount = COUNT_BYTES;
     for (const key of keys) {
       const record =
-        copy === null ? await this.#deps.store.hold(key, () => this.#readRegister(key)) : (copied.get(key) ?? null);
+        copy === null
+          ? await this.#deps.store.registers.hold(key, () => this.#readRegister(key))
+          : (copied.get(key) ?? null);
       if (record === null) throw new DhtError('DHT_ERR_CONFLICT', 'a system record is gone or unreadable');
       byteCount += measure(systemRecord, record);
       if (byteCount > MAX_FRAME_BODY_BYTES) break;
@@ -122,13 +119,13 @@ export class SystemSource {
 
   async #readRegister(key: ObjectKey): Promise<SystemRecord | null> {
     const { store } = this.#deps;
-    const summary = store.getSummary(key);
+    const summary = store.registers.getSummary(key);
     const loaded = summary === null || summary.kind === 'none' ? null : await this.#load(key, summary);
     if (summary === null || loaded === null) return null;
     const result = { key, accepted: summary.accepted, ...loaded, body: NO_BYTES };
     if (loaded.record.kind === 'tombstone' || loaded.record.body.size === 0) return result;
     const { bodyId, size, where } = loaded.record.body;
-    const stored = where === 'inline' ? await store.readBody(key, bodyId, 0, size) : null;
+    const stored = where === 'inline' ? await store.bodies.readBody(key, bodyId, 0, size) : null;
     return stored === null ? null : { ...result, body: stored.bytes };
   }
 
@@ -136,19 +133,19 @@ export class SystemSource {
   async #load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
     const { store, lostItems } = this.#deps;
     const lost = lostItems.get(key);
-    if (lost === null) return await store.load(key, summary);
+    if (lost === null) return await store.registers.load(key, summary);
     // The registry lags behind a repair or an overwrite.
-    const loaded = await store.load(key, summary).catch(() => null);
-    if (loaded !== null && (loaded.record.kind !== 'object' || isBodyStored(store, key, loaded.record.body)))
+    const loaded = await store.registers.load(key, summary).catch(() => null);
+    if (loaded !== null && (loaded.record.kind !== 'object' || isBodyStored(store.bodies, key, loaded.record.body)))
       return loaded;
-    const record = await describeCorruptRecord(store, key, summary);
+    const record = await describeCorruptRecord(store.bodies, key, summary);
     if (record.kind !== 'object') return { name: lost.name, record };
     const body = record.body.digest === UNKNOWN_DIGEST ? describeEmptyBody(record.version) : record.body;
     return { name: lost.name, record: toLostRecord({ ...record, body }) };
   }
 
   #getWatermark({ keyBits }: Layout): Ballot {
-    return this.#deps.store.getRangeWatermark(getSystemRange(keyBits));
+    return this.#deps.store.registers.getRangeWatermark(getSystemRange(keyBits));
   }
 }
 

@@ -53,10 +53,10 @@ export class MembershipCommands {
       this.#node.deps.log.warn(
         'The data directory holds no snapshot; with --restore, this node can only join a cluster',
       );
-    if (layout === null && store.rejoinSeeds.length > 0) {
+    if (layout === null && store.node.rejoinSeeds.length > 0) {
       driver.dispatch({
         kind: 'join',
-        seeds: [...store.rejoinSeeds, ...join],
+        seeds: [...store.node.rejoinSeeds, ...join],
         initialNames: [],
         ifAlreadyMember: 'keep-cluster',
         timeoutMs: null,
@@ -86,7 +86,7 @@ export class MembershipCommands {
     if (this.#node.getTermination() !== null || this.#isLeaving)
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is leaving or stopped' };
     if (seeds.length === 0 && layout !== null) {
-      if (isSoleMember(layout, store.nodeId)) return { kind: 'joined' };
+      if (isSoleMember(layout, store.node.nodeId)) return { kind: 'joined' };
       return {
         kind: 'failed',
         code: 'DHT_ERR_CONFLICT',
@@ -94,7 +94,7 @@ export class MembershipCommands {
       };
     }
     const isEmptySingleNodeCluster =
-      layout !== null && isSoleMember(layout, store.nodeId) && store.totals().registers === 0;
+      layout !== null && isSoleMember(layout, store.node.nodeId) && store.totals().registers === 0;
     return new Promise((resolve) => {
       const timeoutMs = this.#node.options.tuning.joinTimeoutMs;
       const timer = this.#node.deps.clock.after(timeoutMs + JOIN_GRACE_MS, () => {
@@ -127,7 +127,7 @@ export class MembershipCommands {
     const { store } = this.#components;
     if (this.#isLeaving) return { kind: 'leaving' };
     const layout = driver.current()?.layout ?? null;
-    const member = layout === null ? undefined : findMember(layout, store.nodeId);
+    const member = layout === null ? undefined : findMember(layout, store.node.nodeId);
     if (this.#node.getTermination() !== null || layout === null || member === undefined) {
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is not a member of a cluster' };
     }
@@ -141,7 +141,7 @@ export class MembershipCommands {
     this.#isLeaving = true;
     this.#node.deps.log.info('Leaving the cluster', { epoch: layout.epoch });
     // Prefer the layout on disk: it may be newer than the driver's layout and already include a joining node.
-    if (isSoleMember(store.layout() ?? layout, store.nodeId)) this.#onLeft();
+    if (isSoleMember(store.node.layout() ?? layout, store.node.nodeId)) this.#onLeft();
     else driver.dispatch({ kind: 'leave' });
     return { kind: 'leaving' };
   }
@@ -151,14 +151,14 @@ export class MembershipCommands {
     const { driver, membership } = this.#components.member;
     const layout = driver.current()?.layout;
     if (!this.#isLeaving && membership.state.kind !== 'leaving') return;
-    if (layout === undefined || findMember(layout, this.#components.store.nodeId) === undefined) return;
+    if (layout === undefined || findMember(layout, this.#components.store.node.nodeId) === undefined) return;
     this.#isLeaving = false;
     driver.dispatch({ kind: 'withdraw-leave' });
   }
 
   async remove(name?: string, acceptDataLoss = false): Promise<LeaveOutcome> {
     const { layout } = this.#status.requireClusterView();
-    const { nodeId: self } = this.#components.store;
+    const { nodeId: self } = this.#components.store.node;
     const member = name === undefined ? findMember(layout, self) : layout.members.find((other) => other.name === name);
     if (member === undefined) {
       if (name !== undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', `Unknown member "${name}".`);
@@ -220,7 +220,7 @@ export class MembershipCommands {
         code: 'DHT_ERR_CONFLICT',
         detail: 'this node is stopped or a recovery is already in progress',
       });
-    this.#node.deps.log.warn('Recovery requested', { acceptDataLoss, epoch: store.layout()?.epoch ?? 0 });
+    this.#node.deps.log.warn('Recovery requested', { acceptDataLoss, epoch: store.node.layout()?.epoch ?? 0 });
     return new Promise((resolve) => {
       this.#recoverWaiter = resolve;
       driver.dispatch({ kind: 'recover', acceptDataLoss, atMs: Math.floor(this.#node.deps.clock.wallNow()) });

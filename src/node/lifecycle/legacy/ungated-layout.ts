@@ -58,7 +58,7 @@ export class UngatedLayout {
   async #checkMembers(): Promise<boolean> {
     const { store, caller, member: self } = this.#node.getComponents();
     const hasMajority = self.confirmation.isConfirmed;
-    const checks = (store.layout()?.members ?? []).map(async (member) => {
+    const checks = (store.node.layout()?.members ?? []).map(async (member) => {
       const outcome = await caller.call<'version-check'>(member, { kind: 'version-check' }, CHECK_TIMEOUT_MS);
       return outcome.kind === 'not-sent' && outcome.code === 'DHT_ERR_PEER_VERSION' ? [member.name] : [];
     });

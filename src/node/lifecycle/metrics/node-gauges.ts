@@ -6,7 +6,7 @@ import { declareLabels, type Meter } from '../../../common/ports/meter.ts';
 import { majoritySize } from '../../../common/domain/cluster/quorum.ts';
 import { registerClusterHealthMetrics } from '../../status/health/cluster-health-metrics.ts';
 import type { NodeViewState, NodeView, RingView, StorageView } from '../../status/node-service.ts';
-import type { StoreTotals } from '../../../storage/io/register-store.ts';
+import type { StoreTotals } from '../../../storage/io/store.ts';
 
 export interface NodeGaugeSnapshot {
   readonly node: NodeView;

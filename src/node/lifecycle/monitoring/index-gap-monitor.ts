@@ -41,8 +41,9 @@ export class IndexGapMonitor {
     const { store, collector } = this.#node.getComponents();
     await store.recheckIndexGaps();
     await collector.refresh();
-    const layout = store.layout();
-    if (store.hasIndexGap && layout !== null && canRebuild(layout, store.nodeId, collector.reports)) this.#rebuild();
+    const layout = store.node.layout();
+    if (store.hasIndexGap && layout !== null && canRebuild(layout, store.node.nodeId, collector.reports))
+      this.#rebuild();
   }
 }
 

@@ -106,8 +106,8 @@ export class LocalReporter {
     this.#counters = { system: createCounter(), owned: createCounter(), degraded: createCounter() };
     this.#layoutAt = clock.monotonicNow();
     this.#hintsVoidedAt = this.#layoutAt;
-    this.#epoch = components.store.layout()?.epoch ?? 0;
-    this.#isMoving = components.store.layout()?.phase === 'moving';
+    this.#epoch = components.store.node.layout()?.epoch ?? 0;
+    this.#isMoving = components.store.node.layout()?.phase === 'moving';
   }
 
   onLayout({ phase, epoch, code }: Layout): void {
@@ -172,7 +172,7 @@ export class LocalReporter {
     const outages = this.#listOutages().map(formatOutageWarning);
     const unreachable = [...this.#listUndialable().map(({ nodeId }) => nodeId), ...(view?.unreachable ?? [])];
     return {
-      nodeId: store.nodeId,
+      nodeId: store.node.nodeId,
       isServing: this.#isServing,
       ...this.#describeSpace(),
       storedBytes: store.totals().bodyBytes,
@@ -181,7 +181,7 @@ export class LocalReporter {
       ...(store.hasIndexGap && { hasIndexGap: true, corruptCount: corruptCount + 1 }),
       ...this.#describeRepair(),
       isCatchingUp: repair.antiEntropy.followsOutage || systemRecords.isRestorePending() || fsck === null,
-      ...(store.inventoryStatus && { inventory: store.inventoryStatus }),
+      ...(store.bodies.inventoryStatus && { inventory: store.bodies.inventoryStatus }),
       fsck: {
         damagedVersions: fsck?.damaged ?? 0,
         finishedAtMs: fsck?.lastRun ? Date.parse(fsck.lastRun.finishedAt) : 0,
@@ -202,19 +202,20 @@ export class LocalReporter {
 
   #describeSpace(): Pick<MemberReport, 'totalBytes' | 'freeBytes' | 'reserveBytes' | 'space' | 'isReserveExhausted'> {
     const { store } = this.#components;
-    const { totalBytes, freeBytes, reserveBytes, level, isStalled } = store.spaceView();
+    const { totalBytes, freeBytes, reserveBytes, level, isStalled } = store.space.view();
     const space = isStalled ? 'read-only' : level;
     return {
       totalBytes,
       freeBytes,
       reserveBytes,
       space,
-      ...(store.isReserveExhausted && { isReserveExhausted: true }),
+      ...(store.space.isReserveExhausted && { isReserveExhausted: true }),
     };
   }
 
   readonly #isUp = (nodeId: NodeId): boolean =>
-    nodeId === this.#components.store.nodeId || this.#components.member.membership.memberLiveness(nodeId) === 'alive';
+    nodeId === this.#components.store.node.nodeId ||
+    this.#components.member.membership.memberLiveness(nodeId) === 'alive';
 
   #findRangesToCount({ layout, self }: ClusterView): Record<CountKind, readonly TokenRange[]> {
     const ringSize = getRingSize(layout.keyBits);
@@ -309,10 +310,10 @@ export class LocalReporter {
     this.#loadingKeys.add(key);
     const check = (): void => {
       this.#loadingKeys.delete(key);
-      const bodyId = store.getSummary(key)?.bodyId ?? null;
-      mayLack = bodyId !== null && !store.hasBody(key, bodyId);
+      const bodyId = store.registers.getSummary(key)?.bodyId ?? null;
+      mayLack = bodyId !== null && !store.bodies.hasBody(key, bodyId);
     };
-    store.hold(key, check).catch(() => this.#loadingKeys.delete(key));
+    store.registers.hold(key, check).catch(() => this.#loadingKeys.delete(key));
     return mayLack;
   }
 

@@ -85,7 +85,7 @@ export class NodeMonitor {
     };
     const isUp = (nodeId: NodeId): boolean => snapshot.liveness.get(nodeId) === 'alive';
     this.#counters.underReplicationTimer.sample(
-      { self: this.#components.store.nodeId, layout, isUp, underReplicatedObjects },
+      { self: this.#components.store.node.nodeId, layout, isUp, underReplicatedObjects },
       this.#lastTickAt,
     );
     const previous = this.#snapshot;
@@ -148,9 +148,10 @@ export class NodeMonitor {
   #endEpochIfBallotsAreAhead(): void {
     const { member, store, repair, clockMonitor } = this.#components;
     const layout = member.driver.current()?.layout;
-    if (layout?.voters.includes(store.nodeId) !== true || clockMonitor.getConfirmed() === NO_CONFIRMED_TIME) return;
+    if (layout?.voters.includes(store.node.nodeId) !== true || clockMonitor.getConfirmed() === NO_CONFIRMED_TIME)
+      return;
     const { epoch } = layout;
-    const ceiling = store.recoveredPromiseCeiling;
+    const ceiling = store.registers.recoveredPromiseCeiling;
     const isCeilingAhead = ceiling.epoch === epoch && isFarAhead(ceiling, clockMonitor.getTimestamp());
     if (isCeilingAhead || repair.tombstoneGc.blockedEpoch === epoch)
       member.driver.dispatch({ kind: 'update', epoch, update: { ...EMPTY_UPDATE, isForced: true } });
@@ -159,13 +160,13 @@ export class NodeMonitor {
   /** Repairs that failed for lack of space have backed off for up to ten minutes. */
   #retryRepairsIfSpaceFreed(): void {
     const { store, repair } = this.#components;
-    const isFull = !acceptsRepairs(store.spaceView().level);
+    const isFull = !acceptsRepairs(store.space.view().level);
     if (this.#wasFull && !isFull) repair.onSpaceAvailable();
     this.#wasFull = isFull;
   }
 
   #getDiskHealth(): DiskHealth {
-    const { totalBytes, freeBytes, level } = this.#components.store.spaceView();
+    const { totalBytes, freeBytes, level } = this.#components.store.space.view();
     return {
       diskUsed: totalBytes === 0 ? 0 : 1 - freeBytes / totalBytes,
       space: level,

@@ -8,7 +8,11 @@ import type { LocalStore } from '../../../storage/local-store.ts';
 
 export interface ObjectCounterDeps {
   readonly clock: Clock;
-  readonly store: Pick<LocalStore, 'countObjects' | 'revision'> & { totals(): { readonly objects: number } };
+  readonly store: {
+    readonly registers: Pick<LocalStore['registers'], 'revision'>;
+    readonly scanner: Pick<LocalStore['scanner'], 'countObjects'>;
+    totals(): { readonly objects: number };
+  };
   readonly isStandby: () => boolean;
 }
 
@@ -56,7 +60,7 @@ export class ObjectCounter {
   refresh(ranges: readonly TokenRange[]): Promise<void> | null {
     const { clock, store, isStandby } = this.#deps;
     if (ranges.length === 0 || this.#isCounting || isStandby()) return null;
-    const input = { rangesId: formatRanges(ranges), revision: store.revision, total: store.totals().objects };
+    const input = { rangesId: formatRanges(ranges), revision: store.registers.revision, total: store.totals().objects };
     const last = this.#last;
     if (last?.rangesId === input.rangesId) {
       const isCurrent = last.objects !== null && last.revision === input.revision && last.total === input.total;
@@ -69,7 +73,7 @@ export class ObjectCounter {
     const { clock, store } = this.#deps;
     const startedAt = clock.monotonicNow();
     this.#isCounting = true;
-    const objects = await store.countObjects(ranges).catch(() => null);
+    const objects = await store.scanner.countObjects(ranges).catch(() => null);
     this.#isCounting = false;
     this.#last = { ...input, objects };
     const now = clock.monotonicNow();

@@ -102,11 +102,11 @@ export class StatusReporter {
       M: keyBits,
       N: getRingSize(keyBits),
       key: self.key,
-      nodeId: store.nodeId,
-      protocolMin: getMinVersion(this.#components.store.layout()),
+      nodeId: store.node.nodeId,
+      protocolMin: getMinVersion(this.#components.store.node.layout()),
       protocolMax: this.#node.options.versions.max,
       clusterId: view?.layout.clusterId ?? null,
-      incarnation: store.bootCount,
+      incarnation: store.node.bootCount,
       state,
       stateDetail: detail,
       epoch: view?.layout.epoch ?? 0,
@@ -117,7 +117,7 @@ export class StatusReporter {
       storage: this.getStorageView(),
       transport: this.#node.options.transport,
       progress: this.#getTransferProgress(),
-      log: formatLogSummary(store.totals().logBytes, store.maintenanceStats()),
+      log: formatLogSummary(store.totals().logBytes, store.maintenance.report()),
     };
   }
 
@@ -150,7 +150,7 @@ export class StatusReporter {
     return buildRingReport({
       layout,
       keyBits: this.#node.options.ring.keyBits,
-      self: this.#components.store.nodeId,
+      self: this.#components.store.node.nodeId,
       liveness: (nodeId) => this.liveness(nodeId),
       down: this.#components.member.membership.downMembers,
       drives: this.#components.drives?.list() ?? new Map(),
@@ -177,7 +177,7 @@ export class StatusReporter {
       conflict: this.#components.conflicts.conflict,
       hasSecretMismatch: configuration.describeSecretMismatch() !== null,
       listedDrives: this.#node.options.deployment?.command === 'server' ? this.#node.options.join.length : 0,
-      expectsPeers: this.#components.store.hasHadPeers || isConfiguredForPeers(this.#node.options),
+      expectsPeers: this.#components.store.node.hasHadPeers || isConfiguredForPeers(this.#node.options),
     });
   }
 
@@ -235,7 +235,7 @@ export class StatusReporter {
     const { hints, antiEntropy } = repair;
     return buildRepairReport({
       layout: driver.current()?.layout ?? null,
-      self: store.nodeId,
+      self: store.node.nodeId,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
       nowMs: this.#node.deps.clock.wallNow(),
       countObjects: (ranges) => this.#components.reporter.underReplicated.estimate(ranges),
@@ -392,7 +392,7 @@ export class StatusReporter {
 
   getStorageView(): StorageView {
     const { store, diskMonitor, scrub, repair } = this.#components;
-    return buildStorageView(store.spaceView(), store.indexMemory(), diskMonitor.isSlow, {
+    return buildStorageView(store.space.view(), store.indexMemory(), diskMonitor.isSlow, {
       ...scrub.view(),
       // `unhealed` is the API's field name for corrupt objects not yet repaired.
       unhealed: repair.getUnrepaired().corruptCount,
@@ -400,7 +400,7 @@ export class StatusReporter {
   }
 
   liveness(nodeId: NodeId): Liveness {
-    return nodeId === this.#components.store.nodeId
+    return nodeId === this.#components.store.node.nodeId
       ? 'alive'
       : this.#components.member.membership.memberLiveness(nodeId);
   }

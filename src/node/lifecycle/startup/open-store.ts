@@ -62,8 +62,9 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   });
   if (outcome.kind !== 'corrupt') {
     const store = requireOpened(outcome, directory);
-    if (context.options.versions.max < getMinVersion(store.layout())) await rejectProtocolMax(store, context.options);
-    const isRolledBack = store.rolledBackAfter !== null && findPendingRestore(store, context.options) === null;
+    if (context.options.versions.max < getMinVersion(store.node.layout()))
+      await rejectProtocolMax(store, context.options);
+    const isRolledBack = store.node.rolledBackAfter !== null && findPendingRestore(store, context.options) === null;
     return await (isRolledBack ? replaceRolledBackStore(context, store) : waitForPromiseCeiling(store, clock));
   }
   counters.corruptions.add(1, { stage: 'startup' });
@@ -102,9 +103,9 @@ async function openWhenUnlocked(context: OpenStoreContext): Promise<OpenOutcome>
 /** Rejoins empty only if the cluster has a quorum without this node, which it lacks after a mass rollback. */
 async function replaceRolledBackStore(context: OpenStoreContext, store: LocalStore): Promise<LocalStore> {
   const { deps, directory, disk } = context;
-  const addresses = store.memberAddresses;
+  const addresses = store.node.memberAddresses;
   await store.close();
-  const decision = await queryCluster(context, { nodeId: store.nodeId, addresses });
+  const decision = await queryCluster(context, { nodeId: store.node.nodeId, addresses });
   if (decision.kind !== 'replace-identity')
     throw new DhtError(
       'DHT_ERR_ROLLED_BACK',
@@ -124,7 +125,10 @@ async function replaceRolledBackStore(context: OpenStoreContext, store: LocalSto
  * back.
  */
 async function waitForPromiseCeiling(store: LocalStore, clock: Clock): Promise<LocalStore> {
-  const aheadMs = Math.min(getBallotWallMs(store.recoveredPromiseCeiling) + 1 - clock.wallNow(), CEILING_LEAD_MS);
+  const aheadMs = Math.min(
+    getBallotWallMs(store.registers.recoveredPromiseCeiling) + 1 - clock.wallNow(),
+    CEILING_LEAD_MS,
+  );
   if (aheadMs > 0)
     await new Promise<void>((resolve) => {
       clock.after(aheadMs, resolve);
@@ -142,14 +146,14 @@ async function openWithStoredKeyBits(context: OpenStoreContext): Promise<OpenOut
   if (outcome.kind !== 'foreign' || outcome.name !== formatAddress(address)) return outcome;
   const stored = await open({ ...context, options: withKeyBits(options, outcome.keyBits) });
   if (stored.kind !== 'opened') return stored.kind === 'in-use' ? stored : outcome;
-  if (stored.store.layout() !== null) return stored;
+  if (stored.store.node.layout() !== null) return stored;
   await stored.store.close();
   return outcome;
 }
 
 /** @throws DhtError, because the other members would reject this node. */
 async function rejectProtocolMax(store: LocalStore, { versions }: NodeOptions): Promise<never> {
-  const minVersion = getMinVersion(store.layout());
+  const minVersion = getMinVersion(store.node.layout());
   await store.close();
   throw new DhtError(
     'DHT_ERR_PEER_VERSION',

@@ -4,7 +4,7 @@ import type { LocalStore } from '../../../storage/local-store.ts';
 import type { NodeOptions } from '../node-options.ts';
 
 export function findUnfinishedRestore(store: LocalStore): RecoveryRecord | null {
-  return store.restoreProgress && findRestore(store.layout(), store.restoreProgress.id);
+  return store.node.restoreProgress && findRestore(store.node.layout(), store.node.restoreProgress.id);
 }
 
 /**
@@ -12,12 +12,12 @@ export function findUnfinishedRestore(store: LocalStore): RecoveryRecord | null 
  * that have begun, so --restore takes effect once, and one that was interrupted resumes even without the flag.
  */
 export function findPendingRestore(store: LocalStore, { restore }: Pick<NodeOptions, 'restore'>): string | null {
-  const layout = store.layout();
+  const layout = store.node.layout();
   if (layout === null) return null;
   const requested = restore?.id ?? null;
-  if (requested !== null && findRestore(layout, requested) === null && store.rolledBackAfter !== requested)
+  if (requested !== null && findRestore(layout, requested) === null && store.node.rolledBackAfter !== requested)
     return requested;
-  const progress = store.restoreProgress;
-  if (progress === null || progress.stage === 'running' || store.rolledBackAfter === progress.id) return null;
+  const progress = store.node.restoreProgress;
+  if (progress === null || progress.stage === 'running' || store.node.rolledBackAfter === progress.id) return null;
   return findUnfinishedRestore(store) === null ? null : progress.id;
 }

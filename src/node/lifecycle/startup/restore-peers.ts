@@ -50,9 +50,9 @@ export function createRestorePeers(
   const { deps, options, names, store, meters } = context;
   const { tuning, versions } = options;
   const random = deps.random.fork('restore');
-  let layout = store.layout();
+  let layout = store.node.layout();
   const views: ViewSource = {
-    current: () => layout && { self: store.nodeId, layout, unreachable: new Set(), overload: NO_OVERLOAD },
+    current: () => layout && { self: store.node.nodeId, layout, unreachable: new Set(), overload: NO_OVERLOAD },
     layoutBarrier: () => null,
     adopt: () => Promise.resolve(),
   };
@@ -65,9 +65,9 @@ export function createRestorePeers(
   // This node's own snapshot is a source of shards too.
   const caller: PeerCaller = {
     call: (target, request, timeoutMs) =>
-      client.call(target.nodeId === store.nodeId ? { ...target, nodeId } : target, request, timeoutMs),
+      client.call(target.nodeId === store.node.nodeId ? { ...target, nodeId } : target, request, timeoutMs),
   };
-  const local = createDetachedNode({ ...names, nodeId: store.nodeId }, versions, layout?.clusterId);
+  const local = createDetachedNode({ ...names, nodeId: store.node.nodeId }, versions, layout?.clusterId);
   const server = new PeerServer({ ...deps, dialer, meters, local, handler }, tuning.peer);
   const downloads = new BodyDownloads({ ...UNTHROTTLED, caller, store, views, sleeper }, getDownloadOptions(tuning));
   return {
@@ -77,7 +77,7 @@ export function createRestorePeers(
     random,
     getDurableLayout: () => layout,
     publishLayout: () => {
-      layout = store.layout();
+      layout = store.node.layout();
     },
     close: async () => {
       await Promise.all([client.stop(), server.stop()]);

@@ -59,8 +59,8 @@ const SCAN_BATCH_SIZE = 10_000;
 export async function restoreFromSnapshots(context: SnapshotRestoreContext): Promise<void> {
   const id = findPendingRestore(context.store, context.options);
   if (id === null) return;
-  const saved = context.store.restoreProgress;
-  const isResumed = saved?.id === id && findRestore(context.store.layout(), id) !== null;
+  const saved = context.store.node.restoreProgress;
+  const isResumed = saved?.id === id && findRestore(context.store.node.layout(), id) !== null;
   // An interrupted merge has copied later writes, so the time of the snapshot can no longer be measured.
   const lastWriteMs = saved?.lastWriteMs ?? (await findLastWriteMs(context));
   await new SnapshotRestore(context, isResumed ? saved : { id, stage: 'gathering', lastWriteMs }).run();
@@ -112,19 +112,22 @@ class SnapshotRestore {
   async #gather(): Promise<void> {
     const { store, names } = this.#context;
     // At a new address, the old ones may belong to the original cluster.
-    const hasMoved = hasNodeMoved(this.#layout, store.nodeId, names.advertise) ?? true;
+    const hasMoved = hasNodeMoved(this.#layout, store.node.nodeId, names.advertise) ?? true;
     for (; ; await this.#sleeper.wait(POLL_MS)) {
       const layouts = [this.#layout, ...[...this.#statuses.values()].flatMap(({ layout }) => layout ?? [])];
       if (!hasMoved) for (const { members } of layouts) this.#addAddresses(members.map(({ advertise }) => advertise));
       await this.#poll(this.#addresses);
       const layout = this.#findRestoreLayout() ?? (await this.#propose());
       if (layout === null) continue;
-      if (findMember(layout, store.nodeId) === undefined) return;
+      if (findMember(layout, store.node.nodeId) === undefined) return;
       await this.#rejectIfLeftBehind();
-      await store.saveRestoreProgress({ ...this.#progress, stage: 'adopted' });
+      await store.node.saveRestoreProgress({ ...this.#progress, stage: 'adopted' });
       // Without some member, ranges go to nodes that lack their watermarks, and would accept this node's leftovers.
       const isComplete = this.#layout.members.every(({ nodeId }) => findMember(layout, nodeId) !== undefined);
-      await store.adoptLayout(layout, isComplete ? [] : listForeignRanges(this.#layout, store.nodeId, layout.members));
+      await store.node.adoptLayout(
+        layout,
+        isComplete ? [] : listForeignRanges(this.#layout, store.node.nodeId, layout.members),
+      );
       await this.#advance('adopted');
       return;
     }
@@ -138,9 +141,9 @@ class SnapshotRestore {
   /** Returns null unless all members are present and it is this node's turn to build the layout. */
   async #propose(): Promise<Layout | null> {
     const { store, deps } = this.#context;
-    const self = { ...this.#getStatus(), nodeId: store.nodeId, layout: this.#layout };
+    const self = { ...this.#getStatus(), nodeId: store.node.nodeId, layout: this.#layout };
     const snapshots = [...this.#statuses].filter(([, { id, layout }]) => id === self.id || layout === null);
-    const plan = planRestore(self, new Map([...snapshots, [store.nodeId, self]]));
+    const plan = planRestore(self, new Map([...snapshots, [store.node.nodeId, self]]));
     // Removing such a member would discard its snapshot, or split a live cluster.
     const holder = self.layout.members.find(
       ({ nodeId, name }) => self.without.includes(name) && this.#statuses.get(nodeId)?.layout,
@@ -156,7 +159,7 @@ class SnapshotRestore {
     else if (plan.kind === 'outdated') {
       this.#report(`updating the layout of ${plan.members.map(({ name }) => name).join(', ')}`);
       if (plan.members.some(({ nodeId }) => nodeId === self.nodeId)) await this.#skipTo(plan.layout);
-    } else if (findProposer(plan)?.nodeId !== store.nodeId)
+    } else if (findProposer(plan)?.nodeId !== store.node.nodeId)
       this.#report(`waiting for ${findProposer(plan)?.name ?? ''}`);
     else {
       this.#warnAboutLoss(plan);
@@ -168,8 +171,11 @@ class SnapshotRestore {
   /** Discards the records whose deletion this node may have missed (R14). */
   async #skipTo(layout: Layout): Promise<void> {
     const { store } = this.#context;
-    const { rangesToDiscard } = planAdoption(this.#layout, layout, store.nodeId);
-    await store.adoptLayout(layout, [...rangesToDiscard, ...listForeignRanges(layout, store.nodeId, layout.members)]);
+    const { rangesToDiscard } = planAdoption(this.#layout, layout, store.node.nodeId);
+    await store.node.adoptLayout(layout, [
+      ...rangesToDiscard,
+      ...listForeignRanges(layout, store.node.nodeId, layout.members),
+    ]);
     this.#peers.publishLayout();
   }
 
@@ -198,7 +204,7 @@ class SnapshotRestore {
   /** Resolves once every member has reached this node's stage. */
   async #waitForMembers(): Promise<void> {
     const { id, stage } = this.#progress;
-    const others = this.#layout.members.filter(({ nodeId }) => nodeId !== this.#context.store.nodeId);
+    const others = this.#layout.members.filter(({ nodeId }) => nodeId !== this.#context.store.node.nodeId);
     for (; ; await this.#sleeper.wait(POLL_MS)) {
       await this.#poll(others.map(({ advertise }) => advertise));
       await this.#rejectIfLeftBehind();
@@ -222,7 +228,7 @@ class SnapshotRestore {
   async #rejectIfLeftBehind(): Promise<void> {
     const { id, stage } = this.#progress;
     if (stage === 'merged' || !this.#isAnyMemberRunning()) return;
-    await this.#context.store.markRolledBack(id);
+    await this.#context.store.node.markRolledBack(id);
     throw new DhtError(
       'DHT_ERR_ROLLED_BACK',
       `the other members have completed restore ${id}, and this volume is older. Restart the node to rejoin empty`,
@@ -239,7 +245,7 @@ class SnapshotRestore {
     const merge = new SnapshotMerge(
       {
         ...{ store, caller, downloads, log: deps.log, random: this.#peers.random },
-        self: store.nodeId,
+        self: store.node.nodeId,
         layout: this.#layout,
         missingCount: options.restore?.without.length ?? 0,
         isFirstPass: stage === 'adopted',
@@ -271,7 +277,7 @@ class SnapshotRestore {
       );
       if (outcome.kind !== 'reply' || outcome.reply.kind !== 'restore-status-reply') return;
       const { from, reply } = outcome;
-      if (from === store.nodeId || statuses.get(from)?.id === this.#progress.id) return;
+      if (from === store.node.nodeId || statuses.get(from)?.id === this.#progress.id) return;
       statuses.set(from, reply);
       if (reply.layout === null) emptyAddresses.add(advertise);
     };
@@ -311,7 +317,7 @@ class SnapshotRestore {
 
   async #advance(stage: RestoreStage): Promise<void> {
     const progress = { ...this.#progress, stage };
-    await this.#context.store.saveRestoreProgress(progress);
+    await this.#context.store.node.saveRestoreProgress(progress);
     this.#progress = progress;
     this.#peers.publishLayout();
   }
@@ -324,7 +330,7 @@ class SnapshotRestore {
   }
 
   get #layout(): Layout {
-    return assertDefined(this.#context.store.layout(), 'layout');
+    return assertDefined(this.#context.store.node.layout(), 'layout');
   }
 }
 
@@ -337,9 +343,9 @@ async function findLastWriteMs({ store, deps }: SnapshotRestoreContext): Promise
   const wholeRing = { from: 0 as Position, to: 0 as Position };
   let lastWriteMs = 0;
   for (let after: ObjectKey | null = null; ; await sleeper.wait(0)) {
-    const { entries, isLast } = await store.scan(wholeRing, after, SCAN_BATCH_SIZE);
+    const { entries, isLast } = await store.scanner.scan(wholeRing, after, SCAN_BATCH_SIZE);
     for (const { accepted } of entries) lastWriteMs = Math.max(lastWriteMs, getBallotWallMs(accepted));
-    if (isLast) return Math.min(lastWriteMs, store.recoveredBatchMs);
+    if (isLast) return Math.min(lastWriteMs, store.node.recoveredBatchMs);
     after = entries.at(-1)?.key ?? null;
   }
 }

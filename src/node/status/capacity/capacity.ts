@@ -32,7 +32,7 @@ export async function buildCapacityReply(
   history: CapacityHistory,
   listed: readonly string[] | null,
 ): Promise<CapacityReply> {
-  const { totalBytes, freeBytes, reserveBytes } = store.spaceView();
+  const { totalBytes, freeBytes, reserveBytes } = store.space.view();
   const incoming = catchUp.progress();
   return {
     kind: 'capacity-reply',
@@ -45,7 +45,7 @@ export async function buildCapacityReply(
     samples: await history.getSamples(),
     index: UNLIMITED_INDEX,
     reserveBytes,
-    ...(listed && { applicant: { bootCount: store.bootCount, listed: listed.slice(0, MAX_LISTED_NODES) } }),
+    ...(listed && { applicant: { bootCount: store.node.bootCount, listed: listed.slice(0, MAX_LISTED_NODES) } }),
   };
 }
 

@@ -11,14 +11,14 @@ import { findOwner } from '../../../cluster/ring/owner.ts';
 import { findOrdinaryReplicas } from '../../../cluster/ring/placement.ts';
 import { findRangesReplicatedBy } from '../../../cluster/ring/replicated-ranges.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
-import type { RegisterStore, ScanEntry } from '../../../storage/io/register-store.ts';
+import type { Store, ScanEntry } from '../../../storage/io/store.ts';
 import type { FilesPage } from '../node-service.ts';
 
 const RECORD_LOAD_CONCURRENCY = 64;
 
 /** Returns the page after `cursor`, which is null or the cursor of the previous page. */
 export async function listFilesPage(
-  store: RegisterStore,
+  store: Pick<Store, 'registers' | 'scanner'>,
   view: ClusterView,
   cursor: string | null,
   limit: number,
@@ -32,7 +32,7 @@ export async function listFilesPage(
     if (i < resumePoint.rangeIndex) continue;
     let after = i === resumePoint.rangeIndex ? resumePoint.after : null;
     for (;;) {
-      const page = await store.scan(range, after, limit - entries.length);
+      const page = await store.scanner.scan(range, after, limit - entries.length);
       entries.push(...page.entries);
       after = page.entries.at(-1)?.key ?? after;
       if (page.isLast) break;
@@ -56,7 +56,7 @@ export async function listFilesPage(
   for (let offset = 0; offset < entries.length; offset += RECORD_LOAD_CONCURRENCY) {
     const objects = await Promise.all(
       entries.slice(offset, offset + RECORD_LOAD_CONCURRENCY).map(async (entry) => {
-        const name = entry.kind === 'object' && !entry.isHidden ? await store.findName(entry.key) : null;
+        const name = entry.kind === 'object' && !entry.isHidden ? await store.registers.findName(entry.key) : null;
         return name === null ? null : { name, key: entry.key };
       }),
     );

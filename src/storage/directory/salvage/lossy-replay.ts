@@ -16,7 +16,7 @@ import type { ParsedRecord } from '../../log/damaged-batch.ts';
 import { BATCH_HEADER_BYTES, BODY_IN_FILE } from '../../log/log-format.ts';
 import { listRecordKeys, type LogRecord } from '../../log/log-record.ts';
 import { LogSegments, type Segment } from '../../log/log-segments.ts';
-import type { RegisterSummary } from '../../io/register-store.ts';
+import type { RegisterSummary } from '../../io/store.ts';
 import type { ReplayBase, StoreRecoveryDeps, StoreRecoveryOptions } from '../store-recovery.ts';
 import type { StoreState } from '../../index/store-state.ts';
 import { loadGaplessBase } from './index-refill.ts';
@@ -200,7 +200,7 @@ class LossyReplay {
     if (record.kind !== 'move-record') return record;
     const { key, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
-    const location = body && this.#state.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
+    const location = body && this.#state.bodies.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
     // Compaction drops the record that announced a file. If the file is missing, the inventory finds out.
     const presumedAt = body?.where === 'file' && body.dataShards === undefined ? BODY_IN_FILE : 0;
     return { ...record, kind: 'accept', bodyAt: location?.at ?? presumedAt, shard: location?.shard };

@@ -97,7 +97,7 @@ export async function keepTornWrite(
   directory: string,
   { state, segments, end, truncateTo }: RecoveredStore,
 ): Promise<{ readonly file: string; readonly bodyFiles: number }> {
-  const candidates = state.listStagedFiles().filter((id) => state.getPin(id) === null);
+  const candidates = state.staged.listFiles().filter((id) => state.staged.getPin(id) === null);
   const bodyIds: BodyId[] = [];
   for (const bodyId of candidates)
     if ((await disk.getFileId(getBodyPath(directory, bodyId)).catch(() => null)) !== null) bodyIds.push(bodyId);

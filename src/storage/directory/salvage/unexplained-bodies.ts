@@ -52,7 +52,7 @@ async function* listFileGroups(disk: Disk, directory: string, groupSize: number)
 
 /** Marks the referenced bodies in `files`, and removes them from `stagedIds`. */
 async function markExplained(state: StoreState, files: BodyIdSet, stagedIds: Set<BodyId>): Promise<void> {
-  for (const { bodyId, at } of state.listPins())
+  for (const { bodyId, at } of state.staged.listPins())
     if (at === BODY_IN_FILE && files.mark(bodyId)) stagedIds.delete(bodyId);
   await state.index.walk(ALL_POSITIONS, null, (entry) => {
     if (state.index.discards.hides(entry)) return 'continue';

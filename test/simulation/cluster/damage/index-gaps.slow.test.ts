@@ -17,11 +17,11 @@ function getStore(scenario: Scenario, node: SimNode): LocalStore {
 /** Flips a bit in every block that has the first name, and lets the scrub find it. */
 async function damageIndex(scenario: Scenario, node: SimNode, copies: RegExp): Promise<void> {
   const store = getStore(scenario, node);
-  store.requestCheckpoint();
+  store.maintenance.requestCheckpoint();
   await scenario.sleep(2_000);
   for (const [path, bytes] of node.disk.snapshot('/index/'))
     if (copies.test(path) && bytes.includes('first')) node.disk.flipBit(path, bytes.indexOf('first'), 0);
-  await store.verifyCheckpoints(() => Promise.resolve());
+  await store.maintenance.verify(() => Promise.resolve());
 }
 
 async function listCauses(scenario: Scenario, node: SimNode): Promise<readonly string[]> {
@@ -60,14 +60,14 @@ test('a salvaged node is not rebuilt from a peer with a gap', async () => {
     expect(ranges.healthy).toBe(0);
     expect(causes[0]).toMatchObject({ health: 'unavailable', nextStep: expect.stringContaining('--restore') });
     const nodeId = first.currentId();
-    await getStore(scenario, first).markRolledBack('');
+    await getStore(scenario, first).node.markRolledBack('');
     first.expectExits(true);
     first.crash();
     first.start();
     await scenario.sleep(WAIT_MS);
     expect(
       getStore(scenario, third)
-        .layout()
+        .node.layout()
         ?.members.map((member) => member.nodeId),
     ).toContain(nodeId);
     expect(first.instance()).toBeNull();
@@ -81,7 +81,9 @@ test('requests for a key in a gap fail early, and never find it absent', async (
     const [node] = nodes as [SimNode];
     await scenario.put(node, 'first', 'first');
     // A real gap would be hidden by the cache, and the checkers of a restart cannot read past it.
-    jest.spyOn(getStore(scenario, node), 'hold').mockRejectedValue(new DhtError('DHT_ERR_DATA_DAMAGED', 'a gap'));
+    jest
+      .spyOn(getStore(scenario, node).state.index, 'hold')
+      .mockRejectedValue(new DhtError('DHT_ERR_DATA_DAMAGED', 'a gap'));
     const startedAt = scenario.sim.clock.monotonicNow();
     const read = await scenario.getInstance(node).service.objects.get({ name: 'first', wantBody: true });
     expect(read).toMatchObject({ kind: 'unavailable', detail: expect.stringContaining('damaged index') });

@@ -193,7 +193,7 @@ test('while a replica is down, bodies that are corrupt on the others block neith
     const getBodyId = (key: ObjectKey): BodyId => assertDefined(peek(store).getSummary(key)?.bodyId, 'a body');
     const detect = async (key: string): Promise<void> => {
       const position = objectKey(`${BUCKET}/${key}`, KEY_BITS);
-      await store.readBody(position, getBodyId(position), 0, LARGE.length);
+      await store.bodies.readBody(position, getBodyId(position), 0, LARGE.length);
     };
     for (const key of keys) await fixture.put(key, MARKER + 'x'.repeat(130 * 1024));
     await damageBodies(scenario, [second], 'corrupt file');

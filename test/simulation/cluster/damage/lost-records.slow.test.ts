@@ -90,7 +90,7 @@ test('a record is restored from a previous replica if the rebalance ended before
     const joiner = scenario.addNode('node:4', [first.name], 1);
     await scenario.sim.waitUntil(() => joiner.instance()?.layout()?.phase === 'moving', 10_000, 0.1);
     const store = scenario.getInstance(joiner).store;
-    store.accept = () => new Promise(() => undefined);
+    store.registers.accept = () => new Promise(() => undefined);
     await scenario.waitUntil(() => first.instance()?.layout()?.epoch === 3, 'the rebalance has ended');
     joiner.crash();
     const name = assertDefined(

@@ -207,8 +207,8 @@ async function returnTogether(
   const { promise: bothFinishing, resolve } = Promise.withResolvers<undefined>();
   let finishingCount = 0;
   for (const { store } of returning.map((node) => scenario.getInstance(node))) {
-    const openBody = store.openBody.bind(store);
-    store.openBody = async (...args) => {
+    const openBody = store.bodies.openBody.bind(store);
+    store.bodies.openBody = async (...args) => {
       const writer = await openBody(...args);
       if (writer === 'busy') return writer;
       const finish = writer.finish.bind(writer);

@@ -334,7 +334,7 @@ test.each([
     await backup.put('x', 'damaged', size);
     await backup.put('y', 'intact');
     // Otherwise the startup would read the small body.
-    for (const node of nodes) (scenario.getInstance(node).store as LocalStore).requestCheckpoint();
+    for (const node of nodes) (scenario.getInstance(node).store as LocalStore).maintenance.requestCheckpoint();
     await scenario.sleep(200);
     const shardPaths = nodes.map((node) => scenario.findShard(node, 'x')?.path);
     backup.takeSnapshots(0, 1);

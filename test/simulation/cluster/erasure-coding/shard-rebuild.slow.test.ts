@@ -59,7 +59,7 @@ async function corrupt(...args: Parameters<typeof flipBits>): Promise<void> {
 async function detectDamage(scenario: CodedScenario): Promise<void> {
   for (const node of scenario.listReplicas(NAME)) {
     const bodyId = assertDefined(scenario.getSummary(node, NAME)?.bodyId, 'a body');
-    await scenario.getInstance(node).store.readBody(objectKey(NAME, KEY_BITS), bodyId, 0, TEXT.length);
+    await scenario.getInstance(node).store.bodies.readBody(objectKey(NAME, KEY_BITS), bodyId, 0, TEXT.length);
   }
 }
 

@@ -55,8 +55,8 @@ test('a pin outlasts a write-back below its promise, which a clock that is far a
     const ahead = { ...accepted, hlc: accepted.hlc + 3_600_000 * HLC_STEPS_PER_MS };
     // The first round of the write-back is lost.
     const round = s.hold((message) => message.kind === 'prepare' && message.ballot.hlc === ahead.hlc + 1);
-    await Promise.all([store.promise(key, 'x', ahead, null), store.pinShard(key, 'x', bodyId)]);
-    await s.waitUntil(() => store.getPin(bodyId) === null, 'the pin is released');
+    await Promise.all([store.registers.promise(key, 'x', ahead, null), store.pins.pinShard(key, 'x', bodyId)]);
+    await s.waitUntil(() => store.pins.getPin(bodyId) === null, 'the pin is released');
     expect(round.messages).toHaveLength(2);
     expect(s.getSummary(b, 'x')?.accepted.hlc).toBeGreaterThan(ahead.hlc);
   });

@@ -5,7 +5,7 @@ import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../../../src/common/domai
 import { SYSTEM_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
 import type { Registers, StagedBody } from '../../../../src/common/domain/registers/register-update.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
-import { MAX_COMMIT_DELAY_MS } from '../../../../src/storage/local-store.ts';
+import { MAX_COMMIT_DELAY_MS } from '../../../../src/storage/store/change-writer.ts';
 import { CodedScenario, generateText, type CodedScenarioOptions } from '../../../support/coded-scenario.ts';
 import { watchDisk } from '../../../support/disk-events.ts';
 import {

@@ -89,7 +89,7 @@ class TestCluster extends MachineCluster {
       node.readiness().isOk &&
       node.ring().phase === 'stable' &&
       node.ring().members.length === memberCount &&
-      nodes.every((other) => listAddresses(node).get(other.store.nodeId) === this.#running.get(other));
+      nodes.every((other) => listAddresses(node).get(other.store.node.nodeId) === this.#running.get(other));
     return this.waitUntil('every layout has the current addresses', () => nodes.every(isCurrent));
   }
 
@@ -124,8 +124,8 @@ const ABC = ['a', 'b', 'c'];
 const FIVE = [...ABC, 'd', 'e'];
 const at = (nodes: readonly DhtNode[], index: number): DhtNode => assertDefined(nodes[index], 'node');
 const listAddresses = (node: DhtNode): ReadonlyMap<string, string> =>
-  new Map(node.store.layout()?.members.map(({ nodeId, advertise }) => [nodeId, advertise]));
-const listIds = (nodes: readonly DhtNode[]): readonly string[] => nodes.map((node) => node.store.nodeId);
+  new Map(node.store.node.layout()?.members.map(({ nodeId, advertise }) => [nodeId, advertise]));
+const listIds = (nodes: readonly DhtNode[]): readonly string[] => nodes.map((node) => node.store.node.nodeId);
 const getWarnings = (node: DhtNode): string => node.ring().warnings.join('\n');
 
 function scenario(title: string, steps: (cluster: TestCluster) => Promise<void>): void {
@@ -181,7 +181,7 @@ describe('moved nodes', () => {
   scenario('finish a rebalance that was in progress', async (cluster) => {
     const nodes = await cluster.bootstrap(ABC);
     const joiner = await cluster.run('d', 'old-d', ['old-a']);
-    await cluster.sim.waitUntil(() => joiner.store.layout()?.phase === 'moving', 10_000, 0.2);
+    await cluster.sim.waitUntil(() => joiner.store.node.layout()?.phase === 'moving', 10_000, 0.2);
     const hosts = [...ABC, 'd'].map((id) => `old-${id}:7400`);
     for (const host of hosts)
       cluster.network.partition(
@@ -189,7 +189,7 @@ describe('moved nodes', () => {
         hosts.filter((other) => other !== host),
       );
     await cluster.stop();
-    expect(nodes.map((node) => node.store.layout()?.phase)).toContain('moving');
+    expect(nodes.map((node) => node.store.node.layout()?.phase)).toContain('moving');
     await cluster.expectReconnected(await cluster.runAll([...ABC, 'd'], 'new', ['new-a']));
   });
 
@@ -199,7 +199,7 @@ describe('moved nodes', () => {
     const epoch = at(await cluster.stop().then(() => cluster.runAll(FIVE.slice(1), 'new', ['new-a'])), 0).view().epoch;
     await cluster.sim.clock.sleep(30_000);
     const seed = await cluster.run('a', 'new-a');
-    const hasRebalanced = (): boolean => seed.store.layout()?.phase === 'moving';
+    const hasRebalanced = (): boolean => seed.store.node.layout()?.phase === 'moving';
     expect(await cluster.sim.waitUntil(hasRebalanced, 20_000, 1)).toBe(false);
     expect(seed.view().epoch).toBeGreaterThan(epoch);
     expect([...listAddresses(seed).values()].sort()).toEqual(FIVE.map((id) => `new-${id}:7400`));
@@ -227,7 +227,7 @@ describe('a node that started as localhost', () => {
   async function expectBlocked(cluster: TestCluster, node: DhtNode, advice: string): Promise<void> {
     await cluster.waitUntil('the join is blocked', () => node.view().stateDetail.includes(advice));
     await cluster.sim.clock.sleep(2_000);
-    expect(node.store.layout()).toBeNull();
+    expect(node.store.node.layout()).toBeNull();
   }
 
   scenario('becomes the first of three machines, and each mistake names the flag to set', async (cluster) => {
@@ -247,7 +247,7 @@ describe('a node that started as localhost', () => {
     await expectBlocked(cluster, await cluster.run('y', 'new-y', ['new-b']), 'with --host or --advertise');
     cluster.options = {};
     await cluster.expectReconnected([a, b, await cluster.run('c', 'new-c', ['new-a'])]);
-    expect(a.store.nodeId).toBe(local.store.nodeId);
+    expect(a.store.node.nodeId).toBe(local.store.node.nodeId);
   });
 });
 
@@ -379,7 +379,7 @@ describe('a copy of a running cluster', () => {
       const { epoch } = at(originals, 0).view();
       if (knowsOfRemoval) {
         const removed = await cluster.run('d', 'old-d');
-        await cluster.sim.waitUntil(() => removed.store.layout()?.epoch === epoch, 10_000, 0.1);
+        await cluster.sim.waitUntil(() => removed.store.node.layout()?.epoch === epoch, 10_000, 0.1);
         cluster.network.partition(['old-d:7400'], ['old-a:7400', 'old-b:7400', 'old-c:7400']);
         await cluster.stop([removed]);
       }

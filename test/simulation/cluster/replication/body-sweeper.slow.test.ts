@@ -44,7 +44,7 @@ async function leakBody(scenario: Scenario, node: SimNode): Promise<StagedBody> 
 
 /** Makes the node load its staged bodies from a checkpoint, which does not name their registers. */
 async function restartFromCheckpoint(scenario: Scenario, node: SimNode): Promise<void> {
-  (scenario.getInstance(node).store as LocalStore).requestCheckpoint();
+  (scenario.getInstance(node).store as LocalStore).maintenance.requestCheckpoint();
   await scenario.sleep(500);
   await scenario.restartAll([node]);
 }
@@ -139,7 +139,7 @@ describe('the body sweeper', () => {
         const { store, layout, status } = scenario.getInstance(b);
         const version = { epoch: layout()?.epoch ?? 0, hlc: 1, nodeId: status().nodeId as NodeId };
         const record = { ...buildLiveRecord(version, descriptor.bodyId, descriptor.size), body: descriptor };
-        await store.accept(objectKey(NAME, KEY_BITS), NAME, version, record);
+        await store.registers.accept(objectKey(NAME, KEY_BITS), NAME, version, record);
         await scenario.sleep(SWEEP_MS);
         expect(peek(scenario.getInstance(c).store).getSummary(objectKey(NAME, KEY_BITS))).toBeNull();
         expect(countFiles([a, b, c])).toEqual([1, 1, 1]);

@@ -92,7 +92,7 @@ test('tombstone GC purges 5,000 keys per second', () => {
       await scenario.sleep(3_000);
       for (const store of stores)
         for (let n = 0; n < count; n++)
-          void store.accept(objectKey(`${n}`, KEY_BITS), `${n}`, accepted, tombstone(accepted));
+          void store.registers.accept(objectKey(`${n}`, KEY_BITS), `${n}`, accepted, tombstone(accepted));
       await scenario.sleep(count / 5);
       expect(stores.map((store) => store.totals().tombstones)).toEqual([0, 0, 0]);
     },

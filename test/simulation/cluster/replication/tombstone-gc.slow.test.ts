@@ -104,12 +104,12 @@ describe('a tombstone', () => {
       const ballot = assertDefined(peek(scenario.getInstance(a).store).getSummary(KEY), 'tombstone').accepted;
       // Simulate a lost purge message to the third replica.
       for (const node of [a, b])
-        expect(await scenario.getInstance(node).store.purgeTombstones([{ key: KEY, ballot }])).toBe(1);
+        expect(await scenario.getInstance(node).store.registers.purgeTombstones([{ key: KEY, ballot }])).toBe(1);
       expect(countTombstones(scenario, nodes)).toEqual([0, 0, 1]);
       await scenario.waitUntil(arePurged(scenario, nodes), 'the tombstone is purged');
       await scenario.sleep(50);
       await scenario.restartAll(nodes);
-      for (const node of nodes) expect(scenario.getInstance(node).store.watermark(KEY)).toEqual(ballot);
+      for (const node of nodes) expect(scenario.getInstance(node).store.registers.watermark(KEY)).toEqual(ballot);
       expect(await scenario.get(c, 'file')).toBe(null);
     });
   });
@@ -171,12 +171,14 @@ describe('after a clock that was two years ahead is corrected', () => {
       await scenario.sleep(GRACE_PERIOD_MS - 100);
       expect(countTombstones(scenario, nodes)).toEqual(nodes.map(() => 1));
       await scenario.waitUntil(arePurged(scenario, nodes), 'the tombstone is purged');
-      expect(getBallotWallMs(getStore().watermark(KEY))).toBeLessThan(scenario.sim.clock.wallNow());
+      expect(getBallotWallMs(getStore().registers.watermark(KEY))).toBeLessThan(scenario.sim.clock.wallNow());
       expect(await scenario.get(node, 'file')).toBe(null);
       // A minority of clocks moves no ballot, so it costs no layout change.
       expect(scenario.getInstance(node).layout()?.epoch).toBe(epoch + Number(wrongCount === count));
       if (wrongCount < count)
-        expect(getBallotWallMs(getStore().recoveredPromiseCeiling)).toBeLessThan(scenario.sim.clock.wallNow());
+        expect(getBallotWallMs(getStore().registers.recoveredPromiseCeiling)).toBeLessThan(
+          scenario.sim.clock.wallNow(),
+        );
     };
     return runOnNodes(count, steps, new Scenario(ALL_RULES, { tombstoneGc }));
   });
@@ -193,7 +195,7 @@ describe('the promise of an empty register', () => {
       await scenario.sleep(GRACE_PERIOD_MS);
       await scenario.restartAll(nodes);
       expect(listStores().map((store) => peek(store).getSummary(KEY))).toEqual([null, null, null]);
-      expect(listStores().map((store) => store.watermark(KEY))).toEqual(promises);
+      expect(listStores().map((store) => store.registers.watermark(KEY))).toEqual(promises);
       expect(await scenario.put(nodes[1], 'file', 'new')).toBe('stored');
     });
   });
@@ -205,13 +207,13 @@ describe('the promise of an empty register', () => {
       const { store } = scenario.getInstance(nodes[2]);
       const templateKey = objectKey('template', KEY_BITS);
       const summary = assertDefined(peek(store).getSummary(templateKey), 'summary');
-      const { record } = assertDefined(await store.load(templateKey, summary), 'record');
+      const { record } = assertDefined(await store.registers.load(templateKey, summary), 'record');
       const { accepted } = summary;
       // Simulate a write whose ACCEPT reached only one replica.
-      await scenario.getInstance(nodes[0]).store.accept(KEY, 'file', accepted, record);
-      await store.promise(KEY, 'file', accepted, null);
+      await scenario.getInstance(nodes[0]).store.registers.accept(KEY, 'file', accepted, record);
+      await store.registers.promise(KEY, 'file', accepted, null);
       await scenario.sleep(GRACE_PERIOD_MS);
-      expect(store.watermark(KEY)).toEqual(ZERO_BALLOT);
+      expect(store.registers.watermark(KEY)).toEqual(ZERO_BALLOT);
     });
   });
 });

@@ -8,11 +8,11 @@ import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { getNamePosition, objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
-import type { RegisterStore } from '../../../../src/storage/io/register-store.ts';
+import type { BodyStore, RegisterStore } from '../../../../src/storage/io/store.ts';
 
 export interface CheckedNode {
   readonly nodeId: NodeId;
-  readonly store: Pick<RegisterStore, 'getSummary' | 'hasBody' | 'watermark'>;
+  readonly store: Pick<RegisterStore, 'getSummary' | 'watermark'> & Pick<BodyStore, 'hasBody'>;
 }
 
 /**

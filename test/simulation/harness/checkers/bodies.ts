@@ -10,7 +10,7 @@ import { getShardSize } from '../../../../src/common/domain/bodies/erasure-code.
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { matchesDigest } from '../../../../src/common/encoding/body-digest.ts';
-import type { RegisterStore } from '../../../../src/storage/io/register-store.ts';
+import type { Store } from '../../../../src/storage/io/store.ts';
 import { peek } from '../../../support/peek.ts';
 
 /** Maps disk I/O errors to null and rethrows all others. */
@@ -24,7 +24,7 @@ const isCorruptRecord = (error: unknown): boolean => error instanceof DhtError &
 /** Returns one violation per invalid record on the node. */
 export async function checkBodies(
   nodeName: string,
-  store: RegisterStore,
+  store: Store,
   mayBeLost: (bodyId: BodyId) => boolean,
   isMissing: (bodyId: BodyId) => boolean = () => false,
 ): Promise<readonly string[]> {
@@ -33,7 +33,7 @@ export async function checkBodies(
     const summary = peek(store).getSummary(key);
     if (summary?.kind !== 'object' || summary.bodyId === null) continue;
     const isExcused = mayBeLost(summary.bodyId);
-    const stored = await store
+    const stored = await store.registers
       .load(key, summary)
       .catch((error: unknown) => (isExcused && isCorruptRecord(error) ? null : ignoreDiskError(error)));
     if (stored === null) continue;
@@ -46,8 +46,8 @@ export async function checkBodies(
     if (body.where === 'file' && mayBeLost(body.bodyId) && isMissing(body.bodyId)) continue;
     const storedBytes = getShardSize(body.size, body.dataShards);
     let hasFailed = false;
-    const read = (): ReturnType<typeof store.readBody> =>
-      store.readBody(key, body.bodyId, 0, Math.max(1, storedBytes)).catch((error: unknown) => {
+    const read = (): ReturnType<typeof store.bodies.readBody> =>
+      store.bodies.readBody(key, body.bodyId, 0, Math.max(1, storedBytes)).catch((error: unknown) => {
         hasFailed = true;
         return ignoreDiskError(error);
       });

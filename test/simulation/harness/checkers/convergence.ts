@@ -44,7 +44,7 @@ export function checkConvergence(
           address: `${host}:${port}`,
           accepted: summary === null || summary.kind === 'none' ? null : summary.accepted,
           isTombstone: summary?.kind === 'tombstone',
-          watermark: store.watermark(key),
+          watermark: store.registers.watermark(key),
         };
       });
     if (new Set(states.map(formatAccepted)).size > 1 && !(hadClockFault && isBeingPurged(states))) {

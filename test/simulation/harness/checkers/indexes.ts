@@ -3,7 +3,7 @@ import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { computeRegisterDigest, HashTree } from '../../../../src/storage/index/hash-tree.ts';
 import { IndexTotals } from '../../../../src/storage/index/index-totals.ts';
 import { LocalStore } from '../../../../src/storage/local-store.ts';
-import type { RegisterStore } from '../../../../src/storage/io/register-store.ts';
+import type { Store } from '../../../../src/storage/io/store.ts';
 import type { TableSet } from '../../../../src/storage/tables/table-set.ts';
 import { peekRows, type IndexRow } from '../../../support/peek.ts';
 
@@ -17,7 +17,7 @@ export class IndexCoverage {
   readonly #tables = new Map<string, TableSet>();
   readonly #ended: ReturnType<TableSet['stats']>[] = [];
 
-  track(nodeName: string, store: RegisterStore): void {
+  track(nodeName: string, store: Store): void {
     if (!(store instanceof LocalStore)) return;
     const previous = this.#tables.get(nodeName);
     if (previous !== undefined) this.#ended.push(previous.stats());
@@ -31,7 +31,7 @@ export class IndexCoverage {
 }
 
 /** Returns the violations. The store need not be idle. */
-export function checkIndex(nodeName: string, store: RegisterStore): string[] {
+export function checkIndex(nodeName: string, store: Store): string[] {
   if (!(store instanceof LocalStore)) return [];
   const { index } = store.state;
   const rows = peekRows(store, 'keys');

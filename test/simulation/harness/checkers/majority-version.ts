@@ -24,12 +24,12 @@ export async function checkMajorityVersion(name: string, nodes: readonly NodeIns
     const { store } = node;
     if (!replicas.includes(node.status().nodeId)) continue;
     const summary = peek(store).getSummary(key);
-    const loaded = summary === null ? null : await store.load(key, summary);
+    const loaded = summary === null ? null : await store.registers.load(key, summary);
     const tombstone = summary?.kind === 'tombstone' ? summary.accepted : null;
     states.push({
       version: loaded === null ? 'nothing' : formatBallot(loaded.record.version),
       tombstone,
-      watermark: store.watermark(key),
+      watermark: store.registers.watermark(key),
     });
   }
   const isOnMajority = ({ version, tombstone }: (typeof states)[number]): boolean => {

@@ -3,7 +3,7 @@
  * empty, and every file in `bodies/` and every body in the log must be referenced by an object record.
  */
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import type { RegisterStore } from '../../../../src/storage/io/register-store.ts';
+import type { Store } from '../../../../src/storage/io/store.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import type { SimNode } from '../sim-node.ts';
 import { peek } from '../../../support/peek.ts';
@@ -14,10 +14,10 @@ export function findGarbage(nodes: readonly SimNode[]): readonly string[] {
     const store = node.instance()?.store;
     if (store === undefined) return [];
     const paths = node.disk.files().map(([path]) => path);
-    const staged = (store as Partial<LocalStore>).listUnreferenced?.(0) ?? [];
+    const staged = (store as Partial<LocalStore>).unreferenced?.listUnreferenced(0) ?? [];
     return [
       ...checkOrphanedFiles(node.name, paths, store),
-      ...Array.from(store.listPins(), ({ bodyId }) => `${node.name} has pinned shard ${bodyId}`),
+      ...Array.from(store.pins.listPins(), ({ bodyId }) => `${node.name} has pinned shard ${bodyId}`),
       ...staged.map(({ bodyId }) => `${node.name} has unreferenced body ${bodyId}`),
     ];
   });
@@ -31,7 +31,7 @@ export function findGarbage(nodes: readonly SimNode[]): readonly string[] {
 export function checkOrphanedFiles(
   nodeName: string,
   paths: readonly string[],
-  store: Pick<RegisterStore, 'getSummary' | 'hasBody' | 'hasPartialBody'>,
+  store: Pick<Store, 'registers' | 'bodies'>,
 ): readonly string[] {
   const referenced = new Set(
     peek(store)

@@ -22,7 +22,7 @@ import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { getKeyPosition, type ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import type { RegisterStore } from '../../../../src/storage/io/register-store.ts';
+import type { Store } from '../../../../src/storage/io/store.ts';
 import { peek } from '../../../support/peek.ts';
 
 interface Sample {
@@ -31,10 +31,7 @@ interface Sample {
   readonly epoch: Epoch;
 }
 
-export type CheckedStore = Pick<
-  RegisterStore,
-  'watermark' | 'waitForFlush' | 'getSummary' | 'hasBody' | 'hasPartialBody'
->;
+export type CheckedStore = Pick<Store, 'registers' | 'bodies'>;
 
 export class RegisterChecker {
   readonly #baselines = new Map<NodeId, Map<ObjectKey, Sample>>();
@@ -65,7 +62,7 @@ export class RegisterChecker {
     }
     for (const [key, baseline] of this.#baselines.get(nodeId) ?? [])
       this.#checkForRegression(nodeName, nodeId, layout, store, key, baseline, samples.get(key) ?? null);
-    store.waitForFlush().then(
+    store.registers.waitForFlush().then(
       () => {
         this.#saveBaseline(nodeId, samples);
       },
@@ -89,7 +86,7 @@ export class RegisterChecker {
     if (!hasRegressed || layout.epoch > baseline.epoch) return;
     const isReplica = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.includes(nodeId);
     const purgedBallot = isZeroBallot(baseline.accepted) ? baseline.promised : baseline.accepted;
-    const isPurged = compareBallots(store.watermark(key), purgedBallot) >= 0;
+    const isPurged = compareBallots(store.registers.watermark(key), purgedBallot) >= 0;
     if (!isReplica || isPurged) return;
     const formatBallots = ({ promised, accepted }: Sample): string =>
       `${formatBallot(promised)}, ${formatBallot(accepted)}`;

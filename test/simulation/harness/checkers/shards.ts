@@ -16,7 +16,7 @@ import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { getKeyPosition, type ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { UNKNOWN_DIGEST } from '../../../../src/common/domain/registers/stored-object.ts';
 import { computeBodyDigest, getDigestAlgorithm } from '../../../../src/common/encoding/body-digest.ts';
-import type { RegisterStore, ScanEntry } from '../../../../src/storage/io/register-store.ts';
+import type { ScanEntry, Store } from '../../../../src/storage/io/store.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';
 import { CodingCoverage } from '../coding-coverage.ts';
 import type { ShardFile } from '../shard-files.ts';
@@ -31,7 +31,7 @@ export interface ShardNode {
   /** Increases when the disk is wiped. */
   readonly diskGeneration: number;
   currentId(): NodeId | null;
-  instance(): { readonly store: RegisterStore; layout(): Layout | null; getChangeCount(): number } | null;
+  instance(): { readonly store: Store; layout(): Layout | null; getChangeCount(): number } | null;
   isRolledBack(): boolean;
   mayHaveLostBody(bodyId: BodyId): boolean;
   /** Also works while the node is down. */
@@ -62,7 +62,7 @@ export class ShardChecker {
   readonly #contentsByDigest = new Map<string, Buffer>();
   readonly #verifiedFiles = new WeakSet<StoredShard['file']>();
   /** What each store held when it last changed. */
-  readonly #scans = new WeakMap<RegisterStore, StoreScan>();
+  readonly #scans = new WeakMap<Store, StoreScan>();
   #layout: Layout | null = null;
   #adoptable: readonly { readonly entry: ScanEntry; readonly shards: ReadonlyMap<NodeId, StoredShard> }[] = [];
 
@@ -93,7 +93,7 @@ export class ShardChecker {
     const previous = this.#layout ?? newest;
     const layout = newest.epoch < previous.epoch ? previous : newest;
     this.#layout = layout;
-    const stores = new Map<NodeId, RegisterStore>();
+    const stores = new Map<NodeId, Store>();
     /** One entry for each ballot that has a coded body. */
     const entries = new Map<string, ScanEntry>();
     for (const node of nodes) {
@@ -119,7 +119,7 @@ export class ShardChecker {
     });
   }
 
-  #scan(store: RegisterStore, changeCount: number): StoreScan {
+  #scan(store: Store, changeCount: number): StoreScan {
     const previous = this.#scans.get(store);
     if (previous?.changeCount === changeCount) return previous;
     const entries = new Map<string, ScanEntry>();
@@ -132,8 +132,8 @@ export class ShardChecker {
       if (entry.dataShards < (this.#layout?.code?.dataShards ?? 0)) this.coverage.count('bodies with a lowered k');
     }
     for (const { key, bodyId } of previous?.replacedPins ?? [])
-      if (store.getPin(bodyId) === null && !peek(store).hasBody(key, bodyId)) this.coverage.count('shards swept');
-    const scan = { changeCount, entries, replacedPins: [...store.listPins()].filter((pin) => pin.wasAccepted) };
+      if (store.pins.getPin(bodyId) === null && !peek(store).hasBody(key, bodyId)) this.coverage.count('shards swept');
+    const scan = { changeCount, entries, replacedPins: [...store.pins.listPins()].filter((pin) => pin.wasAccepted) };
     this.#scans.set(store, scan);
     return scan;
   }
@@ -155,7 +155,7 @@ export class ShardChecker {
   #inspectReplicas(
     { key, bodyId }: ScanEntry,
     layout: Layout,
-    stores: ReadonlyMap<NodeId, RegisterStore>,
+    stores: ReadonlyMap<NodeId, Store>,
   ): Map<NodeId, StoredShard> {
     const { all, old, slots } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
     const { lostSlots } = this.#bodies.get(bodyId as BodyId) as TrackedBody;
@@ -197,11 +197,7 @@ export class ShardChecker {
   }
 
   /** A file that the store does not vouch for may be torn by a power failure. */
-  #checkBytes(
-    entry: ScanEntry,
-    shards: ReadonlyMap<NodeId, StoredShard>,
-    stores: ReadonlyMap<NodeId, RegisterStore>,
-  ): void {
+  #checkBytes(entry: ScanEntry, shards: ReadonlyMap<NodeId, StoredShard>, stores: ReadonlyMap<NodeId, Store>): void {
     const trusted = [...shards].flatMap(([id, shard]) =>
       peek(stores.get(id))?.hasBody(entry.key, shard.bodyId) === true ? [shard] : [],
     );
@@ -243,7 +239,7 @@ export function findMissingShards(nodes: readonly ShardNode[]): readonly string[
 /** Returns what remains of a conversion, or null if every body has the layout's k and every replica set its width. */
 export function describeUnfinishedRecoding(
   layout: Layout | null,
-  nodes: readonly { readonly store: RegisterStore }[],
+  nodes: readonly { readonly store: Store }[],
 ): string | null {
   if (layout?.code === undefined) return null;
   const { code, replicas } = layout;
@@ -258,7 +254,7 @@ function countDistinct(shards: Iterable<StoredShard>): number {
 }
 
 /** Whether some quorum has no higher ballot. Replicas that cannot be observed may have one. */
-function isAdoptable(entry: ScanEntry, sets: ReplicaSets, stores: ReadonlyMap<NodeId, RegisterStore>): boolean {
+function isAdoptable(entry: ScanEntry, sets: ReplicaSets, stores: ReadonlyMap<NodeId, Store>): boolean {
   const compare = (id: NodeId): number => {
     const store = stores.get(id);
     return store === undefined

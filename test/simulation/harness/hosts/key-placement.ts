@@ -7,7 +7,7 @@ import { getNamePosition, objectKey } from '../../../../src/common/domain/cluste
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import { findLayoutRange } from '../../../../src/common/domain/cluster/layout.ts';
 import { BODY_FOOTER_BYTES, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
-import type { RegisterSummary } from '../../../../src/storage/io/register-store.ts';
+import type { RegisterSummary } from '../../../../src/storage/io/store.ts';
 import type { SimNode } from '../sim-node.ts';
 import { BODIES, KEY_BITS, type HostCluster } from './host-cluster.ts';
 import type { KeyState } from './host-workload.ts';

@@ -35,10 +35,11 @@ import type {
   NamedPage,
   PinRelease,
   RegisterSummary,
-  RegisterStore,
   ShardPin,
   StoreTotals,
-} from '../../../../src/storage/io/register-store.ts';
+  RegisterScanner,
+  BodyStore,
+} from '../../../../src/storage/io/store.ts';
 import type { VerifyResult } from '../../../../src/storage/maintenance/scrub.ts';
 import type { BodyLocation } from '../../../../src/storage/index/staged-bodies.ts';
 import { PromiseCeiling } from '../../../../src/storage/index/promise-ceiling.ts';
@@ -96,7 +97,16 @@ function listKeys(entries: readonly { readonly key: ObjectKey }[]): ObjectKey[] 
   return entries.map(({ key }) => key);
 }
 
+/** One object implements all parts of the store. */
 export class MemoryStore implements RepairStore {
+  readonly registers = this;
+  readonly scanner = this;
+  readonly bodies = this;
+  readonly pins = this;
+  readonly node = this;
+  readonly admission = this;
+  readonly space = this;
+  readonly maintenance = this;
   readonly #log: MemoryLog;
   readonly #clock: Clock;
   readonly #options: MemoryStoreOptions;
@@ -274,7 +284,7 @@ export class MemoryStore implements RepairStore {
   }
 
   listPins(): Iterable<ShardPin> {
-    return this.#state.listPins();
+    return this.#state.staged.listPins();
   }
 
   /** No simulation restores this store from a snapshot. */
@@ -283,11 +293,11 @@ export class MemoryStore implements RepairStore {
   }
 
   getPin(bodyId: BodyId): ShardPin | null {
-    return this.#state.getPin(bodyId);
+    return this.#state.staged.getPin(bodyId);
   }
 
   getPinnedName(key: ObjectKey): string | null {
-    return this.#state.getPinnedName(key);
+    return this.#state.staged.getPinnedName(key);
   }
 
   get pinsMax(): number {
@@ -336,7 +346,7 @@ export class MemoryStore implements RepairStore {
     return true;
   }
 
-  scanSuspectBodies(after: ObjectKey | null, maxScanned: number): ReturnType<RegisterStore['scanSuspectBodies']> {
+  scanSuspectBodies(after: ObjectKey | null, maxScanned: number): ReturnType<BodyStore['scanSuspectBodies']> {
     return this.#loads.scan(() => scanSuspectBodies(this.#state.index, after, maxScanned, () => true));
   }
 
@@ -380,7 +390,8 @@ export class MemoryStore implements RepairStore {
 
   discardBody(key: ObjectKey, bodyId: BodyId): Promise<void> {
     return this.hold(key, async () => {
-      if (this.#state.isDiscardable(key, bodyId)) await this.#appendAndSync({ kind: 'discard-body', key, bodyId });
+      if (this.#state.bodies.isDiscardable(key, bodyId))
+        await this.#appendAndSync({ kind: 'discard-body', key, bodyId });
     });
   }
 
@@ -405,14 +416,14 @@ export class MemoryStore implements RepairStore {
   }
 
   #locate(key: ObjectKey, bodyId: BodyId): BodyLocation | null {
-    return this.#state.locateBody(key, bodyId, this.#clock.monotonicNow());
+    return this.#state.bodies.locateBody(key, bodyId, this.#clock.monotonicNow());
   }
 
   #findBody(key: ObjectKey, bodyId: BodyId): Buffer | null {
     const { at = 0 } = this.#locate(key, bodyId) ?? {};
     const bytes =
       at === BODY_IN_FILE ? this.#log.files.get(bodyId)?.bytes : this.#log.records[at - FIRST_POSITION]?.body;
-    return bytes ?? (this.#state.hasEmptyBody(key, bodyId) ? Buffer.alloc(0) : null);
+    return bytes ?? (this.#state.bodies.hasEmptyBody(key, bodyId) ? Buffer.alloc(0) : null);
   }
 
   findShard(bodyId: BodyId, key: ObjectKey): StoredShard | null {
@@ -440,7 +451,7 @@ export class MemoryStore implements RepairStore {
 
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {
     this.#state.index.find(key);
-    const isForeign = this.#state.isForeignShard(this.nodeId, key, this.#locate(key, bodyId)?.shard);
+    const isForeign = this.#state.bodies.isForeignShard(this.nodeId, key, this.#locate(key, bodyId)?.shard);
     return !isForeign && this.#findBody(key, bodyId) !== null;
   }
 
@@ -453,20 +464,20 @@ export class MemoryStore implements RepairStore {
     });
   }
 
-  scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
-    return this.#loads.scan(() => this.#state.scan(range, after, limit));
+  scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterScanner['scan']> {
+    return this.#loads.scan(() => this.#state.scanner.scan(range, after, limit));
   }
 
-  walkNames(...args: Parameters<RegisterStore['walkNames']>): ReturnType<RegisterStore['walkNames']> {
-    return this.#loads.scan(() => this.#state.walkNames(...args));
+  walkNames(...args: Parameters<RegisterScanner['walkNames']>): ReturnType<RegisterScanner['walkNames']> {
+    return this.#loads.scan(() => this.#state.scanner.walkNames(...args));
   }
 
-  scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
-    return this.#loads.scan(() => this.#state.scanNames(...args));
+  scanNames(...args: Parameters<RegisterScanner['scanNames']>): ReturnType<RegisterScanner['scanNames']> {
+    return this.#loads.scan(() => this.#state.scanner.scanNames(...args));
   }
 
   scanWork(afterName: string | null, limit: number): Promise<NamedPage> {
-    return this.#loads.scan(() => this.#state.scanWork(afterName, limit));
+    return this.#loads.scan(() => this.#state.scanner.scanWork(afterName, limit));
   }
 
   subscribeToWork(listener: () => void): () => void {
@@ -477,8 +488,8 @@ export class MemoryStore implements RepairStore {
     range: TokenRange,
     after: ObjectKey | null,
     scanLimit: number,
-  ): ReturnType<RegisterStore['scanTombstones']> {
-    return this.#loads.scan(() => this.#state.scanTombstones(range, after, scanLimit));
+  ): ReturnType<RegisterScanner['scanTombstones']> {
+    return this.#loads.scan(() => this.#state.scanner.scanTombstones(range, after, scanLimit));
   }
 
   raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void> {
@@ -501,11 +512,11 @@ export class MemoryStore implements RepairStore {
   }
 
   digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array> {
-    return this.#loads.scan(() => this.#state.digests(ranges, page));
+    return this.#loads.scan(() => this.#state.scanner.digests(ranges, page));
   }
 
   countObjects(ranges: readonly TokenRange[]): Promise<number> {
-    return this.#loads.scan(() => this.#state.countObjects(ranges));
+    return this.#loads.scan(() => this.#state.scanner.countObjects(ranges));
   }
 
   totals(): StoreTotals {
@@ -574,7 +585,7 @@ export class MemoryStore implements RepairStore {
     return null;
   }
 
-  spaceView(): { readonly level: SpaceLevel } {
+  view(): { readonly level: SpaceLevel } {
     return { level: 'ample' };
   }
 

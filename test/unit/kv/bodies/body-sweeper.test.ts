@@ -6,12 +6,13 @@ import type { Position } from '../../../../src/common/domain/cluster/ring-positi
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { BodyHolds } from '../../../../src/kv/bodies/body-holds.ts';
-import { BodySweeper, type BodySweeperDeps } from '../../../../src/kv/bodies/body-sweeper.ts';
+import { BodySweeper } from '../../../../src/kv/bodies/body-sweeper.ts';
 import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
-import type { RegisterSummary } from '../../../../src/storage/io/register-store.ts';
+import type { RegisterSummary } from '../../../../src/storage/io/store.ts';
 import { buildLayout, buildMember } from '../../../support/builders.ts';
 import { bodyId, buildKeyAt, node } from '../../storage/store-fixture.ts';
 import { createTestClock, tick } from '../../storage/test-disk.ts';
+import { createFakeStore } from '../../../support/fake-store.ts';
 
 const INTERVAL_MS = 1_000;
 const BODY = { bodyId: bodyId(1), key: buildKeyAt(5) };
@@ -28,7 +29,7 @@ interface Conditions {
   readonly isRestoring?: boolean;
   readonly unreachable?: readonly number[];
   readonly isUnconfirmed?: boolean;
-  readonly store?: Partial<BodySweeperDeps['store']>;
+  readonly store?: object;
   /** Replies to `chunk-fetch`. */
   readonly probe?: (member: number) => object;
 }
@@ -50,22 +51,22 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
   };
   const sweeper = new BodySweeper(
     {
-      store: {
-        hold: async (_keys, run) => await run(),
+      store: createFakeStore({
+        hold: async (_keys: unknown, run: () => unknown) => await run(),
         listUnreferenced: () => [BODY],
-        dropUnreferenced: (bodies) => Promise.resolve(void dropped.push(...bodies)),
+        dropUnreferenced: (bodies: readonly unknown[]) => Promise.resolve(void dropped.push(...bodies)),
         findReferences: () => Promise.resolve([]),
         hasBody: () => true,
-        spaceView: () => ({ level: 'ample' }),
+        view: () => ({ level: 'ample' }),
         getSummary: () => null,
         findDisplacedBodies: () => Promise.resolve([]),
         listDisplacedShards: () => Promise.resolve([]),
         shareRemains: () => Promise.resolve(true),
         dropDisplacedShards: () => Promise.resolve(),
-        reclaimableBytes: 0,
+        garbageBytes: 0,
         measureUnusedSpace: () => Promise.resolve({ unreferencedBytes: 0, setAsideBytes: 0 }),
         ...conditions.store,
-      },
+      }),
       rules: ALL_RULES,
       holds,
       caller: { call } as PeerCaller,
@@ -172,7 +173,7 @@ describe('BodySweeper', () => {
 
 describe('BodySweeper in an unsettled cluster', () => {
   const ALL = [1, 2, 3].map(node);
-  const LOW_SPACE: Conditions['store'] = { spaceView: () => ({ level: 'low' }) };
+  const LOW_SPACE: Conditions['store'] = { view: () => ({ level: 'low' }) };
 
   test.each<[Reply[], boolean]>([
     [['none', 'none', 'none'], true],
@@ -223,7 +224,7 @@ describe('a displaced shard of a body with k = 2', () => {
       findDisplacedBodies: () => Promise.resolve([BODY]),
       getSummary: () => ({ bodyId: BODY.bodyId, size: 10, dataShards: 2 }) as RegisterSummary,
       listDisplacedShards: () => Promise.resolve([index]),
-      dropDisplacedShards: (_, indexes) => Promise.resolve(void dropped.push(...indexes)),
+      dropDisplacedShards: (_: unknown, indexes: readonly number[]) => Promise.resolve(void dropped.push(...indexes)),
     };
     const probe = (member: number): object => {
       const file = files[member - 1];

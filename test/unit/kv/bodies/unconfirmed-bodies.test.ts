@@ -59,8 +59,8 @@ async function restartNode({ hasLink = false } = {}) {
   const previous = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
   await assignSlot(previous);
   await stageShard(previous, KEY, ID);
-  await previous.accept(KEY, NAME, ballot(1), buildCodedRecord(1, ID));
-  if (hasLink) await previous.linkBody(objectKey('copy', 48), KEY, ID, deriveLinkId(ID, bodyId(2)));
+  await previous.registers.accept(KEY, NAME, ballot(1), buildCodedRecord(1, ID));
+  if (hasLink) await previous.bodies.linkBody(objectKey('copy', 48), KEY, ID, deriveLinkId(ID, bodyId(2)));
   const store = await restartWithoutFile(previous, disk, ID);
   const clock = createTestClock();
   const deps = {
@@ -68,7 +68,7 @@ async function restartNode({ hasLink = false } = {}) {
     clock,
     rules: ALL_RULES,
     sleeper: new Sleeper(clock),
-    views: new FakeViews(store.nodeId, assertDefined(store.layout(), 'layout')),
+    views: new FakeViews(store.node.nodeId, assertDefined(store.node.layout(), 'layout')),
     caller: { call: () => Promise.resolve({ kind: 'not-sent', detail: 'no network' } as const) },
     throttle: () => Promise.resolve(),
   };
@@ -91,8 +91,8 @@ test('a small shard is written again', async () => {
   const { store, uploadSessions } = await restartNode();
   const body = getShard().subarray(0, 10);
   const request = { kind: 'prepare-shard', ...ROUND, ...SHARD, size: 2 * body.length, body } as const;
-  await store.hold(KEY, () => uploadSessions.storeShard(KEY, request));
-  expect(await store.hold(KEY, () => store.confirmBody(KEY, ID))).toBeNull();
+  await store.registers.hold(KEY, () => uploadSessions.storeShard(KEY, request));
+  expect(await store.registers.hold(KEY, () => store.bodies.confirmBody(KEY, ID))).toBeNull();
   expect(peek(store).hasBody(KEY, ID)).toBe(true);
 });
 
@@ -102,7 +102,7 @@ test('a retried upload is written again', async () => {
   expect(await uploadSessions.stage({ ...request, chunks: [getShard()], end: SHARD })).toMatchObject({
     state: 'stored',
   });
-  expect((await store.readBody(KEY, ID, 0, SHARD_BYTES))?.bytes).toEqual(getShard());
+  expect((await store.bodies.readBody(KEY, ID, 0, SHARD_BYTES))?.bytes).toEqual(getShard());
 });
 
 test('a handover does not release the copy of its sender', async () => {
@@ -144,8 +144,8 @@ test.each([
     Promise.resolve({ kind: 'reply', reply: replies[kind] });
   const deps = {
     store,
-    self: store.nodeId,
-    layout: store.layout(),
+    self: store.node.nodeId,
+    layout: store.node.layout(),
     restore: { epoch: 9, atMs: Infinity },
     isFirstPass: true,
     caller: { call },
@@ -153,5 +153,5 @@ test.each([
     onProgress: ignore,
   } as unknown as SnapshotMergeDeps;
   await new SnapshotMerge(deps, { pageEntriesMax: 10, recordKeysMax: 1, callTimeoutMs: 1 }).run();
-  expect((await store.readBody(KEY, ID, 0, SHARD_BYTES))?.bytes).toEqual(getShard());
+  expect((await store.bodies.readBody(KEY, ID, 0, SHARD_BYTES))?.bytes).toEqual(getShard());
 });

@@ -2,7 +2,7 @@ import { expect, jest, test } from '@jest/globals';
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { CatchUp } from '../../../../src/kv/repair/catch-up.ts';
-import type { NodeStateStore } from '../../../../src/storage/io/register-store.ts';
+import type { NodeStateStore } from '../../../../src/storage/io/store.ts';
 import { flushMicrotasks } from '../../../support/replica-cluster.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { buildSyncDeps, createRebalancingRing, createSyncSource } from './repair-fixture.ts';

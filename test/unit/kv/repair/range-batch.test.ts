@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { NO_OVERLOAD, type ClusterView } from '../../../../src/cluster/ring/cluster-view.ts';
 import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { takeBatch, type RangeBatch, type RangeTask } from '../../../../src/kv/repair/range-batch.ts';
-import type { ScanEntry } from '../../../../src/storage/io/register-store.ts';
+import type { ScanEntry } from '../../../../src/storage/io/store.ts';
 import { buildLayout, buildMember } from '../../../support/builders.ts';
 import { node } from '../../storage/store-fixture.ts';
 

@@ -2,6 +2,7 @@ import { expect, jest, test } from '@jest/globals';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { Recoder, type RecoderDeps } from '../../../../src/kv/repair/recoder.ts';
+import { createFakeStore } from '../../../support/fake-store.ts';
 import { StoreFixture } from '../../../support/store-fixture.ts';
 import { buildKeyAt, makeSingleNodeLayout, node } from '../../storage/store-fixture.ts';
 
@@ -16,15 +17,15 @@ test('a pass reads each version of a key once, however many pages they fill', as
     size: 1,
     dataShards: 1 + (i % 2),
   }));
-  const store = {
+  const store = createFakeStore({
     scan: (_range: unknown, after: string | null, limit: number) => {
       const rest = versions.filter(({ key }) => key > (after ?? ''));
       return { entries: rest.slice(0, limit), isLast: rest.length <= limit };
     },
     load: jest.fn(() => Promise.resolve(null)),
     totals: () => ({ fileBodies: [{ count: 0 }, { count: 1000 }, { count: 1000 }] }),
-    spaceView: () => ({ level: 'ample' }),
-  };
+    view: () => ({ level: 'ample' }),
+  });
   const deps = {
     store,
     views: { current: () => view },

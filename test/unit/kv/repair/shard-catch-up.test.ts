@@ -57,7 +57,7 @@ async function createCatchUp({ hasShard = true, losesFile = false, next = [1, 2,
   let store = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
   await assignSlot(store);
   if (hasShard) await stageShard(store, KEY, ID);
-  await store.accept(KEY, NAME, ballot(1), RECORD);
+  await store.registers.accept(KEY, NAME, ballot(1), RECORD);
   if (losesFile) store = await restartWithoutFile(store, disk, ID);
   const layout = {
     ...buildMovingLayout(),
@@ -131,7 +131,7 @@ describe('a key', () => {
 
   test('that must be recoded gets no round, which would preempt the recode', async () => {
     const { catchUp, store, settle } = await createCatchUp({ next: [1, 2] });
-    await store.accept(KEY, NAME, CHOSEN.ballot, RECORD);
+    await store.registers.accept(KEY, NAME, CHOSEN.ballot, RECORD);
     // Both sources are outside the new set, which would otherwise call for a write-back.
     const sources = [3, 4].map((n) => ({ nodeId: node(n), advertise: '' }));
     const entry = { ...ENTRY, accepted: CHOSEN.ballot, promised: CHOSEN.ballot };
@@ -162,6 +162,6 @@ describe('a write-back', () => {
     expect(await catchUp.writeBack(NAME, ZERO_BALLOT)).toBe(false);
     await stageShard(store, KEY, chosenId);
     expect(await catchUp.writeBack(NAME, ZERO_BALLOT)).toBe(true);
-    expect([store.getPin(chosenId)?.name, peek(store).getSummary(KEY)?.promised]).toEqual([NAME, CHOSEN.ballot]);
+    expect([store.pins.getPin(chosenId)?.name, peek(store).getSummary(KEY)?.promised]).toEqual([NAME, CHOSEN.ballot]);
   });
 });

@@ -23,8 +23,8 @@ async function mergeDeletes(firstSnapshotMs: number): Promise<LocalStore> {
   };
   const deps = {
     store,
-    self: store.nodeId,
-    layout: store.layout(),
+    self: store.node.nodeId,
+    layout: store.node.layout(),
     restore: { epoch: 9, atMs: firstSnapshotMs },
     isFirstPass: false,
     caller: { call },
@@ -39,7 +39,9 @@ test('at the limit, a shard that was replaced before the backup keeps its file b
   expect(store.totals().tombstones).toBe(NUMBERS.length);
   expect(store.totals().pinnedShards).toBeLessThanOrEqual(PINS_MAX);
   for (const n of NUMBERS)
-    expect((await store.readBody(buildKeyAt(n), bodyId(n), 0, SHARD_BYTES, SHARD_BYTES))?.bytes).toEqual(getShard());
+    expect((await store.bodies.readBody(buildKeyAt(n), bodyId(n), 0, SHARD_BYTES, SHARD_BYTES))?.bytes).toEqual(
+      getShard(),
+    );
 });
 
 test('a shard that may have been replaced during the backup stays pinned', async () => {

@@ -19,8 +19,8 @@ test('the listener of a repair from the local copy can read the index', async ()
   const store = await openStoreOrThrow(disk);
   const [key, name, body] = [buildKeyAt(0), `${SYSTEM_PREFIX}record`, Buffer.from('body')];
   const record = buildLiveRecord(ballot(1), bodyId(1), body.length);
-  await store.adoptLayout(makeSingleNodeLayout(1), []);
-  await store.accept(key, name, ballot(1), record);
+  await store.node.adoptLayout(makeSingleNodeLayout(1), []);
+  await store.registers.accept(key, name, ballot(1), record);
   let hasBody = false;
   const deps = {
     ...createStoreDeps(disk),
@@ -28,7 +28,7 @@ test('the listener of a repair from the local copy can read the index', async ()
     meter: SIM_METER,
     views: { current: () => null },
     file: { readSlice: () => Promise.resolve({ records: [{ key, name, record, body }] }) },
-    onRepaired: () => (hasBody = store.hasBody(key, bodyId(1))),
+    onRepaired: () => (hasBody = store.bodies.hasBody(key, bodyId(1))),
   };
   const records = new SystemRecords(deps as unknown as SystemRecordsDeps, NODE_TUNING);
   records.onAccepted(key, name);

@@ -58,7 +58,7 @@ class Fixture {
     const store = await openStoreOrThrow(this.disk.boot(), { ...SHARD_OPTIONS, stagedBodiesMax }, { clock });
     this.store = store;
     await assignSlot(store);
-    const [self, layout] = [store.nodeId, assertDefined(store.layout(), 'a layout')];
+    const [self, layout] = [store.node.nodeId, assertDefined(store.node.layout(), 'a layout')];
     this.replicas = [self, node(2), node(3)];
     const current = () => {
       const ranges = layout.ranges.map((range) => ({ ...range, old: this.replicas, new: this.replicas }));
@@ -102,12 +102,15 @@ class Fixture {
   /** Stores a shard at ballot 1, and replaces its record at ballot 2. */
   async replace(key = KEY, id = ID, record: ObjectRecord = tombstone(ballot(2))): Promise<void> {
     await putShard(this.store, key, id, 1);
-    await this.store.accept(key, key, ballot(2), record);
+    await this.store.registers.accept(key, key, ballot(2), record);
   }
 
   async prepare(key: ObjectKey, hlc: number, id = ID): Promise<void> {
     if (!peek(this.store).hasBody(key, id)) await stageShard(this.store, key, id);
-    await Promise.all([this.store.promise(key, key, ballot(hlc), null), this.store.pinShard(key, key, id)]);
+    await Promise.all([
+      this.store.registers.promise(key, key, ballot(hlc), null),
+      this.store.pins.pinShard(key, key, id),
+    ]);
   }
 
   /** Lets time pass, and returns the state of a shard. */
@@ -116,7 +119,7 @@ class Fixture {
       this.clock.advance(1_000);
       await tick();
     }
-    if (this.store.getPin(id) !== null) return 'pinned';
+    if (this.store.pins.getPin(id) !== null) return 'pinned';
     return peek(this.store).hasBody(key, id) ? 'stored' : 'deleted';
   }
 }
@@ -137,17 +140,17 @@ describe('the shard sweeper', () => {
     const name = formatRowName('b/k', { table: 'version', id: '1' });
     const version = { kind: 'delete-marker', seq: '1', id, prev: null, modifiedMs: 0 } as Version;
     const { value } = encodeVersionRow({ stamp: '1', version }, 'none');
-    await f.store.stage(KEY, ID, Buffer.alloc(5));
-    await f.store.accept(KEY, name, ballot(1), { ...buildLiveRecord(ballot(1), ID, 5), value });
-    await f.store.accept(KEY, name, ballot(2), tombstone(ballot(2)));
+    await f.store.bodies.stage(KEY, ID, Buffer.alloc(5));
+    await f.store.registers.accept(KEY, name, ballot(1), { ...buildLiveRecord(ballot(1), ID, 5), value });
+    await f.store.registers.accept(KEY, name, ballot(2), tombstone(ballot(2)));
     expect([await f.wait(3), await f.wait(16), await f.wait(1), f.writeBacks]).toEqual([state, state, 'deleted', []]);
   });
 
   test('releases the pin of a lost version row that was deleted', async () => {
     const f = await new Fixture().start();
     const name = formatRowName('b/k', { table: 'version', id: '1' });
-    await f.store.accept(KEY, name, ballot(1), describeUnreadableRecord(ballot(1)));
-    await f.store.accept(KEY, name, ballot(2), tombstone(ballot(2)));
+    await f.store.registers.accept(KEY, name, ballot(1), describeUnreadableRecord(ballot(1)));
+    await f.store.registers.accept(KEY, name, ballot(2), tombstone(ballot(2)));
     expect(f.store.totals().pinnedShards).toBe(1);
     await f.wait(20);
     expect(f.store.totals().pinnedShards).toBe(0);
@@ -155,10 +158,11 @@ describe('the shard sweeper', () => {
 
   test('releases the oldest replaced heads when pins run short, and reads none of the others', async () => {
     const f = await new Fixture().start(10);
-    const load = jest.spyOn(f.store, 'loadPinnedRecord');
-    for (let i = 1; i <= 7; i++) await f.store.accept(KEY, 'b/k', ballot(i), buildLiveRecord(ballot(i), bodyId(i), 0));
+    const load = jest.spyOn(f.store.pins, 'loadPinnedRecord');
+    for (let i = 1; i <= 7; i++)
+      await f.store.registers.accept(KEY, 'b/k', ballot(i), buildLiveRecord(ballot(i), bodyId(i), 0));
     await f.wait(3);
-    expect(Array.from(f.store.listPins(), (pin) => pin.ballot.hlc)).toEqual([3, 4, 5, 6]);
+    expect(Array.from(f.store.pins.listPins(), (pin) => pin.ballot.hlc)).toEqual([3, 4, 5, 6]);
     expect(load).not.toHaveBeenCalled();
   });
 
@@ -188,7 +192,7 @@ describe('the shard sweeper', () => {
 
   test('only unpins a shard that was never accepted, after a write-back above its promise', async () => {
     const f = await new Fixture().start();
-    await f.store.accept(KEY, KEY, ballot(2), tombstone(ballot(2)));
+    await f.store.registers.accept(KEY, KEY, ballot(2), tombstone(ballot(2)));
     await f.prepare(KEY, 7);
     expect([await f.wait(1), await f.wait(1), f.writeBacks]).toEqual(['pinned', 'stored', [[KEY, ballot(7)]]]);
   });
@@ -196,7 +200,7 @@ describe('the shard sweeper', () => {
   test.each(['accepted', 'chosen'])('retains the shard of a missed write if a later one is %s', async (state) => {
     const f = await new Fixture().start();
     await f.prepare(KEY, 7);
-    if (state === 'accepted') await f.store.accept(KEY, KEY, ballot(8), tombstone(ballot(8)));
+    if (state === 'accepted') await f.store.registers.accept(KEY, KEY, ballot(8), tombstone(ballot(8)));
     f.onWriteBack = () => Promise.resolve(choose(tombstone(ballot(50))));
     expect([await f.wait(19), await f.wait(10)]).toEqual(['pinned', 'stored']);
   });
@@ -239,7 +243,7 @@ describe('the shard sweeper', () => {
   test('waits until its log is confirmed, and then exceeds the promises that a restart may have lost', async () => {
     const f = await new Fixture().start();
     await f.replace();
-    jest.spyOn(f.store, 'recoveredPromiseCeiling', 'get').mockReturnValue(ballot(9));
+    jest.spyOn(f.store.registers, 'recoveredPromiseCeiling', 'get').mockReturnValue(ballot(9));
     f.barrier = Promise.resolve();
     expect(await f.wait(25)).toBe('pinned');
     f.barrier = null;

@@ -63,15 +63,19 @@ test.each([
       let verified = 0;
       let readsInStandby = 0;
       const store: ScrubTarget = {
-        findNextKey: (after) => Promise.resolve(after !== null && verified === registers ? null : buildKeyAt(1)),
-        totals: () => ({ registers, bodyBytes: 0 }),
-        verify: async () => {
-          verified++;
-          if (standby.isActive()) readsInStandby++;
-          await clock.sleep(readMs);
-          return { bytes: 0, isIntact: true };
+        scanner: {
+          findNextKey: (after) => Promise.resolve(after !== null && verified === registers ? null : buildKeyAt(1)),
         },
-        verifyCheckpoints: () => Promise.resolve(true),
+        totals: () => ({ registers, bodyBytes: 0 }),
+        registers: {
+          verify: async () => {
+            verified++;
+            if (standby.isActive()) readsInStandby++;
+            await clock.sleep(readMs);
+            return { bytes: 0, isIntact: true };
+          },
+        },
+        maintenance: { verify: () => Promise.resolve(true) },
       };
       const deps = { disk: createTestDisk('1').boot(), onVerified: () => undefined, onCorrupt: () => undefined };
       const scrub = new Scrub({ ...deps, clock, standby, store }, { ...NODE_TUNING.scrub, directory: '/data' });

@@ -100,7 +100,7 @@ describe('a state file', () => {
   const options = { capacityBytes: 2 ** 20, syncLatency: latency, otherLatency: latency };
 
   function createReplica(disk: Disk): NodeReplica {
-    const store = { retryWhileExhausted: (write: () => Promise<void>) => write() };
+    const store = { identity: { retryWhileExhausted: (write: () => Promise<void>) => write() } };
     return new NodeReplica({ store, disk, directory: '/data' } as NodeReplicaDeps);
   }
 

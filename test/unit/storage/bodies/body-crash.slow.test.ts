@@ -57,9 +57,9 @@ class Model {
 /** Even numbers are uploads, which are written in place. Odd numbers are downloads. */
 async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   const bytes = makeBody(n);
-  if (isInline(n)) return store.stage(key, bodyId(n), bytes);
+  if (isInline(n)) return store.bodies.stage(key, bodyId(n), bytes);
   const check = n % 2 === 0 ? 'size' : 'SHA256';
-  const writer = await store.openBody(key, bodyId(n), check);
+  const writer = await store.bodies.openBody(key, bodyId(n), check);
   if (typeof writer === 'string') throw new Error(writer);
   for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES) {
     await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));
@@ -75,7 +75,7 @@ async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void
 async function runStep(store: LocalStore, model: Model, n: number, random: Random): Promise<void> {
   const key = makeKey(random.intBelow(3));
   if (random.intBelow(4) === 0) {
-    await store.accept(key, `key ${key}`, ballot(n), tombstone(ballot(n)));
+    await store.registers.accept(key, `key ${key}`, ballot(n), tombstone(ballot(n)));
     model.accepted.set(key, { n, isTombstone: true });
     return;
   }
@@ -83,7 +83,7 @@ async function runStep(store: LocalStore, model: Model, n: number, random: Rando
   model.staged.set(n, key);
   expect(peek(store).hasBody(key, bodyId(n))).toBe(true);
   if (random.intBelow(4) === 0) return;
-  const acceptPromise = store.accept(key, `key ${key}`, ballot(n), makeRecord(n));
+  const acceptPromise = store.registers.accept(key, `key ${key}`, ballot(n), makeRecord(n));
   model.staged.delete(n);
   await acceptPromise;
   model.accepted.set(key, { n, isTombstone: false });
@@ -96,12 +96,12 @@ async function verifyStore(store: LocalStore, model: Model): Promise<void> {
     if (summary?.bodyId === null || summary === null) continue;
     expect(peek(store).hasBody(key, summary.bodyId)).toBe(true);
     const n = Number(`0x${summary.bodyId}`);
-    expect((await store.readBody(key, summary.bodyId, 0, 1e6))?.bytes.equals(makeBody(n))).toBe(true);
+    expect((await store.bodies.readBody(key, summary.bodyId, 0, 1e6))?.bytes.equals(makeBody(n))).toBe(true);
   }
   for (const [n, key] of model.staged) {
-    expect((await store.readBody(key, bodyId(n), 0, 1e6))?.bytes.equals(makeBody(n))).toBe(true);
+    expect((await store.bodies.readBody(key, bodyId(n), 0, 1e6))?.bytes.equals(makeBody(n))).toBe(true);
   }
-  const names = (await store.scanNames('', null, 100)).entries.map(({ key }) => key).sort();
+  const names = (await store.scanner.scanNames('', null, 100)).entries.map(({ key }) => key).sort();
   const accepted = [0, 1, 2]
     .map(makeKey)
     .filter((key) => peek(store).getSummary(key) !== null && peek(store).getSummary(key)?.kind !== 'none');
@@ -211,10 +211,10 @@ describe('crashes with large bodies', () => {
       const disk = createTestDisk(`early ${seed}`);
       const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
       await stage(store, makeKey(1), 1);
-      await store.accept(makeKey(1), 'n', ballot(1), makeRecord(1));
+      await store.registers.accept(makeKey(1), 'n', ballot(1), makeRecord(1));
       // Blocks the log until the crash.
       disk.failNext('write', 'ENOSPC', 0, '.seg');
-      void store.accept(makeKey(1), 'n', ballot(2), tombstone(ballot(2)));
+      void store.registers.accept(makeKey(1), 'n', ballot(2), tombstone(ballot(2)));
       await tick();
       const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
       if (peek(reopened).getSummary(makeKey(1))?.kind === 'object' && !peek(reopened).hasBody(makeKey(1), bodyId(1)))

@@ -9,7 +9,7 @@ import type { LiveRecord } from '../../../../src/common/domain/registers/stored-
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { CHUNK_CHECKSUM_BYTES } from '../../../../src/storage/bodies/body-format.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
-import type { BodyWriter } from '../../../../src/storage/io/register-store.ts';
+import type { BodyWriter } from '../../../../src/storage/io/store.ts';
 import {
   makeSingleNodeLayout,
   tokenRange,
@@ -56,7 +56,7 @@ async function createStore(): Promise<{ disk: SimDisk; clock: TestClock; store: 
 }
 
 async function openWriter(store: LocalStore, n: number, targetKey: ObjectKey = key): Promise<BodyWriter> {
-  const writer = await store.openBody(targetKey, bodyId(n), 'SHA256');
+  const writer = await store.bodies.openBody(targetKey, bodyId(n), 'SHA256');
   if (typeof writer === 'string') throw new Error(writer);
   return writer;
 }
@@ -75,7 +75,7 @@ async function stageFile(store: LocalStore, n: number, bytes: Buffer, targetKey:
 
 async function putFile(store: LocalStore, n: number, bytes: Buffer, targetKey: ObjectKey = key): Promise<void> {
   await stageFile(store, n, bytes, targetKey);
-  await store.accept(targetKey, `name ${n}`, ballot(n), buildLargeRecord(n, bytes));
+  await store.registers.accept(targetKey, `name ${n}`, ballot(n), buildLargeRecord(n, bytes));
 }
 
 const listFiles = (disk: SimDisk, directory: string): string[] =>
@@ -165,17 +165,17 @@ describe('a large body', () => {
       expect(writer.length).toBe(0);
       await appendFrom(writer, bytes);
       expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
-      expect(await store.readBody(key, bodyId(1), 0, size)).toBeNull();
+      expect(await store.bodies.readBody(key, bodyId(1), 0, size)).toBeNull();
       expect(await writer.finish({ size, digest: sha256(bytes) })).toBe('stored');
       for (const isAccepted of [false, true]) {
-        if (isAccepted) await store.accept(key, 'n', ballot(1), buildLargeRecord(1, bytes));
+        if (isAccepted) await store.registers.accept(key, 'n', ballot(1), buildLargeRecord(1, bytes));
         for (const isRestarted of [false, true]) {
           if (isRestarted) {
             await store.close();
             store = await openStoreOrThrow(disk.boot(), OPTIONS);
           }
           expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
-          expect(await store.readBody(key, bodyId(1), 0, size + 10)).toEqual({ bytes, size });
+          expect(await store.bodies.readBody(key, bodyId(1), 0, size + 10)).toEqual({ bytes, size });
         }
       }
       expect(store.totals()).toMatchObject({ objects: 1, bodyBytes: size });
@@ -197,7 +197,7 @@ describe('a large body', () => {
       [9 * CHUNK_BYTES, 5],
       [0, 0],
     ] as const) {
-      expect(await store.readBody(key, bodyId(1), offset, length)).toEqual({
+      expect(await store.bodies.readBody(key, bodyId(1), offset, length)).toEqual({
         bytes: bytes.subarray(offset, offset + length),
         size: bytes.length,
       });
@@ -213,7 +213,7 @@ describe('a large body', () => {
       appends.push(writer.append(bytes.subarray(at, at + CHUNK_BYTES)));
     await Promise.all(appends);
     expect(await writer.finish({ size: bytes.length, digest: sha256(bytes) })).toBe('stored');
-    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes.equals(bytes)).toBe(true);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, bytes.length))?.bytes.equals(bytes)).toBe(true);
   });
 });
 
@@ -236,11 +236,11 @@ describe('a body writer', () => {
   test('has exclusive access to its body until it is released', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     const [first, second] = await Promise.all([
-      store.openBody(key, bodyId(1), 'SHA256'),
-      store.openBody(key, bodyId(1), 'SHA256'),
+      store.bodies.openBody(key, bodyId(1), 'SHA256'),
+      store.bodies.openBody(key, bodyId(1), 'SHA256'),
     ]);
     expect(second).toBe('busy');
-    expect(typeof (await store.openBody(key, bodyId(2), 'SHA256'))).toBe('object');
+    expect(typeof (await store.bodies.openBody(key, bodyId(2), 'SHA256'))).toBe('object');
     if (typeof first === 'string') throw new Error(first);
     await first.abort('drop');
     await first.abort('drop');
@@ -266,7 +266,7 @@ describe('a body writer', () => {
     expect(last.length).toBe(8 * CHUNK_BYTES);
     await appendFrom(last, bytes);
     expect(await last.finish({ size: bytes.length, digest: sha256(bytes) })).toBe('stored');
-    expect((await store.readBody(key, bodyId(1), 0, 1e6))?.bytes.equals(bytes)).toBe(true);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, 1e6))?.bytes.equals(bytes)).toBe(true);
     expect(listFiles(disk, 'staging')).toEqual([]);
   });
 
@@ -353,7 +353,7 @@ describe('a body writer', () => {
     const { disk, store } = await createStore();
     const writer = await openWriter(store, 1);
     disk.setCapacity(64 * 2 ** 20);
-    await expect(store.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.bodies.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     const bytes = makeBody(1, 100 * CHUNK_BYTES);
     await expect(appendFrom(writer, bytes)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     await expect(writer.finish({ size: bytes.length, digest: sha256(bytes) })).rejects.toMatchObject({
@@ -361,7 +361,7 @@ describe('a body writer', () => {
     });
     await writer.abort('drop');
     expect(listFiles(disk, 'staging')).toEqual([]);
-    await store.accept(key, 'n', ballot(1), tombstone(ballot(1)));
+    await store.registers.accept(key, 'n', ballot(1), tombstone(ballot(1)));
     disk.setCapacity(2 ** 30);
     await stageFile(store, 1, bytes);
   });
@@ -388,7 +388,7 @@ describe('a body writer', () => {
     await appendFrom(writer, makeBody(1, 10 * CHUNK_BYTES));
     await writer.abort('keep');
     disk.setCapacity(64 * 2 ** 20 + 9 * CHUNK_BYTES);
-    const next = await store.openBody(key, bodyId(2), 'SHA256');
+    const next = await store.bodies.openBody(key, bodyId(2), 'SHA256');
     expect(typeof next).toBe('object');
     expect(listFiles(disk, 'staging')).toEqual([`staging/${bodyId(2)}`]);
   });
@@ -404,7 +404,7 @@ describe('a body writer', () => {
       expect(failures).toEqual([]);
       expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
       await putFile(store, 2, makeBody(2, 3000));
-      expect((await store.readBody(key, bodyId(2), 0, 3000))?.bytes).toEqual(makeBody(2, 3000));
+      expect((await store.bodies.readBody(key, bodyId(2), 0, 3000))?.bytes).toEqual(makeBody(2, 3000));
     },
   );
 
@@ -429,10 +429,10 @@ describe('a body writer', () => {
     const { store } = await createStore();
     const writer = await openWriter(store, 1);
     await writer.append(makeBody(1, CHUNK_BYTES));
-    const opening = store.openBody(key, bodyId(2), 'SHA256');
+    const opening = store.bodies.openBody(key, bodyId(2), 'SHA256');
     await store.close();
     await expect(opening).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
-    await expect(store.openBody(key, bodyId(3), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
+    await expect(store.bodies.openBody(key, bodyId(3), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
     await expect(writer.append(makeBody(1, CHUNK_BYTES))).rejects.toMatchObject({ code: 'DHT_ERR_CONFLICT' });
   });
 });
@@ -447,18 +447,18 @@ describe('a body file', () => {
       await putFile(store, 1, bytes);
       await stageFile(store, 2, bytes);
       const replace = (): Promise<void> => {
-        if (scenario === 'another body') return store.accept(key, 'n', ballot(2), buildLargeRecord(2, bytes));
-        if (scenario === 'a tombstone') return store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
-        return store.dropRegisters([{ key, accepted: ballot(1) }]);
+        if (scenario === 'another body') return store.registers.accept(key, 'n', ballot(2), buildLargeRecord(2, bytes));
+        if (scenario === 'a tombstone') return store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+        return store.registers.dropRegisters([{ key, accepted: ballot(1) }]);
       };
       const done = replace();
       expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(true);
-      expect(await store.openBody(key, bodyId(1), 'SHA256')).toBe('busy');
+      expect(await store.bodies.openBody(key, bodyId(1), 'SHA256')).toBe('busy');
       await done;
       await waitForBackgroundWork();
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
-      expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
+      expect(await store.bodies.readBody(key, bodyId(1), 0, 10)).toBeNull();
       expect(peek(store).hasBody(key, bodyId(2))).toBe(true);
       await stageFile(store, 1, bytes);
       expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
@@ -468,16 +468,16 @@ describe('a body file', () => {
   test('is kept when its record is accepted again or a layout change discards its key', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
-    await store.accept(key, 'n', ballot(5), buildLargeRecord(1, bytes));
+    await store.registers.accept(key, 'n', ballot(5), buildLargeRecord(1, bytes));
     await waitForBackgroundWork();
-    expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
     const layout = { ...makeSingleNodeLayout(3), ranges: [] };
-    await store.adoptLayout(layout, [tokenRange(0, 0)]);
+    await store.node.adoptLayout(layout, [tokenRange(0, 0)]);
     await waitForBackgroundWork();
     expect(peek(store).getSummary(key)).toBeNull();
     expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
-    await store.accept(key, 'n', ballot(9), buildLargeRecord(1, bytes));
-    expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
+    await store.registers.accept(key, 'n', ballot(9), buildLargeRecord(1, bytes));
+    expect((await store.bodies.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
   });
 
   test('is kept until its replacement is durable, even on a full volume', async () => {
@@ -487,17 +487,17 @@ describe('a body file', () => {
     await putFile(store, 1, bytes);
     const writer = await openWriter(store, 1);
     log.pause();
-    const done = store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    const done = store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await waitForBackgroundWork();
     await writer.abort('drop');
     // Leave too little space for another body, which triggers orphan collection.
     disk.setCapacity(disk.usedBytes() + 1024 * 1024);
-    await expect(store.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.bodies.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(true);
     log.resume();
     await done;
     await waitForBackgroundWork();
-    await expect(store.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.bodies.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
     await store.close();
   });
@@ -506,7 +506,7 @@ describe('a body file', () => {
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
     const writer = await openWriter(store, 1);
-    await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    await store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await waitForBackgroundWork();
     await writer.abort(mode);
     await waitForBackgroundWork();
@@ -522,7 +522,7 @@ describe('a body file', () => {
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes);
     log.pause();
-    const done = store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    const done = store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     const staged = writer.finish({ size: bytes.length, digest: sha256(bytes) });
     await waitForBackgroundWork();
     log.resume();
@@ -530,8 +530,8 @@ describe('a body file', () => {
     expect(await staged).toBe('stored');
     await waitForBackgroundWork();
     disk.setCapacity(disk.usedBytes() + 1024 * 1024);
-    await expect(store.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
-    expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
+    await expect(store.bodies.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    expect((await store.bodies.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
     await store.close();
   });
 
@@ -540,7 +540,7 @@ describe('a body file', () => {
     await putFile(store, 1, bytes);
     let isDurable = false;
     let wasUnlinkedEarly = false;
-    const done = store.accept(key, 'n', ballot(2), tombstone(ballot(2))).then(() => {
+    const done = store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2))).then(() => {
       isDurable = true;
     });
     for (let i = 0; i < 20 && !isDurable; i++) {
@@ -554,70 +554,72 @@ describe('a body file', () => {
   test('stays readable after it is unlinked, as long as reads are at most `lingerMs` apart', async () => {
     const { disk, clock, store } = await createStore();
     await putFile(store, 1, bytes);
-    expect(await store.readBody(key, bodyId(1), 0, 1000)).not.toBeNull();
-    await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    expect(await store.bodies.readBody(key, bodyId(1), 0, 1000)).not.toBeNull();
+    await store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await waitForBackgroundWork();
     expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
     for (let at = 1000; at < 5000; at += 1000) {
       clock.advance(bodyLimits.lingerMs - 1);
-      expect((await store.readBody(key, bodyId(1), at, 1000))?.bytes).toEqual(bytes.subarray(at, at + 1000));
+      expect((await store.bodies.readBody(key, bodyId(1), at, 1000))?.bytes).toEqual(bytes.subarray(at, at + 1000));
     }
     clock.advance(bodyLimits.lingerMs);
-    expect(await store.readBody(key, bodyId(1), 0, 1000)).toBeNull();
+    expect(await store.bodies.readBody(key, bodyId(1), 0, 1000)).toBeNull();
     await store.close();
   });
 
   test('stays readable while its replacement is in flight', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
-    await store.readBody(key, bodyId(1), 0, 1000);
-    const done = store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
-    expect((await store.readBody(key, bodyId(1), 1000, 1000))?.bytes).toEqual(bytes.subarray(1000, 2000));
+    await store.bodies.readBody(key, bodyId(1), 0, 1000);
+    const done = store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    expect((await store.bodies.readBody(key, bodyId(1), 1000, 1000))?.bytes).toEqual(bytes.subarray(1000, 2000));
     await done;
-    expect((await store.readBody(key, bodyId(1), 2000, 1000))?.bytes).toEqual(bytes.subarray(2000, 3000));
+    expect((await store.bodies.readBody(key, bodyId(1), 2000, 1000))?.bytes).toEqual(bytes.subarray(2000, 3000));
   });
 
   test('is closed as soon as it is unlinked if it was not read recently', async () => {
     const clock = createTestClock();
     const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS, { clock });
     await putFile(store, 1, bytes);
-    await store.readBody(key, bodyId(1), 0, 1000);
+    await store.bodies.readBody(key, bodyId(1), 0, 1000);
     clock.advance(bodyLimits.lingerMs);
-    await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    await store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await waitForBackgroundWork();
-    expect(await store.readBody(key, bodyId(1), 0, 1000)).toBeNull();
+    expect(await store.bodies.readBody(key, bodyId(1), 0, 1000)).toBeNull();
   });
 
   test('stays readable after an overwrite if an empty read located it, even if its handle was evicted', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
-    expect(await store.readBody(key, bodyId(1), 0, 0)).toEqual({ bytes: Buffer.alloc(0), size: bytes.length });
+    expect(await store.bodies.readBody(key, bodyId(1), 0, 0)).toEqual({ bytes: Buffer.alloc(0), size: bytes.length });
     for (let n = 2; n <= bodyLimits.handlesMax + 2; n++) {
       await putFile(store, n, makeBody(n, 600), buildKeyAt(n));
-      await store.readBody(buildKeyAt(n), bodyId(n), 0, 600);
+      await store.bodies.readBody(buildKeyAt(n), bodyId(n), 0, 600);
     }
-    await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    await store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await waitForBackgroundWork();
-    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
   });
 
   test.each([true, false])('outlasts an overwrite only if a read is expected (%s)', async (isExpected) => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
-    if (isExpected) store.expectBodyRead(bodyId(1));
-    await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    if (isExpected) store.bodies.expectBodyRead(bodyId(1));
+    await store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await waitForBackgroundWork();
-    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(isExpected ? bytes : undefined);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(
+      isExpected ? bytes : undefined,
+    );
   });
 
   test('fails verification after it is deleted, even if its handle is cached', async () => {
     const disk = createTestDisk('1').boot();
     const store = await openStoreOrThrow(disk, OPTIONS);
     await putFile(store, 1, bytes);
-    await store.readBody(key, bodyId(1), 0, bytes.length);
+    await store.bodies.readBody(key, bodyId(1), 0, bytes.length);
     await disk.remove(getBodyPath(bodyId(1)));
-    await store.verify(key, () => Promise.resolve());
+    await store.registers.verify(key, () => Promise.resolve());
     expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
   });
 
@@ -626,7 +628,7 @@ describe('a body file', () => {
     for (let n = 1; n <= 150; n++) await putFile(store, n, makeBody(n, 2000), buildKeyAt(n));
     for (let round = 0; round < 2; round++) {
       const read = await Promise.all(
-        Array.from({ length: 150 }, (_, i) => store.readBody(buildKeyAt(i + 1), bodyId(i + 1), 0, 2000)),
+        Array.from({ length: 150 }, (_, i) => store.bodies.readBody(buildKeyAt(i + 1), bodyId(i + 1), 0, 2000)),
       );
       expect(read.every((result, i) => result?.bytes.equals(makeBody(i + 1, 2000)) === true)).toBe(true);
     }
@@ -683,7 +685,7 @@ describe('orphaned and missing body files', () => {
     await waitForBackgroundWork();
     expect(orphans.some((path) => disk.snapshot().has(path))).toBe(false);
     expect(foreign.every((path) => disk.snapshot().has(path))).toBe(true);
-    expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
   });
 
   test.each(['directory fsync hit ENOSPC', 'later attempt aborted'] as const)(
@@ -719,14 +721,14 @@ describe('orphaned and missing body files', () => {
       await waitForBackgroundWork();
     }
     expect(listFiles(disk, 'staging')).toEqual([]);
-    expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
   });
 
   test('removes the file of a replaced record at startup', async () => {
     const { disk, store } = await createStore();
     await putFile(store, 1, bytes);
     disk.failNext('remove', 'EIO');
-    await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    await store.registers.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await waitForBackgroundWork();
     await store.close();
     expect(listFiles(disk, 'bodies').length).toBe(1);
@@ -750,11 +752,11 @@ describe('orphaned and missing body files', () => {
       expect(result.corruptions).toEqual([`the file of body ${bodyId(1)} is missing`]);
       expect(peek(store).getSummary(key)).toMatchObject({ kind: 'object', bodyId: bodyId(1), accepted: ballot(1) });
       expect([1, 2].map((n) => peek(store).hasBody(key, bodyId(n)))).toEqual([false, false]);
-      expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
+      expect(await store.bodies.readBody(key, bodyId(1), 0, 10)).toBeNull();
       if (restart === 0) await store.close();
     }
     await stageFile(store, 1, bytes);
-    expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
     await store.close();
     const { store: last, corruptions } = await openStoreAndRecordCorruptions(disk);
     expect(corruptions).toEqual([]);
@@ -775,7 +777,7 @@ describe('orphaned and missing body files', () => {
     await diskIo.rename(path, backupPath);
     let store = await openStoreOrThrow(diskIo, OPTIONS, { clock });
     // An accept, like a checkpoint, logs that the body has no file.
-    await store.accept(key, 'name 1', ballot(2), buildLargeRecord(1, bytes));
+    await store.registers.accept(key, 'name 1', ballot(2), buildLargeRecord(1, bytes));
     await diskIo.rename(backupPath, path);
     if (cause === 'a restart') {
       await store.close();
@@ -791,8 +793,8 @@ describe('orphaned and missing body files', () => {
       await waitForBackgroundWork();
     };
     await collectOrphans();
-    expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
-    await store.accept(key, 'name 1', ballot(3), tombstone(ballot(3)));
+    expect((await store.bodies.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
+    await store.registers.accept(key, 'name 1', ballot(3), tombstone(ballot(3)));
     await collectOrphans();
     expect([...listFiles(disk, 'bodies'), ...listFiles(disk, 'staging')]).toEqual([]);
   });
@@ -805,8 +807,8 @@ describe('closing a store while the log is blocked on disk space', () => {
     await waitForBackgroundWork();
     disk.setUsedFraction(1);
     const outcomes = [
-      store.accept(key, 'name 1', ballot(2), tombstone(ballot(2))),
-      ...Array.from({ length: 60 }, (_, i) => store.promise(buildKeyAt(i), 'x'.repeat(500), ballot(9), null)),
+      store.registers.accept(key, 'name 1', ballot(2), tombstone(ballot(2))),
+      ...Array.from({ length: 60 }, (_, i) => store.registers.promise(buildKeyAt(i), 'x'.repeat(500), ballot(9), null)),
     ].map((change) =>
       change.then(
         () => 'durable',
@@ -814,14 +816,14 @@ describe('closing a store while the log is blocked on disk space', () => {
       ),
     );
     await waitForBackgroundWork();
-    expect(store.spaceView().isStalled).toBe(true);
+    expect(store.space.view().isStalled).toBe(true);
     const closeResult = await Promise.race([store.close().then(() => 'closed'), sleep(500, 'still open')]);
     expect(closeResult).toBe('closed');
     expect(new Set(await Promise.all(outcomes))).toEqual(new Set(['rejected']));
     disk.setUsedFraction(null);
     const reopened = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
     expect(peek(reopened).getSummary(key)?.kind).toBe('object');
-    expect((await reopened.readBody(key, bodyId(1), 0, 3000))?.bytes).toEqual(makeBody(1, 3000));
+    expect((await reopened.bodies.readBody(key, bodyId(1), 0, 3000))?.bytes).toEqual(makeBody(1, 3000));
     await reopened.close();
   });
 });
@@ -842,11 +844,11 @@ describe('corruption', () => {
     const result = await openStoreAndRecordCorruptions(disk);
     store = result.store;
     expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
-    expect(await store.readBody(key, bodyId(1), offset, 10)).toBeNull();
+    expect(await store.bodies.readBody(key, bodyId(1), offset, 10)).toBeNull();
     expect(result.corruptions).toEqual([`the file of body ${bodyId(1)} is corrupt`]);
     expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
     await stageFile(store, 1, bytes);
-    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
   });
 
   test.each([
@@ -860,7 +862,7 @@ describe('corruption', () => {
     const { store, corruptions } = await openStoreAndRecordCorruptions(disk);
     await putFile(store, 1, bytes);
     disk.flipBit(getBodyPath(bodyId(1)), checksumTableOffset + 24 + position, 1);
-    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
     expect([corruptions, peek(store).hasBody(key, bodyId(1))]).toEqual([
       [`the file of body ${bodyId(1)} is corrupt`],
       false,
@@ -872,9 +874,9 @@ describe('corruption', () => {
     await putFile(store, 1, bytes);
     const file = disk.open(getBodyPath(bodyId(1)), 'update');
     disk.write(file, file.size, Buffer.alloc(3));
-    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
-    await store.hold(key, () => store.invalidateBodyHandle(key, bodyId(1)));
-    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
+    expect((await store.bodies.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
+    await store.registers.hold(key, () => store.bodies.invalidateBodyHandle(key, bodyId(1)));
+    expect((await store.bodies.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
     expect(corruptions).toEqual([`the file of body ${bodyId(1)} is corrupt`]);
   });
 
@@ -882,16 +884,16 @@ describe('corruption', () => {
     const { store, corruptions } = await openStoreAndRecordCorruptions(disk);
     await putFile(store, 1, bytes);
     disk.flipBit(getBodyPath(bodyId(1)), 2 * CHUNK_BYTES, 1);
-    expect([await store.readBody(key, bodyId(1), 0, bytes.length), corruptions.length]).toEqual([null, 1]);
+    expect([await store.bodies.readBody(key, bodyId(1), 0, bytes.length), corruptions.length]).toEqual([null, 1]);
   });
 
   test('in one chunk leaves the other chunks readable', async () => {
     const { disk, store } = await createStore();
     await putFile(store, 1, bytes);
     disk.flipBit(getBodyPath(bodyId(1)), 2 * CHUNK_BYTES + 5, 1);
-    expect(await store.readBody(key, bodyId(1), 2 * CHUNK_BYTES - 1, 2)).toBeNull();
-    expect(await store.readBody(key, bodyId(1), 0, 2 * CHUNK_BYTES)).not.toBeNull();
-    expect(await store.readBody(key, bodyId(1), 3 * CHUNK_BYTES, 1e6)).not.toBeNull();
+    expect(await store.bodies.readBody(key, bodyId(1), 2 * CHUNK_BYTES - 1, 2)).toBeNull();
+    expect(await store.bodies.readBody(key, bodyId(1), 0, 2 * CHUNK_BYTES)).not.toBeNull();
+    expect(await store.bodies.readBody(key, bodyId(1), 3 * CHUNK_BYTES, 1e6)).not.toBeNull();
   });
 
   test('is not reported for a failed read', async () => {
@@ -899,11 +901,11 @@ describe('corruption', () => {
     await putFile(store, 1, bytes);
     for (const operation of ['open', 'read'] as const) {
       disk.failNext(operation, 'EMFILE');
-      await expect(store.readBody(key, bodyId(1), 0, 10)).rejects.toMatchObject({
+      await expect(store.bodies.readBody(key, bodyId(1), 0, 10)).rejects.toMatchObject({
         code: 'DHT_ERR_DISK_FAILED',
         cause: { code: 'EMFILE' },
       });
-      expect(await store.readBody(key, bodyId(1), 0, 10)).not.toBeNull();
+      expect(await store.bodies.readBody(key, bodyId(1), 0, 10)).not.toBeNull();
     }
     expect(corruptions).toEqual([]);
   });

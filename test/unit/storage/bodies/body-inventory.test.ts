@@ -14,7 +14,7 @@ import { getBodyDirectory, getBodyPath } from '../../../../src/storage/bodies/bo
 import { SAMPLE_FILES } from '../../../../src/storage/bodies/body-inventory.ts';
 import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
-import type { BodyWriter } from '../../../../src/storage/io/register-store.ts';
+import type { BodyWriter } from '../../../../src/storage/io/store.ts';
 import { createSystemError } from '../../../simulation/harness/sim-error.ts';
 import {
   ballot,
@@ -39,7 +39,7 @@ const id = (n: number): BodyId => n.toString(16).padStart(4, '0').repeat(8) as B
 const key = (n: number): ReturnType<typeof buildKeyAt> => buildKeyAt(n * 2 ** 32);
 const path = (n: number): string => getBodyPath(DIRECTORY, id(n));
 const confirm = (store: LocalStore, n: number): Promise<unknown> =>
-  store.hold(key(n), () => store.confirmBody(key(n), id(n)));
+  store.registers.hold(key(n), () => store.bodies.confirmBody(key(n), id(n)));
 
 /** The inventory takes one step per millisecond of the clock. */
 class Fixture {
@@ -78,7 +78,7 @@ class Fixture {
   }
 
   async open(n: number): Promise<BodyWriter> {
-    const writer = await this.store.openBody(key(n), id(n), 'size');
+    const writer = await this.store.bodies.openBody(key(n), id(n), 'size');
     if (writer === 'busy') throw new Error(writer);
     if (writer.length === 0) await writer.append(Buffer.alloc(CONTENT.size, n));
     return writer;
@@ -86,7 +86,10 @@ class Fixture {
 
   accept(n: number, bodyId = id(n)): Promise<void> {
     const record = buildLiveRecord(ballot(1), bodyId, CONTENT.size);
-    return this.store.accept(key(n), `${n}`, ballot(1), { ...record, body: { ...record.body, where: 'file' } });
+    return this.store.registers.accept(key(n), `${n}`, ballot(1), {
+      ...record,
+      body: { ...record.body, where: 'file' },
+    });
   }
 
   async put(n: number): Promise<void> {
@@ -95,7 +98,7 @@ class Fixture {
   }
 
   delete(n: number): Promise<void> {
-    return this.store.accept(key(n), `${n}`, ballot(2), tombstone(ballot(2)));
+    return this.store.registers.accept(key(n), `${n}`, ballot(2), tombstone(ballot(2)));
   }
 
   has(n: number): boolean {
@@ -112,7 +115,7 @@ class Fixture {
   }
 
   listOrphans(): BodyId[] {
-    return this.store.listUnreferenced(0).flatMap((body) => (body.key === null ? body.bodyId : []));
+    return this.store.unreferenced.listUnreferenced(0).flatMap((body) => (body.key === null ? body.bodyId : []));
   }
 }
 
@@ -146,7 +149,7 @@ describe('the inventory', () => {
     await f.open(1);
     for (const n of [3, 700]) f.disk.loseFile(path(n));
     await f.restart();
-    for (; f.store.isTakingInventory; await f.step(1)) expect(f.listOrphans()).toEqual([]);
+    for (; f.store.bodies.isTakingInventory; await f.step(1)) expect(f.listOrphans()).toEqual([]);
     expect([2, 3, 4, 5, 6, 700].filter((n) => !f.has(n))).toEqual([3, 700]);
     expect(f.listOrphans()).toEqual([id(1)]);
     expect(f.reports).toHaveLength(2);
@@ -158,17 +161,17 @@ describe('the inventory', () => {
     const walk = jest.spyOn(KeyIndex.prototype, 'walk');
     await f.restart();
     await f.step();
-    expect([f.store.isTakingInventory, walk.mock.calls.length]).toEqual([false, 0]);
+    expect([f.store.bodies.isTakingInventory, walk.mock.calls.length]).toEqual([false, 0]);
   });
 
   test('reports no orphans while the index cannot be read', async () => {
     const f = await Fixture.create(1, 2, 3);
     await f.open(4);
     await f.restart();
-    while (f.store.inventoryStatus?.mayLackFiles === true) await f.step(1);
+    while (f.store.bodies.inventoryStatus?.mayLackFiles === true) await f.step(1);
     const walk = jest.spyOn(KeyIndex.prototype, 'walk').mockRejectedValue(new Error('unreadable'));
     await f.step(40, 100);
-    expect([f.store.isTakingInventory, ...f.listOrphans()]).toEqual([true]);
+    expect([f.store.bodies.isTakingInventory, ...f.listOrphans()]).toEqual([true]);
     walk.mockRestore();
     await f.step(40, 1000);
     expect(f.listOrphans()).toEqual([id(4)]);
@@ -182,7 +185,7 @@ describe('the inventory', () => {
     await f.open(13);
     for (const n of [2, 11]) {
       f.disk.flipBit(path(n), CONTENT.size / 2, 0);
-      await f.store.readBody(key(n), id(n), 0, CONTENT.size);
+      await f.store.bodies.readBody(key(n), id(n), 0, CONTENT.size);
     }
     await f.store.close();
     const restoreBlock = f.loseIndexBlock(2);
@@ -192,14 +195,19 @@ describe('the inventory', () => {
     await f.step(100, 1000);
     expect(f.reports).toContain(`the file of body ${id(11)} is corrupt`);
     expect(f.reports).toContain(`the file of body ${id(12)} is missing`);
-    expect([f.store.hasIndexGap, f.store.isTakingInventory, ...f.listOrphans()]).toEqual([true, true]);
+    expect([f.store.hasIndexGap, f.store.bodies.isTakingInventory, ...f.listOrphans()]).toEqual([true, true]);
     const walk = jest.spyOn(KeyIndex.prototype, 'walk');
     await f.step(20, 3_600_000);
     expect(walk).not.toHaveBeenCalled();
     restoreBlock();
     await f.store.recheckIndexGaps();
     await f.step(100, 1000);
-    expect([f.store.isTakingInventory, f.has(1), f.has(2), ...f.listOrphans()]).toEqual([false, true, false, id(13)]);
+    expect([f.store.bodies.isTakingInventory, f.has(1), f.has(2), ...f.listOrphans()]).toEqual([
+      false,
+      true,
+      false,
+      id(13),
+    ]);
   });
 
   test('reports many orphans in rounds, as the earlier ones are swept', async () => {
@@ -210,7 +218,7 @@ describe('the inventory', () => {
     for (const round of [[2, 3], [5, 6], []]) {
       await f.step(80, 1000);
       expect(f.listOrphans()).toEqual(round.map(id));
-      await f.store.dropUnreferenced(f.store.listUnreferenced(0), 0);
+      await f.store.unreferenced.dropUnreferenced(f.store.unreferenced.listUnreferenced(0), 0);
     }
     await f.store.whenInventoryEnds;
     expect(f.disk.files().flatMap(([file]) => (file.startsWith(ROOT) ? file : []))).toEqual([path(1), path(4)]);
@@ -222,8 +230,8 @@ describe('the inventory', () => {
     for (const n of numbers) await f.open(n).then(() => f.accept(n));
     await f.restart(undefined, { bodies: { ...LIMITS, inventoryOrphansMax: 2 } });
     await f.step(80, 1000);
-    expect(f.store.listUnreferenced(0)).toHaveLength(2);
-    await f.store.dropUnreferenced(f.store.listUnreferenced(0), 0);
+    expect(f.store.unreferenced.listUnreferenced(0)).toHaveLength(2);
+    await f.store.unreferenced.dropUnreferenced(f.store.unreferenced.listUnreferenced(0), 0);
     expect(numbers.filter((n) => f.disk.snapshot().has(path(n)))).toEqual(numbers);
   });
 
@@ -233,7 +241,7 @@ describe('the inventory', () => {
     'a delete and a write': (f) => Promise.all([f.delete(3), f.put(0), f.put(1)]),
     'the discard of a range': async (f) => {
       await f.put(1);
-      await f.store.adoptLayout(makeSingleNodeLayout(1), [tokenRange(0, 2 ** 40)]);
+      await f.store.node.adoptLayout(makeSingleNodeLayout(1), [tokenRange(0, 2 ** 40)]);
     },
     'a slow upload': async (f) => {
       const writer = await f.open(1);
@@ -268,20 +276,20 @@ describe('the inventory', () => {
     }
     await f.step();
     expect([1, 2, 3, 4].map((n) => f.has(n))).toEqual([true, true, false, false]);
-    expect(f.store.isTakingInventory).toBe(true);
+    expect(f.store.bodies.isTakingInventory).toBe(true);
     await expect(confirm(f.store, 2)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
     await f.step(60, 100);
-    expect(f.store.isTakingInventory).toBe(false);
+    expect(f.store.bodies.isTakingInventory).toBe(false);
   });
 
   test('counts a file once, including a link that was made meanwhile', async () => {
     const f = await Fixture.create(1);
     const linkId = (n: number): BodyId => deriveLinkId(id(1), id(n));
-    await f.store.linkBody(key(2), key(1), id(1), linkId(2));
+    await f.store.bodies.linkBody(key(2), key(1), id(1), linkId(2));
     await f.accept(2, linkId(2));
     await f.restart();
     await f.step(2);
-    await f.store.linkBody(key(3), key(2), linkId(2), linkId(3));
+    await f.store.bodies.linkBody(key(3), key(2), linkId(2), linkId(3));
     await f.step();
     expect(f.store.diskBytes() - f.store.totals().logBytes).toBe(CONTENT.size);
   });
@@ -299,14 +307,14 @@ describe('the sample', () => {
   test('lets an intact store count until a read misses a file, but vouches for no other file', async () => {
     const f = await Fixture.create(...NUMBERS);
     await f.restart();
-    expect(f.store.inventoryStatus).toEqual({ progress: 0, mayLackFiles: true });
+    expect(f.store.bodies.inventoryStatus).toEqual({ progress: 0, mayLackFiles: true });
     await f.restart(stallListings, options);
-    expect(f.store.inventoryStatus).toEqual({ progress: expect.closeTo(0.5), mayLackFiles: false });
+    expect(f.store.bodies.inventoryStatus).toEqual({ progress: expect.closeTo(0.5), mayLackFiles: false });
     const results = await Promise.all(NUMBERS.map((n) => confirm(f.store, n)));
     expect(results.filter((result) => result === null)).toHaveLength(SAMPLE_FILES);
     f.disk.loseFile(path(1));
-    await f.store.readBody(key(1), id(1), 0, 1);
-    expect(f.store.inventoryStatus?.mayLackFiles).toBe(true);
+    await f.store.bodies.readBody(key(1), id(1), 0, 1);
+    expect(f.store.bodies.inventoryStatus?.mayLackFiles).toBe(true);
   });
 
   test.each(['missing', 'EIO', 'EACCES'] as const)('notices that the last files are %s', async (damage) => {
@@ -319,16 +327,16 @@ describe('the sample', () => {
       }
     };
     await f.restart(damageFiles, options);
-    expect(f.store.inventoryStatus).toEqual({ progress: expect.closeTo(0.5), mayLackFiles: true });
+    expect(f.store.bodies.inventoryStatus).toEqual({ progress: expect.closeTo(0.5), mayLackFiles: true });
   });
 });
 
 describe('after a torn write, orphans are set aside', () => {
   async function tearWrite(orphans = [2], objects = [1]): Promise<Fixture> {
     const f = await Fixture.create(...objects);
-    f.store.requestCheckpoint();
+    f.store.maintenance.requestCheckpoint();
     await tick();
-    await f.store.adoptLayout({ ...makeSingleNodeLayout(1), minVersion: 11 }, []);
+    await f.store.node.adoptLayout({ ...makeSingleNodeLayout(1), minVersion: 11 }, []);
     for (const n of orphans) await f.open(n);
     const [segment = ''] = f.disk.files().findLast(([name]) => name.endsWith('.seg')) ?? [];
     const before = Buffer.from(f.disk.snapshot().get(segment) ?? []);
@@ -376,14 +384,14 @@ describe('after a torn write, orphans are set aside', () => {
 describe('before the inventory is complete', () => {
   const CHECKS: Record<string, (store: LocalStore) => unknown> = {
     confirmBody: (store) => confirm(store, 1),
-    'a claim': (store) => store.findReferences([{ key: null, bodyId: deriveLinkId(id(1), id(2)) }]),
-    'a repeated link': (store) => store.linkBody(key(1), key(2), deriveLinkId(id(1), id(2)), id(1)),
+    'a claim': (store) => store.unreferenced.findReferences([{ key: null, bodyId: deriveLinkId(id(1), id(2)) }]),
+    'a repeated link': (store) => store.bodies.linkBody(key(1), key(2), deriveLinkId(id(1), id(2)), id(1)),
   };
   test.each(Object.entries(CHECKS))('%s finds that a file is missing', async (_, check) => {
     const f = await Fixture.create(1);
     f.disk.loseFile(path(1));
     await f.restart();
-    expect(await f.store.hasDamagedVersion(key(1))).toBe(true);
+    expect(await f.store.bodies.hasDamagedVersion(key(1))).toBe(true);
     await check(f.store);
     expect(f.has(1)).toBe(false);
   });
@@ -406,7 +414,7 @@ describe('before the inventory is complete', () => {
     const f = await Fixture.create(1);
     await (await f.open(2)).abort('keep');
     await f.restart();
-    expect(await f.store.openBody(key(2), id(2), 'size')).toMatchObject({ length: CONTENT.size });
+    expect(await f.store.bodies.openBody(key(2), id(2), 'size')).toMatchObject({ length: CONTENT.size });
   });
 
   test('a link to the unsynced file of a killed process is durable', async () => {
@@ -416,7 +424,7 @@ describe('before the inventory is complete', () => {
     await tick();
     await f.restart();
     const bodyId = deriveLinkId(id(2), id(3));
-    expect(await f.store.linkIdenticalBody(key(3), { ...content, bodyId })).toBe(true);
+    expect(await f.store.bodies.linkIdenticalBody(key(3), { ...content, bodyId })).toBe(true);
     const durable = new Map(f.disk.takeSnapshot().files).get(getBodyPath(DIRECTORY, bodyId));
     expect(durable?.length).toBeGreaterThan(CONTENT.size);
   });

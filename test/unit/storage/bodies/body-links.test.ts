@@ -6,7 +6,7 @@ import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts'
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { getBodyPath, getQuarantinePath } from '../../../../src/storage/bodies/body-format.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
-import type { BodyCheck, WriteOrigin } from '../../../../src/storage/io/register-store.ts';
+import type { BodyCheck, WriteOrigin } from '../../../../src/storage/io/store.ts';
 import { renewIdentity } from '../../../../src/storage/directory/identity-renewal.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import {
@@ -34,22 +34,22 @@ const UNUSED_LINK = deriveLinkId(SOURCE, '2'.repeat(16));
 const listFiles = (disk: SimDisk): string[] =>
   disk.files().flatMap(([path]) => (path.includes('/bodies/') ? [path.slice(-32)] : []));
 const sumFileBytes = (store: LocalStore): number =>
-  store.diskBytes() - store.totals().logBytes - store.maintenanceStats().checkpointBytes;
+  store.diskBytes() - store.totals().logBytes - store.maintenance.report().checkpointBytes;
 const canRead = async (store: LocalStore, key: ObjectKey, id: BodyId): Promise<boolean> =>
-  (await store.readBody(key, id, 0, DATA.length))?.bytes.equals(DATA) === true;
+  (await store.bodies.readBody(key, id, 0, DATA.length))?.bytes.equals(DATA) === true;
 const isShared = (disk: SimDisk): boolean =>
   disk.getFileId(getBodyPath(DIRECTORY, SOURCE)) === disk.getFileId(getBodyPath(DIRECTORY, LINK));
 const remove = (store: LocalStore, key: ObjectKey): Promise<void> =>
-  store.accept(key, key, ballot(9), tombstone(ballot(9)));
+  store.registers.accept(key, key, ballot(9), tombstone(ballot(9)));
 
 function accept(store: LocalStore, key: ObjectKey, id: BodyId, origin?: WriteOrigin): Promise<void> {
   const record = buildLiveRecord(ballot(1), id, DATA.length);
   const body = { ...record.body, digest: SHA256, where: 'file' } as const;
-  return store.accept(key, key, ballot(1), { ...record, body }, origin);
+  return store.registers.accept(key, key, ballot(1), { ...record, body }, origin);
 }
 
 async function putFile(store: LocalStore, key: ObjectKey, id: BodyId, check: BodyCheck = 'SHA256'): Promise<void> {
-  const writer = await store.openBody(key, id, check);
+  const writer = await store.bodies.openBody(key, id, check);
   if (writer === 'busy') throw new Error(writer);
   for (let at = 0; at < DATA.length; at += CHUNK_BYTES) await writer.append(DATA.subarray(at, at + CHUNK_BYTES));
   await writer.finish({ size: DATA.length, digest: SHA256 });
@@ -73,16 +73,16 @@ describe('linkBody', () => {
     const disk = createTestDisk('1');
     let store = await createStore(disk);
     const usedBytes = disk.usedBytes();
-    const link = (): Promise<string> => store.linkBody(ROW, HEAD, SOURCE, LINK);
+    const link = (): Promise<string> => store.bodies.linkBody(ROW, HEAD, SOURCE, LINK);
     expect([...(await Promise.all([link(), link()])), await link()]).toEqual(['stored', 'stored', 'stored']);
-    await store.linkBody(ROW, HEAD, SOURCE, UNUSED_LINK);
+    await store.bodies.linkBody(ROW, HEAD, SOURCE, UNUSED_LINK);
     await accept(store, ROW, LINK);
     expect(disk.usedBytes() - usedBytes).toBeLessThan(DATA.length);
     expect([sumFileBytes(store), store.totals().bodyBytes]).toEqual([DATA.length, 2 * DATA.length]);
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect(sumFileBytes(store)).toBe(DATA.length);
     await remove(store, HEAD);
-    await store.discardBody(ROW, UNUSED_LINK);
+    await store.bodies.discardBody(ROW, UNUSED_LINK);
     await tick();
     expect([listFiles(disk), sumFileBytes(store), await canRead(store, ROW, LINK)]).toEqual([
       [LINK],
@@ -97,11 +97,11 @@ describe('linkBody', () => {
   test('reports a source that is unknown, replaced or has lost its file as missing', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
-    expect(await store.linkBody(ROW, HEAD, UNUSED_LINK, LINK)).toBe('missing');
+    expect(await store.bodies.linkBody(ROW, HEAD, UNUSED_LINK, LINK)).toBe('missing');
     disk.failNext('link', 'ENOENT');
-    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
+    expect(await store.bodies.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
     await remove(store, HEAD);
-    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
+    expect(await store.bodies.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
     expect(peek(store).hasBody(ROW, LINK)).toBe(false);
   });
 
@@ -109,7 +109,7 @@ describe('linkBody', () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
     disk.failNext('link', code);
-    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('stored');
+    expect(await store.bodies.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('stored');
     expect([await canRead(store, ROW, LINK), sumFileBytes(store)]).toEqual([true, 2 * DATA.length]);
     expect(sumFileBytes(await openStoreOrThrow(disk.boot(), OPTIONS))).toBe(2 * DATA.length);
   });
@@ -125,10 +125,10 @@ describe('linkBody', () => {
   test('a rebuilt file replaces every link to the corrupt one', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
-    const isIntact = async (key: ObjectKey): Promise<boolean> => (await store.verify(key, tick)).isIntact;
+    const isIntact = async (key: ObjectKey): Promise<boolean> => (await store.registers.verify(key, tick)).isIntact;
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
     expect(await isIntact(HEAD)).toBe(false);
-    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('stored');
+    expect(await store.bodies.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('stored');
     await accept(store, ROW, LINK);
     expect([peek(store).hasBody(HEAD, SOURCE), peek(store).hasBody(ROW, LINK)]).toEqual([false, false]);
     await putFile(store, HEAD, SOURCE);
@@ -139,7 +139,7 @@ describe('linkBody', () => {
   test('a rebuilt file replaces the links even if the old one has passed a scrub meanwhile', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
-    await store.linkBody(ROW, HEAD, SOURCE, LINK);
+    await store.bodies.linkBody(ROW, HEAD, SOURCE, LINK);
     await accept(store, ROW, LINK);
     await putFile(store, HEAD, SOURCE);
     expect([isShared(disk), sumFileBytes(store)]).toEqual([true, DATA.length]);
@@ -153,7 +153,7 @@ test('the scrub merges two files of the same data, also after a restart', async 
   await store.close();
   store = await openStoreOrThrow(disk.boot(), OPTIONS);
   expect(isShared(disk)).toBe(false);
-  for (const key of [HEAD, ROW]) await store.verify(key, () => Promise.resolve());
+  for (const key of [HEAD, ROW]) await store.registers.verify(key, () => Promise.resolve());
   expect([isShared(disk), await canRead(store, ROW, LINK)]).toEqual([true, true]);
 });
 
@@ -161,11 +161,11 @@ describe('a partial copy', () => {
   test('does not replace a link that was rebuilt while it was being written', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
-    await store.linkBody(ROW, HEAD, SOURCE, LINK);
+    await store.bodies.linkBody(ROW, HEAD, SOURCE, LINK);
     await accept(store, ROW, LINK);
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
     expect([await canRead(store, HEAD, SOURCE), await canRead(store, ROW, LINK)]).toEqual([false, false]);
-    const writer = await store.openBody(ROW, LINK, 'partial');
+    const writer = await store.bodies.openBody(ROW, LINK, 'partial');
     if (writer === 'busy') throw new Error(writer);
     await putFile(store, HEAD, SOURCE);
     for (const length of [1024, 1024, 952]) await writer.append(Buffer.alloc(length), { checksum: 0 });
@@ -183,7 +183,7 @@ test('complete partial copies of several versions end up as one file', async () 
     [buildKeyAt(1, 3), UNUSED_LINK],
   ] as const;
   for (const [key, id] of versions) await putFile(store, key, id, 'partial');
-  for (const [key] of versions) await store.verify(key, tick);
+  for (const [key] of versions) await store.registers.verify(key, tick);
   expect(new Set(versions.map(([, id]) => disk.getFileId(getBodyPath(DIRECTORY, id)))).size).toBe(1);
 });
 
@@ -194,7 +194,7 @@ describe('a file that the log does not name', () => {
     await renewIdentity({ disk: disk.boot(), random: createTestRandom('renewal') }, DIRECTORY, []);
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     disk.setUsedFraction(0.5);
-    await expect(store.openBody(ROW, bodyId(1), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.bodies.openBody(ROW, bodyId(1), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(listFiles(disk)).toEqual([SOURCE]);
   });
 
@@ -204,7 +204,7 @@ describe('a file that the log does not name', () => {
       const options = { bodies: { ...OPTIONS.bodies, chunkBytes } };
       let store = await openStoreOrThrow(disk.boot(), options);
       const data = Buffer.alloc(size, 'some data');
-      const writer = await store.openBody(HEAD, SOURCE, 'size');
+      const writer = await store.bodies.openBody(HEAD, SOURCE, 'size');
       if (writer === 'busy') throw new Error(writer);
       for (let at = 0; at < size; at += chunkBytes) await writer.append(data.subarray(at, at + chunkBytes));
       await writer.finish({ size, digest: hash('sha256', data) });
@@ -214,9 +214,9 @@ describe('a file that the log does not name', () => {
       const path = getBodyPath(DIRECTORY, SOURCE);
       for (const position of [0, (disk.snapshot().get(path)?.length ?? 0) - 1]) {
         disk.flipBit(path, position, 0);
-        const read = await store.readBody(HEAD, SOURCE, chunkBytes, size);
+        const read = await store.bodies.readBody(HEAD, SOURCE, chunkBytes, size);
         expect([read?.size, read?.bytes.equals(data.subarray(chunkBytes))]).toEqual([size, true]);
-        for (const length of [0, 1]) expect(await store.readBody(HEAD, SOURCE, 0, length)).toBeNull();
+        for (const length of [0, 1]) expect(await store.bodies.readBody(HEAD, SOURCE, 0, length)).toBeNull();
       }
     }
   });
@@ -229,7 +229,7 @@ describe('linkIdenticalBody', () => {
     const disk = createTestDisk(seed);
     await createStore(disk);
     let store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect(await store.linkIdenticalBody(ROW, BODY)).toBe(true);
+    expect(await store.bodies.linkIdenticalBody(ROW, BODY)).toBe(true);
     expect(sumFileBytes(store)).toBe(DATA.length);
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect([await canRead(store, ROW, LINK), isShared(disk)]).toEqual([true, true]);
@@ -239,9 +239,9 @@ describe('linkIdenticalBody', () => {
     const disk = createTestDisk('1');
     await createStore(disk);
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect(await store.linkIdenticalBody(ROW, { ...BODY, digest: hash('sha256', 'other') })).toBe(false);
+    expect(await store.bodies.linkIdenticalBody(ROW, { ...BODY, digest: hash('sha256', 'other') })).toBe(false);
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
-    expect(await store.linkIdenticalBody(ROW, BODY)).toBe(false);
+    expect(await store.bodies.linkIdenticalBody(ROW, BODY)).toBe(false);
     expect(disk.files().filter(([path]) => path.includes(LINK))).toEqual([]);
   });
 
@@ -253,7 +253,7 @@ describe('linkIdenticalBody', () => {
     await store.close();
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect([await store.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, true]);
+    expect([await store.bodies.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, true]);
   });
 
   test('keeps its own intact file if both files have stale marks', async () => {
@@ -266,26 +266,26 @@ describe('linkIdenticalBody', () => {
     await store.close();
     for (const path of paths) disk.flipBit(path, 2000, 0);
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect([await store.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, false]);
+    expect([await store.bodies.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, false]);
     expect(peek(store).hasBody(ROW, LINK)).toBe(true);
   });
 
   test('reports a body that is being written, so that the caller does not download a second file', async () => {
     const store = await createStore(createTestDisk('1'));
-    await store.openBody(ROW, LINK, 'partial');
-    expect(await store.linkIdenticalBody(ROW, BODY)).toBe('busy');
+    await store.bodies.openBody(ROW, LINK, 'partial');
+    expect(await store.bodies.linkIdenticalBody(ROW, BODY)).toBe('busy');
   });
 
   test('does not read a link with other data in place of a corrupt file', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
-    const writer = await store.openBody(ROW, LINK, 'size');
+    const writer = await store.bodies.openBody(ROW, LINK, 'size');
     if (writer === 'busy') throw new Error(writer);
     const other = Buffer.alloc(DATA.length);
     for (let at = 0; at < other.length; at += CHUNK_BYTES) await writer.append(other.subarray(at, at + CHUNK_BYTES));
     await writer.finish({ size: other.length, digest: hash('sha256', other) });
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
-    expect(await store.readBody(HEAD, SOURCE, 2000, 1)).toBeNull();
+    expect(await store.bodies.readBody(HEAD, SOURCE, 2000, 1)).toBeNull();
   });
 
   test('replaces a corrupt file', async () => {
@@ -293,9 +293,9 @@ describe('linkIdenticalBody', () => {
     const store = await createStore(disk);
     await putFile(store, ROW, LINK);
     disk.flipBit(getBodyPath(DIRECTORY, LINK), 2000, 0);
-    expect(await store.readBody(ROW, LINK, 2000, 1)).toMatchObject({ isMisplaced: true });
+    expect(await store.bodies.readBody(ROW, LINK, 2000, 1)).toMatchObject({ isMisplaced: true });
     expect(peek(store).hasBody(ROW, LINK)).toBe(false);
-    expect(await store.linkIdenticalBody(ROW, BODY)).toBe(true);
+    expect(await store.bodies.linkIdenticalBody(ROW, BODY)).toBe(true);
     expect([await canRead(store, ROW, LINK), peek(store).hasBody(ROW, LINK), isShared(disk)]).toEqual([
       true,
       true,
@@ -314,9 +314,12 @@ describe('a corrupt file', () => {
     const reported: (ObjectKey | null)[] = [];
     store = await openStoreOrThrow(disk.boot(), OPTIONS, { onCorruption: (_detail, key) => reported.push(key) });
     expect([reported, peek(store).hasBody(HEAD, SOURCE)]).toEqual([[HEAD], false]);
-    expect((await store.readBody(HEAD, SOURCE, 2048, 1000))?.bytes).toEqual(DATA.subarray(2048));
+    expect((await store.bodies.readBody(HEAD, SOURCE, 2048, 1000))?.bytes).toEqual(DATA.subarray(2048));
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
-    expect([(await store.verify(HEAD, tick)).isIntact, peek(store).hasBody(HEAD, SOURCE)]).toEqual([true, true]);
+    expect([(await store.registers.verify(HEAD, tick)).isIntact, peek(store).hasBody(HEAD, SOURCE)]).toEqual([
+      true,
+      true,
+    ]);
   });
 
   test('is reported when the retry of a read also fails with EIO', async () => {
@@ -324,10 +327,10 @@ describe('a corrupt file', () => {
     const store = await createStore(disk);
     disk.addBadSector(getBodyPath(DIRECTORY, SOURCE), 10);
     for (const isStored of [true, false]) {
-      await expect(store.readBody(HEAD, SOURCE, 0, 100)).rejects.toThrow();
+      await expect(store.bodies.readBody(HEAD, SOURCE, 0, 100)).rejects.toThrow();
       expect(peek(store).hasBody(HEAD, SOURCE)).toBe(isStored);
     }
-    expect((await store.readBody(HEAD, SOURCE, 1024, 2000))?.bytes).toEqual(DATA.subarray(1024));
+    expect((await store.bodies.readBody(HEAD, SOURCE, 1024, 2000))?.bytes).toEqual(DATA.subarray(1024));
   });
 
   test.each(['EIO', 'Unknown system error -117'])('that fails to open with %s allows a new version', async (code) => {
@@ -335,9 +338,9 @@ describe('a corrupt file', () => {
     const store = await createStore(disk);
     for (let i = 0; i < 20; i++) disk.failNext('open', code, 0, SOURCE);
     disk.failNext('link', code);
-    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
+    expect(await store.bodies.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
     expect(peek(store).hasBody(HEAD, SOURCE)).toBe(false);
-    expect(await store.readDamagedChunk(HEAD, SOURCE, 0, 100)).toEqual({
+    expect(await store.bodies.readDamagedChunk(HEAD, SOURCE, 0, 100)).toEqual({
       bytes: Buffer.alloc(0),
       checksum: null,
       recoveredChecksums: [],
@@ -360,8 +363,11 @@ describe('a corrupt file', () => {
     disk.rename(getBodyPath(DIRECTORY, SOURCE), getQuarantinePath(DIRECTORY, SOURCE));
     disk.kill();
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect([peek(store).hasBody(HEAD, SOURCE), await store.readBody(HEAD, SOURCE, 0, 100)]).toEqual([false, null]);
-    expect((await store.readBody(HEAD, SOURCE, 1024, 2000))?.bytes).toEqual(DATA.subarray(1024));
+    expect([peek(store).hasBody(HEAD, SOURCE), await store.bodies.readBody(HEAD, SOURCE, 0, 100)]).toEqual([
+      false,
+      null,
+    ]);
+    expect((await store.bodies.readBody(HEAD, SOURCE, 1024, 2000))?.bytes).toEqual(DATA.subarray(1024));
   });
 
   test('is removed with its record', async () => {
@@ -377,12 +383,12 @@ describe('a corrupt file', () => {
   test.each(['in place', 'quarantined'])('serves nothing %s if only its SHA-256 is wrong', async (place) => {
     const disk = createTestDisk('1');
     let store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    const writer = await store.openBody(HEAD, SOURCE, 'size');
+    const writer = await store.bodies.openBody(HEAD, SOURCE, 'size');
     if (writer === 'busy') throw new Error(writer);
     for (const length of [1024, 1024, 952]) await writer.append(Buffer.alloc(length));
     await writer.finish({ size: DATA.length, digest: SHA256 });
     await accept(store, HEAD, SOURCE);
-    expect((await store.verify(HEAD, tick)).isIntact).toBe(false);
+    expect((await store.registers.verify(HEAD, tick)).isIntact).toBe(false);
     await store.close();
     if (place === 'quarantined') {
       disk.makeDirectory(`${DIRECTORY}/quarantine`);
@@ -390,7 +396,7 @@ describe('a corrupt file', () => {
       disk.kill();
     }
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect(await store.readBody(HEAD, SOURCE, 0, 10)).toBeNull();
+    expect(await store.bodies.readBody(HEAD, SOURCE, 0, 10)).toBeNull();
   });
 });
 
@@ -398,13 +404,13 @@ describe('discardBody', () => {
   test('drops a staged body but never a referenced one', async () => {
     const disk = createTestDisk('1');
     let store = await createStore(disk);
-    await store.stage(ROW, bodyId(1), Buffer.from('inline'));
-    await store.discardBody(ROW, bodyId(1));
+    await store.bodies.stage(ROW, bodyId(1), Buffer.from('inline'));
+    await store.bodies.discardBody(ROW, bodyId(1));
     // The record is accepted before its body arrives, so the body is both staged and referenced.
-    await store.accept(ROW, ROW, ballot(1), buildLiveRecord(ballot(1), bodyId(2), 6));
-    await store.stage(ROW, bodyId(2), Buffer.from('inline'));
-    await store.discardBody(ROW, bodyId(2));
-    for (const key of [HEAD, ROW]) await store.discardBody(key, SOURCE);
+    await store.registers.accept(ROW, ROW, ballot(1), buildLiveRecord(ballot(1), bodyId(2), 6));
+    await store.bodies.stage(ROW, bodyId(2), Buffer.from('inline'));
+    await store.bodies.discardBody(ROW, bodyId(2));
+    for (const key of [HEAD, ROW]) await store.bodies.discardBody(key, SOURCE);
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect([peek(store).hasBody(ROW, bodyId(1)), peek(store).hasBody(ROW, bodyId(2))]).toEqual([false, true]);
     expect(await canRead(store, HEAD, SOURCE)).toBe(true);
@@ -413,7 +419,7 @@ describe('discardBody', () => {
   test('drops a link that is still being created', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
-    await Promise.all([store.linkBody(ROW, HEAD, SOURCE, LINK), store.discardBody(ROW, LINK)]);
+    await Promise.all([store.bodies.linkBody(ROW, HEAD, SOURCE, LINK), store.bodies.discardBody(ROW, LINK)]);
     await tick();
     expect([peek(store).hasBody(ROW, LINK), listFiles(disk)]).toEqual([false, [SOURCE]]);
   });
@@ -421,12 +427,12 @@ describe('discardBody', () => {
 
 test('a crash at any step of link, discard, delete and checkpoint loses no body and keeps no deleted one', async () => {
   const steps: readonly ((store: LocalStore) => Promise<unknown>)[] = [
-    (store) => store.linkBody(ROW, HEAD, SOURCE, UNUSED_LINK),
-    (store) => store.discardBody(ROW, UNUSED_LINK),
-    (store) => store.linkBody(ROW, HEAD, SOURCE, LINK),
+    (store) => store.bodies.linkBody(ROW, HEAD, SOURCE, UNUSED_LINK),
+    (store) => store.bodies.discardBody(ROW, UNUSED_LINK),
+    (store) => store.bodies.linkBody(ROW, HEAD, SOURCE, LINK),
     (store) => accept(store, ROW, LINK),
     (store) => remove(store, HEAD),
-    (store) => Promise.resolve(store.requestCheckpoint()),
+    (store) => Promise.resolve(store.maintenance.requestCheckpoint()),
   ];
   for (let run = 0, hasCrashed = true; hasCrashed; run++) {
     let operationsLeft = Infinity;
@@ -452,10 +458,10 @@ test('a crash at any step of link, discard, delete and checkpoint loses no body 
       isSourceLive,
     ]);
     if (doneSteps >= 2) expect(listFiles(disk)).not.toContain(UNUSED_LINK);
-    if (doneSteps < 3) expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('stored');
+    if (doneSteps < 3) expect(await store.bodies.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('stored');
     if (doneSteps >= 5) expect(isSourceLive).toBe(false);
     expect([await canRead(store, ROW, LINK), sumFileBytes(store), corruptions]).toEqual([true, DATA.length, []]);
-    if (!hasCrashed) expect([doneSteps, store.maintenanceStats().sinceCheckpointBytes]).toEqual([steps.length, 0]);
+    if (!hasCrashed) expect([doneSteps, store.maintenance.report().sinceCheckpointBytes]).toEqual([steps.length, 0]);
   }
 });
 
@@ -464,7 +470,7 @@ test('200 downloads of deleted bodies finish, and their files close once idle', 
   const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
   const bodies = Array.from({ length: 200 }, (_, n) => [buildKeyAt(n), bodyId(n)] as const);
   for (const [key, id] of bodies) await putFile(store, key, id);
-  for (const [key, id] of bodies) await store.readBody(key, id, 0, CHUNK_BYTES);
+  for (const [key, id] of bodies) await store.bodies.readBody(key, id, 0, CHUNK_BYTES);
   for (const [key] of bodies) await remove(store, key);
   await tick();
   expect(listFiles(disk)).toEqual([]);
@@ -488,15 +494,15 @@ describe('writes that free space', () => {
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     const bytes = Buffer.from('inline');
     const writes: readonly ((origin?: WriteOrigin) => Promise<unknown>)[] = [
-      (origin) => store.stage(buildKeyAt(2), bodyId(2), bytes, origin),
-      (origin) => store.promise(buildKeyAt(3), 'n', ballot(1), { bodyId: bodyId(3), bytes }, origin),
-      (origin) => store.linkBody(ROW, HEAD, SOURCE, LINK, origin),
+      (origin) => store.bodies.stage(buildKeyAt(2), bodyId(2), bytes, origin),
+      (origin) => store.registers.promise(buildKeyAt(3), 'n', ballot(1), { bodyId: bodyId(3), bytes }, origin),
+      (origin) => store.bodies.linkBody(ROW, HEAD, SOURCE, LINK, origin),
     ];
     for (const write of writes) {
       await expect(write()).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
       await write('frees-space');
     }
-    expect(store.checkCapacity('frees-space')).toBe(null);
+    expect(store.admission.checkCapacity('frees-space')).toBe(null);
     await accept(store, ROW, LINK, 'frees-space');
     expect(await canRead(store, ROW, LINK)).toBe(true);
   });
@@ -507,10 +513,10 @@ describe('writes that free space', () => {
     const store = await createStore(disk, { clock }, { space: { ...storeOptions.space, ballastBytes: 1 } });
     clock.advance(storeOptions.space.ballastPauseMs);
     disk.failNext('link', 'ENOSPC');
-    await expect(store.linkBody(ROW, HEAD, SOURCE, LINK)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
-    expect(store.spaceView().ballastBytes).toBe(1);
+    await expect(store.bodies.linkBody(ROW, HEAD, SOURCE, LINK)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    expect(store.space.view().ballastBytes).toBe(1);
     disk.failNext('link', 'ENOSPC');
-    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK, 'frees-space')).toBe('stored');
-    expect(store.spaceView().ballastBytes).toBe(0);
+    expect(await store.bodies.linkBody(ROW, HEAD, SOURCE, LINK, 'frees-space')).toBe('stored');
+    expect(store.space.view().ballastBytes).toBe(0);
   });
 });

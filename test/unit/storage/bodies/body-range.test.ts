@@ -23,7 +23,7 @@ async function writeFile(body = BODY): Promise<Buffer> {
   const disk = createTestDisk('range');
   const store = await openStoreOrThrow(disk.boot(), { bodies: { ...BODY_LIMITS, chunkBytes: CHUNK } });
   for (const end of [CHUNK, body.length]) {
-    const writer = await store.openBody(buildKeyAt(1), ID, 'SHA256');
+    const writer = await store.bodies.openBody(buildKeyAt(1), ID, 'SHA256');
     if (typeof writer === 'string') throw new Error(writer);
     while (writer.length < end) await writer.append(body.subarray(writer.length, writer.length + CHUNK));
     await (end === CHUNK

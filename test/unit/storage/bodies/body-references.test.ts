@@ -17,7 +17,7 @@ function createLink(n: number): BodyReference {
 
 /** The body is missing. */
 function accept({ key, bodyId }: BodyReference): Promise<void> {
-  return store.accept(key, key, ballot(1), buildLiveRecord(ballot(1), bodyId, 5));
+  return store.registers.accept(key, key, ballot(1), buildLiveRecord(ballot(1), bodyId, 5));
 }
 
 /** Moves the version from the head to a row after the next walk has passed both. */
@@ -27,7 +27,7 @@ function moveDuringWalk(): void {
   jest.spyOn(index, 'walk').mockImplementationOnce(async (...args) => {
     const result = await walk(...args);
     await accept(ROW);
-    await store.accept(HEAD.key, HEAD.key, ballot(2), tombstone(ballot(2)));
+    await store.registers.accept(HEAD.key, HEAD.key, ballot(2), tombstone(ballot(2)));
     return result;
   });
 }
@@ -43,28 +43,30 @@ describe('a search for references', () => {
   test.each([[HEAD.key], [null]])('with the key %s finds a version that moves behind its walk', async (key) => {
     await accept(HEAD);
     moveDuringWalk();
-    expect(await store.findReferences([{ key, bodyId: SOURCE }])).toEqual([ROW]);
+    expect(await store.unreferenced.findReferences([{ key, bodyId: SOURCE }])).toEqual([ROW]);
   });
 
   test('finds a damaged version that moves behind its walk', async () => {
     await accept(HEAD);
     moveDuringWalk();
-    expect(await store.hasDamagedVersion(HEAD.key)).toBe(true);
+    expect(await store.bodies.hasDamagedVersion(HEAD.key)).toBe(true);
   });
 
   test('shares one pass with concurrent and later searches, which see newer records', async () => {
     const walk = jest.spyOn(store.state.index, 'walk');
     const other = [{ key: null, bodyId: 'b'.repeat(32) as BodyId }];
-    expect(await Promise.all([store.findReferences(KEYLESS), store.findReferences(other)])).toEqual([[], []]);
+    expect(
+      await Promise.all([store.unreferenced.findReferences(KEYLESS), store.unreferenced.findReferences(other)]),
+    ).toEqual([[], []]);
     await accept(HEAD);
-    expect(await store.findReferences(KEYLESS)).toEqual([HEAD]);
+    expect(await store.unreferenced.findReferences(KEYLESS)).toEqual([HEAD]);
     expect(walk.mock.calls.filter(([{ first, last }]) => first < last)).toHaveLength(1);
   });
 
   test('fails with its pass, which the next search repeats', async () => {
     await accept(HEAD);
     jest.spyOn(store.state.index, 'walk').mockRejectedValueOnce(new Error('unreadable'));
-    await expect(store.findReferences(KEYLESS)).rejects.toThrow('unreadable');
-    expect(await store.findReferences(KEYLESS)).toEqual([HEAD]);
+    await expect(store.unreferenced.findReferences(KEYLESS)).rejects.toThrow('unreadable');
+    expect(await store.unreferenced.findReferences(KEYLESS)).toEqual([HEAD]);
   });
 });

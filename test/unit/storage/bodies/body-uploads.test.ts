@@ -6,8 +6,9 @@ import { MIN_RESERVE_BYTES } from '../../../../src/common/domain/drives/space-le
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { BodyDirectories } from '../../../../src/storage/bodies/body-directories.ts';
 import { getBodyDirectory, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
-import { MAX_COMMIT_DELAY_MS, type LocalStore } from '../../../../src/storage/local-store.ts';
-import type { BodyWriter } from '../../../../src/storage/io/register-store.ts';
+import type { LocalStore } from '../../../../src/storage/local-store.ts';
+import { MAX_COMMIT_DELAY_MS } from '../../../../src/storage/store/change-writer.ts';
+import type { BodyWriter } from '../../../../src/storage/io/store.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import {
   ballot,
@@ -31,7 +32,7 @@ const listBodyFiles = (disk: SimDisk): string[] =>
   disk.files().flatMap(([path]) => (/\/(bodies|staging)\//.test(path) ? [path] : []));
 
 async function startUpload(store: LocalStore, n: number, size: number, targetKey = key): Promise<BodyWriter> {
-  const writer = await store.openBody(targetKey, bodyId(n), 'size');
+  const writer = await store.bodies.openBody(targetKey, bodyId(n), 'size');
   if (writer === 'busy') throw new Error(writer);
   const bytes = makeBody(n, size);
   while (writer.length < size) await writer.append(bytes.subarray(writer.length, writer.length + CHUNK_BYTES));
@@ -44,20 +45,20 @@ async function upload(store: LocalStore, n: number, size = 250): Promise<void> {
 }
 
 async function uploadSingleChunk(store: LocalStore, n: number, size = CHUNK_BYTES): Promise<void> {
-  const writer = await store.openBody(key, bodyId(n), 'single-chunk');
+  const writer = await store.bodies.openBody(key, bodyId(n), 'single-chunk');
   if (writer === 'busy') throw new Error(writer);
   writer.append(makeBody(n, size)).catch(() => undefined);
   expect(await writer.finish({ size, digest: '0'.repeat(64) })).toBe('stored');
-  await store.waitForFlush();
+  await store.registers.waitForFlush();
 }
 
 function accept(store: LocalStore, n: number): Promise<void> {
   const record = buildLiveRecord(ballot(n), bodyId(n), 250);
-  return store.accept(key, 'name', ballot(n), { ...record, body: { ...record.body, where: 'file' } });
+  return store.registers.accept(key, 'name', ballot(n), { ...record, body: { ...record.body, where: 'file' } });
 }
 
 async function read(store: LocalStore, n: number): Promise<Buffer | undefined> {
-  return (await store.readBody(key, bodyId(n), 0, 1e6))?.bytes;
+  return (await store.bodies.readBody(key, bodyId(n), 0, 1e6))?.bytes;
 }
 
 /** Aborts one attempt and interrupts another before the upload succeeds. */
@@ -164,11 +165,11 @@ describe('an upload', () => {
     await accept(store, 1);
     await tick();
     const countSyncs = async (n: number): Promise<number> => {
-      const writer = (await store.openBody(key, bodyId(n), 'upload')) as BodyWriter;
+      const writer = (await store.bodies.openBody(key, bodyId(n), 'upload')) as BodyWriter;
       await writer.append(makeBody(n, CHUNK_BYTES));
       syncCount = 0;
       await writer.finish({ size: CHUNK_BYTES, digest: '0'.repeat(64) });
-      await store.whenDurable(key);
+      await store.registers.whenDurable(key);
       return syncCount;
     };
     expect([await countSyncs(1), await countSyncs(2)]).toEqual([2, 1]);
@@ -233,13 +234,13 @@ describe('an upload', () => {
     await accept(store, 1);
     const link = disk.link.bind(disk);
     disk.link = async (from, to) => {
-      await store.accept(key, 'name', ballot(2), tombstone(ballot(2)));
+      await store.registers.accept(key, 'name', ballot(2), tombstone(ballot(2)));
       await tick();
       await startUpload(store, 1, 100);
       await link(from, to);
     };
     const linkId = deriveLinkId(bodyId(1), 'f'.repeat(32));
-    expect(await store.linkBody(buildKeyAt(2), key, bodyId(1), linkId)).toBe('missing');
+    expect(await store.bodies.linkBody(buildKeyAt(2), key, bodyId(1), linkId)).toBe('missing');
   });
 
   test('of a body that is deleted meanwhile leaves no open file that pins its space', async () => {
@@ -253,7 +254,7 @@ describe('an upload', () => {
     disk.open = async (path, mode) =>
       Object.assign(await open(path, mode), { close: () => Promise.resolve(void (isClosed ||= path === getPath(1))) });
     await read(store, 1);
-    await store.accept(key, 'name', ballot(2), tombstone(ballot(2)));
+    await store.registers.accept(key, 'name', ballot(2), tombstone(ballot(2)));
     await duplicate.abort('drop');
     await tick();
     clock.advance(bodies.stagingTtlMs);
@@ -286,7 +287,7 @@ describe('an upload', () => {
     const [disk, clock] = [createTestDisk('1'), createTestClock()];
     const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
     await upload(store, 1);
-    await store.accept(key, 'name', ballot(1), tombstone(ballot(1)));
+    await store.registers.accept(key, 'name', ballot(1), tombstone(ballot(1)));
     disk.setCapacity(disk.usedBytes() + MIN_RESERVE_BYTES / 2);
     clock.advance(1000);
     await expect(upload(store, 2)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
@@ -295,8 +296,8 @@ describe('an upload', () => {
 
 describe('an accept that joins the next commit', () => {
   const START_COMMIT: Record<string, (store: LocalStore, clock: TestClock) => unknown> = {
-    'another change': (store) => store.accept(buildKeyAt(2), 'other', ballot(9), tombstone(ballot(9))),
-    'a read of its key': (store) => store.whenDurable(key),
+    'another change': (store) => store.registers.accept(buildKeyAt(2), 'other', ballot(9), tombstone(ballot(9))),
+    'a read of its key': (store) => store.registers.whenDurable(key),
     'the time limit': (_, clock) => clock.advance(MAX_COMMIT_DELAY_MS),
   };
 
@@ -305,7 +306,7 @@ describe('an accept that joins the next commit', () => {
     const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
     for (const n of [1, 2]) {
       await tick();
-      const accepting = store.accept(key, 'name', ballot(n), tombstone(ballot(n)), 'replica', true);
+      const accepting = store.registers.accept(key, 'name', ballot(n), tombstone(ballot(n)), 'replica', true);
       const getState = (): Promise<string> =>
         Promise.race([accepting.then(() => 'acknowledged'), tick().then(() => 'waiting')]);
       expect(await getState()).toBe('waiting');

@@ -50,7 +50,7 @@ class Fixture {
   }
 
   async restart(from: 'log' | 'checkpoint'): Promise<void> {
-    if (from === 'checkpoint') this.store.requestCheckpoint();
+    if (from === 'checkpoint') this.store.maintenance.requestCheckpoint();
     await waitTicks(10);
     await this.store.close();
     this.store = await openStoreOrThrow(this.disk.boot(), OPTIONS);
@@ -66,11 +66,11 @@ class Fixture {
   }
 
   async isIntact(key: ObjectKey): Promise<boolean> {
-    return (await this.store.verify(key, tick)).isIntact;
+    return (await this.store.registers.verify(key, tick)).isIntact;
   }
 
   async canRead(n: number, offset: number): Promise<boolean> {
-    return (await this.store.readBody(getKey(n), getId(n), offset, 1)) !== null;
+    return (await this.store.bodies.readBody(getKey(n), getId(n), offset, 1)) !== null;
   }
 
   listStored(): number[] {
@@ -88,31 +88,36 @@ const DAMAGES = {
     expect(await f.isIntact(getKey(n))).toBe(false);
   },
   partial: (f: Fixture, n: number) => stageShard(f.store, getKey(n), getId(n), SLOT, 'partial'),
-  wrong: (f: Fixture, n: number) => f.store.hold(getKey(n), () => f.store.markWrongShard(getKey(n), getId(n))),
+  wrong: (f: Fixture, n: number) =>
+    f.store.registers.hold(getKey(n), () => f.store.bodies.markWrongShard(getKey(n), getId(n))),
 };
 
 describe.each(['log', 'checkpoint'] as const)('across a restart from the %s', (from) => {
   test.each(['corrupt', 'partial', 'wrong'] as const)('all %s shards stay known until repaired', async (kind) => {
     const f = await Fixture.create();
     await f.damageAll(kind);
-    for (const n of NUMBERS) await f.store.accept(getKey(n), getKey(n), ballot(2), buildCodedRecord(1, getId(n)));
-    await f.store.promise(getKey(LAST), getKey(LAST), ballot(3), null);
+    for (const n of NUMBERS)
+      await f.store.registers.accept(getKey(n), getKey(n), ballot(2), buildCodedRecord(1, getId(n)));
+    await f.store.registers.promise(getKey(LAST), getKey(LAST), ballot(3), null);
     await f.restart(from);
     expect(f.countMarkFiles()).toBeLessThanOrEqual(2 * LIMIT);
     expect([f.listStored(), f.store.totals().missingShards]).toEqual([[], NUMBERS.length]);
-    expect((await f.store.scanSuspectBodies(null, 100)).keys).toEqual(NUMBERS.map(getKey));
+    expect((await f.store.bodies.scanSuspectBodies(null, 100)).keys).toEqual(NUMBERS.map(getKey));
     expect(peek(f.store).hasPartialBody(getKey(LAST), getId(LAST))).toBe(true);
     expect(await f.canRead(LAST, CHUNK_BYTES)).toBe(kind !== 'wrong');
 
     for (const n of NUMBERS.slice(0, -1)) await stageShard(f.store, getKey(n), getId(n));
-    expect([f.store.mayLackBodies(true), f.store.totals().missingShards]).toEqual([true, 1]);
+    expect([f.store.bodies.mayLackBodies(true), f.store.totals().missingShards]).toEqual([true, 1]);
     await stageShard(f.store, getKey(LAST), getId(LAST));
     await f.restart(from);
-    expect([f.listStored(), f.store.mayLackBodies(true), f.countMarkFiles()]).toEqual([NUMBERS, false, 0]);
+    expect([f.listStored(), f.store.bodies.mayLackBodies(true), f.countMarkFiles()]).toEqual([NUMBERS, false, 0]);
   });
 
   test.each([
-    ['a replaced record', (store: LocalStore) => store.accept(getKey(LAST), 'a', ballot(2), tombstone(ballot(2)))],
+    [
+      'a replaced record',
+      (store: LocalStore) => store.registers.accept(getKey(LAST), 'a', ballot(2), tombstone(ballot(2))),
+    ],
     ['a discarded range', (store: LocalStore) => assignSlot(store, SLOT, [tokenRange(0, 0)])],
   ])('the shard of %s keeps its mark', async (_, retire) => {
     const f = await Fixture.create();
@@ -120,7 +125,7 @@ describe.each(['log', 'checkpoint'] as const)('across a restart from the %s', (f
     await retire(f.store);
     await f.restart(from);
     expect([f.listStored(), await f.canRead(LAST, 0)]).toEqual([[], false]);
-    await f.store.accept(getKey(LAST), 'a', ballot(3), buildCodedRecord(1, getId(LAST)));
+    await f.store.registers.accept(getKey(LAST), 'a', ballot(3), buildCodedRecord(1, getId(LAST)));
     await f.restart(from);
     expect([f.listStored(), peek(f.store).hasPartialBody(getKey(LAST), getId(LAST))]).toEqual([[], true]);
   });
@@ -130,9 +135,9 @@ describe.each(['log', 'checkpoint'] as const)('across a restart from the %s', (f
     await f.damageAll('wrong');
     await f.restart(from);
     const link = { ...buildCodedRecord(1, getLinkId(LAST)).body };
-    expect(await f.store.linkIdenticalBody(LINK_KEY, link)).toBe(false);
+    expect(await f.store.bodies.linkIdenticalBody(LINK_KEY, link)).toBe(false);
     for (const n of NUMBERS) await stageShard(f.store, getKey(n), getId(n));
-    expect(await f.store.linkIdenticalBody(LINK_KEY, link)).toBe(true);
+    expect(await f.store.bodies.linkIdenticalBody(LINK_KEY, link)).toBe(true);
   });
 });
 
@@ -140,12 +145,12 @@ test('a link inherits the mark, and needs no rebuild after that of its source', 
   const f = await Fixture.create();
   await f.damageAll('corrupt');
   const record = buildCodedRecord(1, getLinkId(LAST));
-  await f.store.linkBody(LINK_KEY, getKey(LAST), getId(LAST), getLinkId(LAST));
-  await f.store.accept(LINK_KEY, 'link', ballot(1), record);
+  await f.store.bodies.linkBody(LINK_KEY, getKey(LAST), getId(LAST), getLinkId(LAST));
+  await f.store.registers.accept(LINK_KEY, 'link', ballot(1), record);
   await waitTicks(10);
   expect([peek(f.store).hasBody(LINK_KEY, getLinkId(LAST)), f.countMarkFiles()]).toEqual([false, LIMIT]);
   await stageShard(f.store, getKey(LAST), getId(LAST), SLOT, 'shard');
-  expect(await f.store.linkIdenticalBody(LINK_KEY, record.body)).toBe(true);
+  expect(await f.store.bodies.linkIdenticalBody(LINK_KEY, record.body)).toBe(true);
   expect(peek(f.store).hasBody(LINK_KEY, getLinkId(LAST))).toBe(true);
 });
 
@@ -159,8 +164,8 @@ test('verification clears the mark of a file that has been restored', async () =
 test('deleting the registers ends the damage', async () => {
   const f = await Fixture.create();
   await f.damageAll('corrupt');
-  await f.store.dropRegisters(NUMBERS.map((n) => ({ key: getKey(n), accepted: ballot(1) })));
-  expect([f.store.mayLackBodies(true), f.store.totals().missingShards]).toEqual([false, 0]);
+  await f.store.registers.dropRegisters(NUMBERS.map((n) => ({ key: getKey(n), accepted: ballot(1) })));
+  expect([f.store.bodies.mayLackBodies(true), f.store.totals().missingShards]).toEqual([false, 0]);
 });
 
 test('a new copy repairs an inline body', async () => {
@@ -168,8 +173,8 @@ test('a new copy repairs an inline body', async () => {
   await f.damageAll('corrupt');
   const [key, id, bytes] = [getKey(LAST + 1), getId(LAST + 1), Buffer.from('inline')];
   const put = async (hlc: number): Promise<void> => {
-    await f.store.stage(key, id, bytes);
-    await f.store.accept(key, key, ballot(hlc), buildLiveRecord(ballot(1), id, bytes.length));
+    await f.store.bodies.stage(key, id, bytes);
+    await f.store.registers.accept(key, key, ballot(hlc), buildLiveRecord(ballot(1), id, bytes.length));
   };
   await put(1);
   for (const [path, content] of f.disk.snapshot())

@@ -50,13 +50,13 @@ const INTACT = { bytes: getShard(), size: SHARD_BYTES, shard: SHARD };
 const listFiles = (disk: SimDisk): string[] =>
   disk.files().flatMap(([path]) => (path.includes('/bodies/') ? [path.slice(-32)] : []));
 const listPins = (store: LocalStore): unknown[] =>
-  Array.from(store.listPins(), ({ bodyId: id, name, wasAccepted }) => [id, name, wasAccepted]);
-const read = (store: LocalStore, key = KEY, id = ID): ReturnType<LocalStore['readBody']> =>
-  store.readBody(key, id, 0, 99);
+  Array.from(store.pins.listPins(), ({ bodyId: id, name, wasAccepted }) => [id, name, wasAccepted]);
+const read = (store: LocalStore, key = KEY, id = ID): ReturnType<LocalStore['bodies']['readBody']> =>
+  store.bodies.readBody(key, id, 0, 99);
 const verify = async (store: LocalStore): Promise<boolean> =>
-  (await store.verify(KEY, () => Promise.resolve())).isIntact;
+  (await store.registers.verify(KEY, () => Promise.resolve())).isIntact;
 const remove = (store: LocalStore, hlc = 9): Promise<void> =>
-  store.accept(KEY, KEY, ballot(hlc), tombstone(ballot(hlc)));
+  store.registers.accept(KEY, KEY, ballot(hlc), tombstone(ballot(hlc)));
 
 /** The footer then names shard 0, and is beyond correction. */
 function destroyFooter(disk: SimDisk, path = PATH): void {
@@ -75,9 +75,9 @@ async function createStore(
 
 async function restart(disk: SimDisk, store: LocalStore, from: 'log' | 'checkpoint' = 'log'): Promise<LocalStore> {
   if (from === 'checkpoint') {
-    store.requestCheckpoint();
+    store.maintenance.requestCheckpoint();
     await waitTicks(20);
-    expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
+    expect(store.maintenance.report().sinceCheckpointBytes).toBe(0);
   }
   disk.crash();
   return await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
@@ -88,7 +88,7 @@ describe('a shard file', () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
     expect(await read(store)).toEqual(INTACT);
-    expect(await store.describeBody(KEY, ID)).toEqual(buildCodedRecord(1, ID).body);
+    expect(await store.bodies.describeBody(KEY, ID)).toEqual(buildCodedRecord(1, ID).body);
     expect(peek(store).getSummary(KEY)).toMatchObject({ size: BODY.length, dataShards: 2 });
     expect(await verify(store)).toBe(true);
     expect(store.totals()).toMatchObject({ bodyBytes: SHARD_BYTES, missingShards: 0 });
@@ -102,17 +102,17 @@ describe('a shard file', () => {
     await putShard(store, OTHER_KEY, LINK, 1);
     await Promise.all([read(store), read(store, OTHER_KEY, LINK)]);
     disk.loseFile(PATH);
-    expect(await store.readBody(KEY, ID, SHARD_BYTES - 1, 1)).not.toBeNull();
-    await store.dropRegisters([{ key: OTHER_KEY, accepted: ballot(1) }]);
+    expect(await store.bodies.readBody(KEY, ID, SHARD_BYTES - 1, 1)).not.toBeNull();
+    await store.registers.dropRegisters([{ key: OTHER_KEY, accepted: ballot(1) }]);
     await waitTicks(2);
-    await store.hold(KEY, () => store.invalidateBodyHandle(KEY, ID));
-    await store.hold(OTHER_KEY, () => store.invalidateBodyHandle(OTHER_KEY, LINK));
+    await store.registers.hold(KEY, () => store.bodies.invalidateBodyHandle(KEY, ID));
+    await store.registers.hold(OTHER_KEY, () => store.bodies.invalidateBodyHandle(OTHER_KEY, LINK));
     expect([await read(store), await read(store, OTHER_KEY, LINK), listFiles(disk)]).toEqual([null, INTACT, []]);
   });
 
   test('must have the length of a shard', async () => {
     const { store } = await createStore();
-    const writer = await store.openBody(KEY, ID, 'size');
+    const writer = await store.bodies.openBody(KEY, ID, 'size');
     if (writer === 'busy') throw new Error(writer);
     await writer.append(getShard().subarray(0, CHUNK_BYTES));
     expect(await writer.finish({ ...CONTENT, shard: SHARD })).toBe('mismatch');
@@ -120,7 +120,7 @@ describe('a shard file', () => {
 
   test('is never resumed after an interrupted rebuild, whose chunks are unverified', async () => {
     const { store } = await createStore();
-    const writer = await store.openBody(KEY, ID, 'shard');
+    const writer = await store.bodies.openBody(KEY, ID, 'shard');
     if (writer === 'busy') throw new Error(writer);
     await writer.append(Buffer.alloc(CHUNK_BYTES));
     await writer.abort('keep');
@@ -135,14 +135,14 @@ describe('a shard file', () => {
     const store = await restart(disk, first, from);
     for (const id of [ID, bodyId(2)]) destroyFooter(disk, getBodyPath(DIRECTORY, id));
     expect([await read(store), await read(store, OTHER_KEY, bodyId(2))]).toEqual([INTACT, INTACT]);
-    expect((await store.readDamagedChunk(KEY, ID, 0, CHUNK_BYTES))?.shard).toEqual(SHARD);
+    expect((await store.bodies.readDamagedChunk(KEY, ID, 0, CHUNK_BYTES))?.shard).toEqual(SHARD);
     expect([
       peek(store).hasBody(KEY, ID),
-      await store.hold(KEY, () => store.pinShard(KEY, KEY, ID)),
+      await store.registers.hold(KEY, () => store.pins.pinShard(KEY, KEY, ID)),
       store.totals().missingShards,
     ]).toEqual([false, null, 1]);
     const summary = peek(store).getSummary(KEY);
-    expect(summary && (await describeCorruptRecord(store, KEY, summary))).toMatchObject({
+    expect(summary && (await describeCorruptRecord(store.bodies, KEY, summary))).toMatchObject({
       body: { size: BODY.length, dataShards: 2 },
     });
     await stageShard(store, KEY, ID, SLOT, 'shard');
@@ -172,7 +172,7 @@ describe('a shard file', () => {
     for (let bit = 0; bit < 8 * BODY_FOOTER_BYTES; bit++) {
       const flip = (): void => disk.flipBit(PATH, FILE_BYTES - 1 - (bit >> 3), bit & 7);
       flip();
-      expect([await read(store), (await store.readDamagedChunk(KEY, ID, 0, 1))?.shard]).toEqual([INTACT, SHARD]);
+      expect([await read(store), (await store.bodies.readDamagedChunk(KEY, ID, 0, 1))?.shard]).toEqual([INTACT, SHARD]);
       flip();
     }
   });
@@ -193,7 +193,7 @@ describe('a shard file', () => {
     await assignSlot(store, 0, [tokenRange(0, 0)]);
     expect([
       peek(store).hasBody(KEY, ID),
-      await store.hold(KEY, () => store.pinShard(KEY, KEY, ID)),
+      await store.registers.hold(KEY, () => store.pins.pinShard(KEY, KEY, ID)),
       await read(store),
     ]).toEqual([false, null, INTACT]);
     await stageShard(store, KEY, ID, 0, 'shard');
@@ -218,7 +218,7 @@ describe('a shard file', () => {
       await stageShard(store, OTHER_KEY, LINK, 0);
       if (method === 'a write without hard links') disk.failNext('link', 'EMLINK');
       isReplacing = true;
-      if (method.startsWith('a link')) await store.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
+      if (method.startsWith('a link')) await store.bodies.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
       else await stageShard(store, KEY, ID, 0, 'shard');
       await Promise.all(reads);
       expect([reports, peek(store).hasBody(KEY, ID)]).toEqual([[], true]);
@@ -229,9 +229,9 @@ describe('a shard file', () => {
     const { disk, store } = await createStore();
     await putShard(store, KEY, ID, 1);
     if (kind === 'a copy') disk.failNext('link', 'EMLINK');
-    expect(await store.linkBody(OTHER_KEY, KEY, ID, LINK)).toBe('stored');
+    expect(await store.bodies.linkBody(OTHER_KEY, KEY, ID, LINK)).toBe('stored');
     expect(await read(store, OTHER_KEY, LINK)).toEqual(INTACT);
-    expect(await store.describeBody(OTHER_KEY, LINK)).toEqual(buildCodedRecord(1, LINK).body);
+    expect(await store.bodies.describeBody(OTHER_KEY, LINK)).toEqual(buildCodedRecord(1, LINK).body);
     expect(store.diskBytes() - store.totals().logBytes).toBe(SHARD_BYTES * (kind === 'a copy' ? 2 : 1));
   });
 
@@ -239,12 +239,12 @@ describe('a shard file', () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
     const body = buildCodedRecord(1, LINK).body;
-    expect(await store.linkIdenticalBody(OTHER_KEY, { bodyId: LINK, ...CONTENT })).toBe(false);
-    expect(await store.linkIdenticalBody(OTHER_KEY, { ...body, dataShards: 3 })).toBe(false);
+    expect(await store.bodies.linkIdenticalBody(OTHER_KEY, { bodyId: LINK, ...CONTENT })).toBe(false);
+    expect(await store.bodies.linkIdenticalBody(OTHER_KEY, { ...body, dataShards: 3 })).toBe(false);
     await assignSlot(store, 0);
-    expect(await store.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
+    expect(await store.bodies.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
     await assignSlot(store);
-    expect(await store.linkIdenticalBody(OTHER_KEY, body)).toBe(true);
+    expect(await store.bodies.linkIdenticalBody(OTHER_KEY, body)).toBe(true);
     expect(await read(store, OTHER_KEY, LINK)).toEqual(INTACT);
   });
 });
@@ -253,36 +253,37 @@ describe('two files of one shard that differ despite their checksums', () => {
   async function createWrongAndRight(): Promise<LocalStore> {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
-    const writer = await store.openBody(OTHER_KEY, LINK, 'size');
+    const writer = await store.bodies.openBody(OTHER_KEY, LINK, 'size');
     if (writer === 'busy') throw new Error(writer);
     for (const length of [CHUNK_BYTES, SHARD_BYTES - CHUNK_BYTES]) await writer.append(Buffer.alloc(length));
     await writer.finish({ ...CONTENT, shard: SHARD });
-    await store.accept(OTHER_KEY, OTHER_KEY, ballot(1), buildCodedRecord(1, LINK));
+    await store.registers.accept(OTHER_KEY, OTHER_KEY, ballot(1), buildCodedRecord(1, LINK));
     return store;
   }
 
   test('are not merged by the scrub', async () => {
     const store = await createWrongAndRight();
-    await store.verify(OTHER_KEY, () => Promise.resolve());
+    await store.registers.verify(OTHER_KEY, () => Promise.resolve());
     expect([await verify(store), await read(store)]).toEqual([true, INTACT]);
   });
 
   test('allow the one that is known to be wrong to be replaced, but not with the same bytes', async () => {
     const store = await createWrongAndRight();
     const { body } = buildCodedRecord(1, LINK);
-    await store.hold(OTHER_KEY, () => store.markWrongShard(OTHER_KEY, LINK));
-    expect([await store.linkIdenticalBody(OTHER_KEY, body), await read(store, OTHER_KEY, LINK)]).toEqual([
+    await store.registers.hold(OTHER_KEY, () => store.bodies.markWrongShard(OTHER_KEY, LINK));
+    expect([await store.bodies.linkIdenticalBody(OTHER_KEY, body), await read(store, OTHER_KEY, LINK)]).toEqual([
       true,
       INTACT,
     ]);
     await stageShard(store, KEY, deriveLinkId(ID, '2'.repeat(16)));
-    await store.hold(OTHER_KEY, () => store.markWrongShard(OTHER_KEY, LINK));
-    expect(await store.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
+    await store.registers.hold(OTHER_KEY, () => store.bodies.markWrongShard(OTHER_KEY, LINK));
+    expect(await store.bodies.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
   });
 });
 
 describe('a displaced shard', () => {
-  const readDisplaced = (store: LocalStore): Promise<unknown> => store.readDisplacedShard(ID, SLOT, SHARD_BYTES, 0, 99);
+  const readDisplaced = (store: LocalStore): Promise<unknown> =>
+    store.bodies.readDisplacedShard(ID, SLOT, SHARD_BYTES, 0, 99);
 
   test.each([
     ['a write', 'intact'],
@@ -309,14 +310,14 @@ describe('a displaced shard', () => {
     await assignSlot(second, 0);
     await stageShard(second, OTHER_KEY, LINK, 0);
     if (method === 'a write without hard links') disk.failNext('link', 'EMLINK');
-    if (method === 'a new link') await second.linkBody(KEY, OTHER_KEY, LINK, ID);
-    else if (method.startsWith('a link')) await second.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
+    if (method === 'a new link') await second.bodies.linkBody(KEY, OTHER_KEY, LINK, ID);
+    else if (method.startsWith('a link')) await second.bodies.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
     else await stageShard(second, KEY, ID, 0, 'shard');
     // A crash may keep a name that was never synced.
     expect(disk.takeSnapshot().files.filter(([path]) => path.includes('.shard-'))).toHaveLength(1);
     const store = await restart(disk, second);
     expect([(await read(store))?.bytes, await readDisplaced(store)]).toEqual([getShard(0), INTACT]);
-    await store.dropUnreferenced(store.listUnreferenced(0), 0);
+    await store.unreferenced.dropUnreferenced(store.unreferenced.listUnreferenced(0), 0);
     expect([await readDisplaced(store), disk.files().filter(([path]) => path.includes('.shard-'))]).toEqual([null, []]);
   });
 
@@ -330,7 +331,7 @@ describe('a displaced shard', () => {
     }
     const store = await restart(disk, first);
     const reads = [0, CHUNK_BYTES].map((offset) =>
-      store.readDisplacedShard(ID, SLOT, SHARD_BYTES, offset, CHUNK_BYTES),
+      store.bodies.readDisplacedShard(ID, SLOT, SHARD_BYTES, offset, CHUNK_BYTES),
     );
     expect(Buffer.concat((await Promise.all(reads)).flatMap((cell) => cell?.bytes ?? []))).toEqual(getShard());
   });
@@ -357,19 +358,21 @@ describe('a displaced shard', () => {
     await stageShard(store, KEY, ID, 0, 'shard');
     await stageShard(store, KEY, ID, SLOT, 'shard');
     const link = { key: KEY, bodyId: LINK };
-    expect(await store.shareRemains({ key: null, bodyId: ID }, link)).toBe(true);
-    await store.dropUnreferenced([{ key: KEY, bodyId: ID }], 0);
+    expect(await store.unreferenced.shareRemains({ key: null, bodyId: ID }, link)).toBe(true);
+    await store.unreferenced.dropUnreferenced([{ key: KEY, bodyId: ID }], 0);
     for (const index of [0, SLOT])
-      expect(await store.readDisplacedShard(link.bodyId, index, SHARD_BYTES, 0, 1)).toMatchObject({ shard: { index } });
+      expect(await store.bodies.readDisplacedShard(link.bodyId, index, SHARD_BYTES, 0, 1)).toMatchObject({
+        shard: { index },
+      });
   });
 
   test('does not result from the same number, or from wrong bytes', async () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
     await stageShard(store, KEY, ID, SLOT, 'shard');
-    await store.hold(KEY, () => store.markWrongShard(KEY, ID));
+    await store.registers.hold(KEY, () => store.bodies.markWrongShard(KEY, ID));
     await stageShard(store, KEY, ID, 0, 'shard');
-    expect(await store.listDisplacedShards(ID)).toEqual([]);
+    expect(await store.bodies.listDisplacedShards(ID)).toEqual([]);
   });
 });
 
@@ -384,7 +387,7 @@ describe('a shard from an earlier membership', () => {
     const { disk, store: first } = await createStore(options, { clock });
     await putShard(first, KEY, ID, 1);
     if (state === 'discarded') await assignSlot(first, 0, [tokenRange(0, 0)]);
-    if (state === 'pinned') await remove(first).then(() => first.releasePin(KEY, ID, 'retain'));
+    if (state === 'pinned') await remove(first).then(() => first.pins.releasePin(KEY, ID, 'retain'));
     await (await restart(disk, first, from)).close();
     if (state.startsWith('unknown')) await renewIdentity(createStoreDeps(disk.boot()), DIRECTORY, []);
     const store = await openStoreOrThrow(disk.boot(), options, { clock });
@@ -392,7 +395,7 @@ describe('a shard from an earlier membership', () => {
     clock.advance(2 * BODY_LIMITS.stagingTtlMs);
     await waitTicks(5);
     expect([listFiles(disk), await read(store)]).toEqual([[ID], INTACT]);
-    await store.dropUnreferenced(store.listUnreferenced(0), 0);
+    await store.unreferenced.dropUnreferenced(store.unreferenced.listUnreferenced(0), 0);
     await waitTicks(2);
     expect(listFiles(disk)).toEqual([]);
   });
@@ -403,17 +406,17 @@ describe('a pinned shard', () => {
     const clock = createTestClock();
     const { disk, store } = await createStore({ stagedBodiesMax: 2 }, { clock });
     await stageShard(store, KEY, ID);
-    await store.hold(KEY, () => store.pinShard(KEY, 'name', ID));
+    await store.registers.hold(KEY, () => store.pins.pinShard(KEY, 'name', ID));
     for (const n of [1, 2, 3]) await stageShard(store, OTHER_KEY, bodyId(n));
     clock.advance(2 * BODY_LIMITS.stagingTtlMs);
-    await store.discardBody(KEY, ID);
-    await store.dropUnreferenced([{ key: KEY, bodyId: ID }], 0);
+    await store.bodies.discardBody(KEY, ID);
+    await store.unreferenced.dropUnreferenced([{ key: KEY, bodyId: ID }], 0);
     await waitTicks(2);
-    expect([listFiles(disk), await read(store), store.getPinnedName(KEY)]).toEqual([[ID], INTACT, 'name']);
-    expect(await store.measureUnusedSpace()).toMatchObject({ unreferencedBytes: 0 });
+    expect([listFiles(disk), await read(store), store.pins.getPinnedName(KEY)]).toEqual([[ID], INTACT, 'name']);
+    expect(await store.unreferenced.measureUnusedSpace()).toMatchObject({ unreferencedBytes: 0 });
     // The discard was deferred.
-    await store.releasePin(KEY, ID, 'unpin');
-    expect([store.listUnreferenced(0), store.getPinnedName(KEY)]).toEqual([[], null]);
+    await store.pins.releasePin(KEY, ID, 'unpin');
+    expect([store.unreferenced.listUnreferenced(0), store.pins.getPinnedName(KEY)]).toEqual([[], null]);
     await waitTicks(2);
     expect(listFiles(disk)).toEqual([]);
   });
@@ -421,25 +424,26 @@ describe('a pinned shard', () => {
   test('results from accepting another record, and ends when its own is accepted again', async () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
-    await store.accept(KEY, KEY, ballot(2), buildCodedRecord(1, ID));
-    await store.hold(KEY, () => store.pinShard(KEY, KEY, ID));
+    await store.registers.accept(KEY, KEY, ballot(2), buildCodedRecord(1, ID));
+    await store.registers.hold(KEY, () => store.pins.pinShard(KEY, KEY, ID));
     expect(listPins(store)).toEqual([]);
     await remove(store);
     expect(listPins(store)).toEqual([[ID, KEY, true]]);
     expect(store.totals()).toMatchObject({ bodyBytes: 0, pinnedShards: 1, pinnedBytes: SHARD_BYTES });
-    await store.accept(KEY, KEY, ballot(10), buildCodedRecord(1, ID));
-    await store.releasePin(KEY, ID, 'delete');
-    expect([store.getPin(ID), await read(store), store.totals().pinnedBytes]).toEqual([null, INTACT, 0]);
+    await store.registers.accept(KEY, KEY, ballot(10), buildCodedRecord(1, ID));
+    await store.pins.releasePin(KEY, ID, 'delete');
+    expect([store.pins.getPin(ID), await read(store), store.totals().pinnedBytes]).toEqual([null, INTACT, 0]);
   });
 
   test('keeps the promise of an empty register from being purged', async () => {
     const { store } = await createStore();
-    const purge = (hlc: number): Promise<number> => store.purgeTombstones([{ key: KEY, ballot: ballot(hlc) }]);
+    const purge = (hlc: number): Promise<number> =>
+      store.registers.purgeTombstones([{ key: KEY, ballot: ballot(hlc) }]);
     await stageShard(store, KEY, ID);
-    await store.promise(KEY, KEY, ballot(2), null);
-    await store.hold(KEY, () => store.pinShard(KEY, KEY, ID));
+    await store.registers.promise(KEY, KEY, ballot(2), null);
+    await store.registers.hold(KEY, () => store.pins.pinShard(KEY, KEY, ID));
     expect([await purge(2), store.totals().emptyRegisters]).toEqual([0, 1]);
-    await store.releasePin(KEY, ID, 'delete');
+    await store.pins.releasePin(KEY, ID, 'delete');
     expect([await purge(1), await purge(2), store.totals().emptyRegisters]).toEqual([0, 1, 0]);
   });
 
@@ -447,16 +451,16 @@ describe('a pinned shard', () => {
     const { disk, store: first } = await createStore();
     await putShard(first, KEY, ID, 1);
     await remove(first);
-    await first.purgeTombstones([{ key: KEY, ballot: ballot(9) }]);
+    await first.registers.purgeTombstones([{ key: KEY, ballot: ballot(9) }]);
     await stageShard(first, OTHER_KEY, bodyId(2));
-    await first.hold(OTHER_KEY, () => first.pinShard(OTHER_KEY, 'other', bodyId(2)));
+    await first.registers.hold(OTHER_KEY, () => first.pins.pinShard(OTHER_KEY, 'other', bodyId(2)));
     await assignSlot(first, SLOT, [tokenRange(0, 0)]);
     const store = await restart(disk, first, from);
     expect(listPins(store)).toEqual([
       [ID, KEY, true],
       [bodyId(2), 'other', false],
     ]);
-    await store.releasePin(KEY, ID, 'delete');
+    await store.pins.releasePin(KEY, ID, 'delete');
     await waitTicks(2);
     expect(listFiles(disk)).toEqual([bodyId(2)]);
   });
@@ -466,16 +470,16 @@ describe('a pinned shard', () => {
     async (how) => {
       const { disk, store: first } = await createStore();
       await stageShard(first, KEY, ID);
-      await first.hold(KEY, () => first.pinShard(KEY, KEY, ID));
+      await first.registers.hold(KEY, () => first.pins.pinShard(KEY, KEY, ID));
       const bytes = disk.snapshot().get(PATH) ?? Buffer.alloc(0);
       disk.loseFile(PATH);
       expect(await read(first)).toBe(null);
-      await first.accept(KEY, KEY, ballot(1), buildCodedRecord(1, ID));
+      await first.registers.accept(KEY, KEY, ballot(1), buildCodedRecord(1, ID));
       if (how === 'rebuilt') await stageShard(first, KEY, ID, SLOT, 'shard');
       disk.kill();
       if (how === 'put back') disk.write(disk.open(PATH, 'create'), 0, bytes);
       const store = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
-      await store.releasePin(KEY, ID, 'delete');
+      await store.pins.releasePin(KEY, ID, 'delete');
       await waitTicks(2);
       expect([listFiles(disk), await read(store)]).toEqual([[ID], INTACT]);
     },
@@ -500,10 +504,12 @@ describe('a pinned shard', () => {
     const { store } = await createStore({ stagedBodiesMax: 1 });
     await putShard(store, KEY, ID, 1);
     await stageShard(store, OTHER_KEY, bodyId(1));
-    await store.hold(OTHER_KEY, () => store.pinShard(OTHER_KEY, 'other', bodyId(1)));
+    await store.registers.hold(OTHER_KEY, () => store.pins.pinShard(OTHER_KEY, 'other', bodyId(1)));
     await stageShard(store, OTHER_KEY, bodyId(2));
-    expect(await store.hold(OTHER_KEY, () => store.pinShard(OTHER_KEY, 'other', bodyId(2)))).toBe(null);
-    await expect(store.hold(OTHER_KEY, () => store.pinShard(OTHER_KEY, 'other', bodyId(1)))).resolves.toBeUndefined();
+    expect(await store.registers.hold(OTHER_KEY, () => store.pins.pinShard(OTHER_KEY, 'other', bodyId(2)))).toBe(null);
+    await expect(
+      store.registers.hold(OTHER_KEY, () => store.pins.pinShard(OTHER_KEY, 'other', bodyId(1))),
+    ).resolves.toBeUndefined();
     await remove(store);
     expect(listPins(store)).toEqual([
       [bodyId(1), 'other', false],
@@ -528,13 +534,13 @@ describe('a pinned shard', () => {
         for (let n = 1; n <= 5; n++) {
           await stageShard(store, KEY, bodyId(n));
           await Promise.all([
-            store.promise(KEY, KEY, ballot(n), null),
-            store.hold(KEY, () => store.pinShard(KEY, KEY, bodyId(n))),
+            store.registers.promise(KEY, KEY, ballot(n), null),
+            store.registers.hold(KEY, () => store.pins.pinShard(KEY, KEY, bodyId(n))),
           ]);
           required.add(bodyId(n));
           promised = n;
-          if (n !== 2) await store.accept(KEY, KEY, ballot(n), buildCodedRecord(n, bodyId(n)));
-          if (required.delete(bodyId(n - 2))) await store.releasePin(KEY, bodyId(n - 2), 'delete');
+          if (n !== 2) await store.registers.accept(KEY, KEY, ballot(n), buildCodedRecord(n, bodyId(n)));
+          if (required.delete(bodyId(n - 2))) await store.pins.releasePin(KEY, bodyId(n - 2), 'delete');
         }
         await store.close();
         return true;
@@ -542,7 +548,7 @@ describe('a pinned shard', () => {
       isComplete = await Promise.race([run(), crashed]);
       const store = await openStoreOrThrow(disk.boot(), options);
       for (const id of required) {
-        await store.discardBody(KEY, id);
+        await store.bodies.discardBody(KEY, id);
         expect([peek(store).hasBody(KEY, id), await read(store, KEY, id)]).toEqual([true, INTACT]);
       }
       expect(peek(store).getSummary(KEY)?.promised.hlc ?? 0).toBeGreaterThanOrEqual(promised);

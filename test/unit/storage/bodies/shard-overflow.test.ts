@@ -50,7 +50,7 @@ class Fixture {
   }
 
   async restart(from: 'log' | 'checkpoint'): Promise<void> {
-    if (from === 'checkpoint') this.store.requestCheckpoint();
+    if (from === 'checkpoint') this.store.maintenance.requestCheckpoint();
     await waitTicks(10);
     await this.store.close();
     const outcome = await openStore(this.disk.boot(), OPTIONS, { clock: this.clock });
@@ -74,13 +74,15 @@ describe('shards of an earlier membership', () => {
     'a discard': (store: LocalStore) => assignSlot(store, 0, [tokenRange(0, 0)]),
     'released pins': async (store: LocalStore) => {
       for (const n of NUMBERS) {
-        await store.accept(getKey(n), 'name', ballot(2), tombstone(ballot(2)));
-        await store.releasePin(getKey(n), getId(n), 'retain');
+        await store.registers.accept(getKey(n), 'name', ballot(2), tombstone(ballot(2)));
+        await store.pins.releasePin(getKey(n), getId(n), 'retain');
       }
     },
   };
   const readAll = (store: LocalStore): Promise<unknown[]> =>
-    Promise.all(NUMBERS.map(async (n) => (await store.readBody(getKey(n), getId(n), 0, 99, SHARD_BYTES))?.bytes));
+    Promise.all(
+      NUMBERS.map(async (n) => (await store.bodies.readBody(getKey(n), getId(n), 0, 99, SHARD_BYTES))?.bytes),
+    );
 
   test.each([
     ['a discard', 'nothing'],
@@ -93,12 +95,12 @@ describe('shards of an earlier membership', () => {
     await retainers[cause](f.store);
     if (from !== 'nothing') await f.restart(from);
     for (let i = 0; i < 3; i++) await f.advance(BODY_LIMITS.stagingTtlMs);
-    expect(f.store.state.snapshotStaged().ids).toHaveLength(LIMIT);
+    expect(f.store.state.staged.snapshot().ids).toHaveLength(LIMIT);
     expect(await readAll(f.store)).toEqual(NUMBERS.map(() => getShard()));
     for (let round = 0; round < 12; round++) {
-      const candidates = f.store.listUnreferenced(0);
+      const candidates = f.store.unreferenced.listUnreferenced(0);
       expect(candidates.length).toBeLessThanOrEqual(2 * LIMIT);
-      await f.store.dropUnreferenced(candidates, 0);
+      await f.store.unreferenced.dropUnreferenced(candidates, 0);
       await f.advance(10_000);
     }
     expect(f.countFiles('/bodies/')).toBe(0);
@@ -112,15 +114,15 @@ describe('shards of an earlier membership', () => {
     if (step === 'link') {
       await stageShard(f.store, getKey(99), link, 0);
       f.disk.failNext('link', 'ENOSPC');
-      await expect(f.store.linkBody(getKey(n), getKey(99), link, getId(n))).rejects.toThrow();
+      await expect(f.store.bodies.linkBody(getKey(n), getKey(99), link, getId(n))).rejects.toThrow();
     } else {
-      const writer = await f.store.openBody(getKey(n), getId(n), 'shard');
+      const writer = await f.store.bodies.openBody(getKey(n), getId(n), 'shard');
       if (writer === 'busy') throw new Error(writer);
       await writer.append(getShard(0).subarray(0, CHUNK_BYTES));
       await writer.abort('keep');
     }
     f.disk.setCapacity(f.disk.usedBytes() + 4096);
-    await expect(f.store.openBody(getKey(98), getId(98), 'shard')).rejects.toThrow();
+    await expect(f.store.bodies.openBody(getKey(98), getId(98), 'shard')).rejects.toThrow();
     f.disk.clearFaults();
     for (let i = 0; i < 3; i++) await f.advance(BODY_LIMITS.stagingTtlMs);
     expect(await readAll(f.store)).toEqual(NUMBERS.map(() => getShard()));
@@ -139,15 +141,15 @@ describe('displaced shards', () => {
     const f = await createDisplaced();
     if (restarts) await f.restart('log');
     for (const n of NUMBERS) {
-      expect(await f.store.listDisplacedShards(getId(n))).toEqual([SLOT]);
-      expect((await f.store.readDisplacedShard(getId(n), SLOT, SHARD_BYTES, 0, 99))?.bytes).toEqual(getShard());
+      expect(await f.store.bodies.listDisplacedShards(getId(n))).toEqual([SLOT]);
+      expect((await f.store.bodies.readDisplacedShard(getId(n), SLOT, SHARD_BYTES, 0, 99))?.bytes).toEqual(getShard());
     }
     // Half of them stay, like those of lost bodies, and must not hide the others.
     for (let pass = 0; pass < NUMBERS.length; pass++) {
-      const bodies = await f.store.findDisplacedBodies();
-      expect(Math.max(bodies.length, f.store.listUnreferenced(0).length)).toBeLessThanOrEqual(LIMIT);
+      const bodies = await f.store.unreferenced.findDisplacedBodies();
+      expect(Math.max(bodies.length, f.store.unreferenced.listUnreferenced(0).length)).toBeLessThanOrEqual(LIMIT);
       for (const { bodyId: id } of bodies)
-        if (Number.parseInt(id.slice(-2), 16) % 2 === 0) await f.store.dropDisplacedShards(id, [SLOT]);
+        if (Number.parseInt(id.slice(-2), 16) % 2 === 0) await f.store.unreferenced.dropDisplacedShards(id, [SLOT]);
     }
     expect(f.countFiles('.shard-')).toBe(NUMBERS.length / 2);
   });
@@ -156,10 +158,10 @@ describe('displaced shards', () => {
     const { store, disk } = await createDisplaced();
     let previous = new Set<string>();
     for (let pass = 0; pass < NUMBERS.length; pass++) {
-      await store.findDisplacedBodies();
-      const candidates = store.listUnreferenced(0);
+      await store.unreferenced.findDisplacedBodies();
+      const candidates = store.unreferenced.listUnreferenced(0);
       const garbage = candidates.filter(({ bodyId: id }) => previous.has(id));
-      await store.dropUnreferenced(garbage, 0);
+      await store.unreferenced.dropUnreferenced(garbage, 0);
       previous = new Set(candidates.map(({ bodyId: id }) => id));
     }
     expect(disk.list(`${DIRECTORY}/repair`)).toEqual([]);
@@ -180,6 +182,6 @@ describe('displaced shards', () => {
   test('do not count as absent if their directory cannot be listed', async () => {
     const { store, disk } = await createDisplaced();
     disk.failNext('list', 'ESTALE');
-    await expect(store.listDisplacedShards(getId(NUMBERS.length))).rejects.toThrow('failed to read');
+    await expect(store.bodies.listDisplacedShards(getId(NUMBERS.length))).rejects.toThrow('failed to read');
   });
 });

@@ -20,7 +20,8 @@ let contents: unknown;
 beforeAll(async () => {
   const disk = createTestDisk('complete log');
   const store = await openStoreOrThrow(disk.boot(), createSmallLogOptions(Infinity));
-  for (let n = 1; n <= 50; n++) await store.accept(buildKeyAt(n), `key ${n}`, ballot(n), tombstone(ballot(n)));
+  for (let n = 1; n <= 50; n++)
+    await store.registers.accept(buildKeyAt(n), `key ${n}`, ballot(n), tombstone(ballot(n)));
   contents = await dumpStore(store, []);
   const manifests = { 'log/index/manifest.a': 'bad0', 'log/index/manifest.b': 'bad0' };
   files = { ...readFiles(disk, /node\.json|\.seg$/), ...manifests, ballast: 'ba'.repeat(8192) };

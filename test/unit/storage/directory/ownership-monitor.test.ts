@@ -56,10 +56,10 @@ test('a process in standby reads no file, and still fails when a second one star
 
 test('a process creates no log segment after another process has taken over the directory', async () => {
   const first = await startStore({ segmentBytes: 200 });
-  await first.promise(buildKeyAt(1), 'a', ballot(1), null);
+  await first.registers.promise(buildKeyAt(1), 'a', ballot(1), null);
   await startStore();
   const writes = [2, 3, 4, 5].map(async (n) => {
-    for (let hlc = 1; hlc < 5; hlc++) await first.promise(buildKeyAt(n), 'a', ballot(hlc), null);
+    for (let hlc = 1; hlc < 5; hlc++) await first.registers.promise(buildKeyAt(n), 'a', ballot(hlc), null);
   });
   await expect(Promise.all(writes)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED', cause: IN_USE_ERROR });
   expect(failures).toMatchObject([IN_USE_ERROR]);

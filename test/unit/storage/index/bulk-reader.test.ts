@@ -5,7 +5,7 @@ import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
 import { LogCache } from '../../../../src/storage/log/log-cache.ts';
 import { LogSegments } from '../../../../src/storage/log/log-segments.ts';
-import type { NamedEntry } from '../../../../src/storage/io/register-store.ts';
+import type { NamedEntry } from '../../../../src/storage/io/store.ts';
 import { SpaceGuard } from '../../../../src/storage/space/space-guard.ts';
 import { ballot, bodyId, buildLiveRecord, createSmallLogOptions, openStoreOrThrow } from '../store-fixture.ts';
 import { createTestDisk, tick } from '../test-disk.ts';
@@ -23,7 +23,7 @@ afterEach(() => void jest.restoreAllMocks());
 /** Each record's value is its name. */
 async function write(store: LocalStore, hlc: number): Promise<void> {
   for (const name of NAMES)
-    await store.accept(objectKey(name, 48), name, ballot(hlc), {
+    await store.registers.accept(objectKey(name, 48), name, ballot(hlc), {
       ...buildLiveRecord(ballot(hlc), bodyId(hlc), 0),
       value: name,
     });
@@ -40,7 +40,10 @@ async function createStore() {
 
 function read(store: LocalStore, afterListing = (): unknown => null) {
   async function* list() {
-    const entries = (await store.scanNames('', null, Infinity)).entries.map((entry) => ({ ...entry, location: entry }));
+    const entries = (await store.scanner.scanNames('', null, Infinity)).entries.map((entry) => ({
+      ...entry,
+      location: entry,
+    }));
     while (entries.length > 0) yield entries.splice(0, 10);
     await afterListing();
   }
@@ -88,13 +91,15 @@ test('follows the records of segments that are removed during the pass', async (
 });
 
 async function loadValues(store: LocalStore, entries: readonly (NamedEntry | null)[]): Promise<unknown[]> {
-  return (await store.loadListed(entries)).map((record) => (record?.kind === 'object' ? record.value : record));
+  return (await store.registers.loadListed(entries)).map((record) =>
+    record?.kind === 'object' ? record.value : record,
+  );
 }
 
 test('loadListed looks up a key only if its listed segment has been removed', async () => {
   const { store, listFiles } = await createStore();
   const firstSegment = listFiles().find((path) => path.endsWith('.seg')) ?? '';
-  const { entries } = await store.scanNames('', null, Infinity);
+  const { entries } = await store.scanner.scanNames('', null, Infinity);
   const lookups = jest.spyOn(KeyIndex.prototype, 'find');
   expect([await loadValues(store, [null, ...entries]), lookups.mock.calls]).toEqual([[null, ...SORTED], []]);
   for (let hlc = 2; listFiles().includes(firstSegment); hlc++) {
@@ -107,7 +112,7 @@ test('loadListed looks up a key only if its listed segment has been removed', as
 test('loadListed reads each segment once, and omits only a corrupt record', async () => {
   const { disk, store, listFiles } = await createStore();
   const segments = listFiles().filter((path) => path.endsWith('.seg'));
-  const { entries } = await store.scanNames('', null, Infinity);
+  const { entries } = await store.scanner.scanNames('', null, Infinity);
   jest.spyOn(LogCache.prototype, 'view').mockReturnValue(null);
   const reads = jest.spyOn(LogSegments.prototype, 'read');
   expect(await loadValues(store, entries)).toEqual(SORTED);

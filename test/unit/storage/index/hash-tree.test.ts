@@ -119,13 +119,15 @@ describe('the hash tree', () => {
     await fc.assert(
       fc.asyncProperty(arbitraryCase, async ({ keyBits, changes, range }) => {
         const { state, model } = buildState(keyBits, changes);
-        expect(await state.digests([range], null)).toEqual(computeExpectedDigests(model, keyBits, range, null));
+        expect(await state.scanner.digests([range], null)).toEqual(computeExpectedDigests(model, keyBits, range, null));
         for (const page of [0, 1, PAGE_COUNT - 1])
-          expect(await state.digests([range], page)).toEqual(computeExpectedDigests(model, keyBits, range, page));
+          expect(await state.scanner.digests([range], page)).toEqual(
+            computeExpectedDigests(model, keyBits, range, page),
+          );
         const inside = [...model].filter(
           ([key, { isObject }]) => isObject && isInTokenRange(getKeyPosition(key, keyBits), range.from, range.to),
         );
-        expect(await state.countObjects([range])).toBe(inside.length);
+        expect(await state.scanner.countObjects([range])).toBe(inside.length);
       }),
     );
   });
@@ -145,8 +147,8 @@ describe('the hash tree', () => {
               equalBallots(accepted, b.model.get(key)?.accepted ?? ZERO_BALLOT),
             );
           expect(
-            Buffer.from(await a.state.digests([fullRing], null)).equals(
-              Buffer.from(await b.state.digests([fullRing], null)),
+            Buffer.from(await a.state.scanner.digests([fullRing], null)).equals(
+              Buffer.from(await b.state.scanner.digests([fullRing], null)),
             ),
           ).toBe(isEqual);
         },
@@ -162,9 +164,9 @@ describe('the hash tree', () => {
         value: { accepted: ballot(7), isObject: true },
       })),
     );
-    expect((await state.digests([tokenRange(10, 20)], null)).every((word) => word === 0)).toBe(true);
-    expect(await state.digests([tokenRange(0, 4), tokenRange(4, 2 ** 41)], null)).toEqual(
-      await state.digests([tokenRange(0, 2 ** 41)], null),
+    expect((await state.scanner.digests([tokenRange(10, 20)], null)).every((word) => word === 0)).toBe(true);
+    expect(await state.scanner.digests([tokenRange(0, 4), tokenRange(4, 2 ** 41)], null)).toEqual(
+      await state.scanner.digests([tokenRange(0, 2 ** 41)], null),
     );
   });
 

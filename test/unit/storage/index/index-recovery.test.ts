@@ -31,12 +31,12 @@ const WHOLE_RING = tokenRange(0, 0);
 
 const makeKey = (n: number): ObjectKey => buildKeyAt(n * 2 ** 32);
 const listNames = async (store: LocalStore): Promise<string[]> =>
-  (await store.scanNames('', null, Infinity)).entries.map(({ name }) => name);
+  (await store.scanner.scanNames('', null, Infinity)).entries.map(({ name }) => name);
 
 async function put(store: LocalStore, n: number, hlc = n, name = String(n)): Promise<void> {
-  await store.stage(makeKey(n), bodyId(hlc), BODY);
+  await store.bodies.stage(makeKey(n), bodyId(hlc), BODY);
   const record = { ...buildLiveRecord(ballot(hlc), bodyId(hlc), BODY.length), hasWork: hlc === 1 };
-  await store.accept(makeKey(n), name, ballot(hlc), record);
+  await store.registers.accept(makeKey(n), name, ballot(hlc), record);
 }
 
 function loseBody({ state }: LocalStore, n: number): Promise<void> {
@@ -45,7 +45,7 @@ function loseBody({ state }: LocalStore, n: number): Promise<void> {
 }
 
 async function checkpoint(store: LocalStore): Promise<void> {
-  store.requestCheckpoint();
+  store.maintenance.requestCheckpoint();
   await tick();
 }
 
@@ -79,8 +79,8 @@ describe('replay', () => {
   test('restores changes to flushed keys without reading a run, however often it is repeated', async () => {
     const { disk, store } = await createFlushed();
     await put(store, 1, 10);
-    await store.promise(makeKey(2), '2', ballot(11), null);
-    await store.dropRegisters([{ key: makeKey(3), accepted: ballot(3) }]);
+    await store.registers.promise(makeKey(2), '2', ballot(11), null);
+    await store.registers.dropRegisters([{ key: makeKey(3), accepted: ballot(3) }]);
     const dump = await dumpStore(store);
     const reads = [jest.spyOn(LsmTable.prototype, 'get'), jest.spyOn(LsmTable.prototype, 'scan')];
     const start = jest.spyOn(TableSet.prototype, 'start');
@@ -98,14 +98,14 @@ describe('replay', () => {
     }
     await put(store, 1, 10);
     const dump = await dumpStore(store);
-    expect(store.maintenanceStats().checkpoints).toBe(1);
+    expect(store.maintenance.report().checkpoints).toBe(1);
     expect(await dumpStore(await crashAndRecover(disk))).toEqual(dump);
   });
 
   test('never starts from a checkpoint that is ahead of the log', async () => {
     const { disk, store } = await createFlushed();
     disk.failNext('write', 'ENOSPC', 0, '.seg');
-    void store.dropRegisters([{ key: makeKey(3), accepted: ballot(3) }]);
+    void store.registers.dropRegisters([{ key: makeKey(3), accepted: ballot(3) }]);
     await tick();
     await checkpoint(store);
     expect(await listNames(await crashAndRecover(disk))).toEqual(['1', '2', '3']);
@@ -117,26 +117,26 @@ test.each(['log', 'checkpoint'])(
   async (source) => {
     const { disk, store } = await createFlushed();
     jest.spyOn(StoreState.prototype, 'dropDiscarded').mockReturnValueOnce(new Promise(() => undefined));
-    await store.adoptLayout(makeSingleNodeLayout(1), [WHOLE_RING]);
-    await store.promise(makeKey(2), '2', ballot(1), null);
+    await store.node.adoptLayout(makeSingleNodeLayout(1), [WHOLE_RING]);
+    await store.registers.promise(makeKey(2), '2', ballot(1), null);
     await put(store, 1, 10);
-    await store.promise(makeKey(1), '1', ballot(11), null);
-    expect([await store.readSummary(makeKey(3)), await listNames(store)]).toEqual([null, ['1']]);
-    const { entries } = await store.scan(WHOLE_RING, null, Infinity);
+    await store.registers.promise(makeKey(1), '1', ballot(11), null);
+    expect([await store.registers.readSummary(makeKey(3)), await listNames(store)]).toEqual([null, ['1']]);
+    const { entries } = await store.scanner.scan(WHOLE_RING, null, Infinity);
     expect(entries).toMatchObject([{ accepted: ballot(10) }, { kind: 'none', promised: ballot(1) }]);
-    await expect(store.digests([WHOLE_RING], null)).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
+    await expect(store.scanner.digests([WHOLE_RING], null)).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
     if (source === 'checkpoint') await checkpoint(store);
     const recovered = await crashAndRecover(disk);
-    expect((await recovered.scan(WHOLE_RING, null, Infinity)).entries).toEqual(entries);
+    expect((await recovered.scanner.scan(WHOLE_RING, null, Infinity)).entries).toEqual(entries);
     expect([recovered.totals().registers, recovered.state.index.discards.spans]).toEqual([2, []]);
-    expect((await recovered.readBody(makeKey(3), bodyId(3), 0, 10))?.bytes).toEqual(BODY);
+    expect((await recovered.bodies.readBody(makeKey(3), bodyId(3), 0, 10))?.bytes).toEqual(BODY);
   },
 );
 
 test('holds and scans reject with a DhtError after any disk error, which background jobs survive', async () => {
   const { disk } = await createFlushed();
   const store = await openStoreOrThrow(disk.boot());
-  for (const read of [() => store.readSummary(makeKey(1)), () => listNames(store)]) {
+  for (const read of [() => store.registers.readSummary(makeKey(1)), () => listNames(store)]) {
     disk.failNext('read', 'ESTALE', 0, '/index/');
     await expect(read()).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
   }
@@ -152,7 +152,7 @@ describe('while a discarded register still has its row', () => {
     const store = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
     await assignSlot(store);
     await putShard(store, key, bodyId(1), 1);
-    await store.hold(key, () => store.markWrongShard(key, bodyId(1)));
+    await store.registers.hold(key, () => store.bodies.markWrongShard(key, bodyId(1)));
     await checkpoint(store);
     blockRemoval();
     await assignSlot(store, SLOT, [WHOLE_RING]);
@@ -160,18 +160,18 @@ describe('while a discarded register still has its row', () => {
     disk.kill();
     const restarted = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
     await tick();
-    expect(await restarted.hold(key, () => restarted.hasBody(key, bodyId(1)))).toBe(false);
+    expect(await restarted.registers.hold(key, () => restarted.bodies.hasBody(key, bodyId(1)))).toBe(false);
   });
 
   test('a new copy of its body replaces the old one, which may be corrupt', async () => {
     const { disk, store } = await createFlushed();
     blockRemoval();
-    await store.adoptLayout(makeSingleNodeLayout(1), [WHOLE_RING]);
-    await store.stage(key, bodyId(1), Buffer.from('good'));
-    await store.promise(key, '1', ballot(5), null);
-    expect(String((await store.readBody(key, bodyId(1), 0, 4))?.bytes)).toBe('good');
+    await store.node.adoptLayout(makeSingleNodeLayout(1), [WHOLE_RING]);
+    await store.bodies.stage(key, bodyId(1), Buffer.from('good'));
+    await store.registers.promise(key, '1', ballot(5), null);
+    expect(String((await store.bodies.readBody(key, bodyId(1), 0, 4))?.bytes)).toBe('good');
     const restarted = await openStoreOrThrow(disk.boot());
-    expect(String((await restarted.readBody(key, bodyId(1), 0, 4))?.bytes)).toBe('good');
+    expect(String((await restarted.bodies.readBody(key, bodyId(1), 0, 4))?.bytes)).toBe('good');
   });
 });
 
@@ -180,14 +180,14 @@ test.each(['staged', 'accepted', 'discarded'])(
   async (outcome) => {
     const append = jest.spyOn(WriteAheadLog.prototype, 'append');
     const store = await openStoreOrThrow(createTestDisk('usage').boot(), { segmentBytes: 64 });
-    await store.stage(makeKey(1), bodyId(1), BODY);
+    await store.bodies.stage(makeKey(1), bodyId(1), BODY);
     for (const hlc of [2, 3]) await put(store, 2, hlc);
     const log = append.mock.contexts[0] as WriteAheadLog;
     // The throttle runs after the pass has read the index.
     const usage = await measureSegmentUsage(store.state, log.segments, log.durablePosition, async () => {
       if (outcome !== 'staged')
-        await store.accept(makeKey(1), '1', ballot(1), buildLiveRecord(ballot(1), bodyId(1), BODY.length));
-      if (outcome === 'discarded') await store.adoptLayout(makeSingleNodeLayout(1), [WHOLE_RING]);
+        await store.registers.accept(makeKey(1), '1', ballot(1), buildLiveRecord(ballot(1), bodyId(1), BODY.length));
+      if (outcome === 'discarded') await store.node.adoptLayout(makeSingleNodeLayout(1), [WHOLE_RING]);
       await tick();
     });
     expect(usage.listUnreferenced().map(({ number }) => number)).toEqual([2, 3]);
@@ -216,7 +216,7 @@ test('after index blocks are lost, the log stays bounded and keeps what their ro
     await checkpoint(store);
     neededSegments.push(...findFiles('.seg', name).map(([path]) => path));
     for (const [path, bytes] of findFiles('/index/', name)) disk.flipBit(path, bytes.indexOf(name), 0);
-    await store.verifyCheckpoints(() => Promise.resolve());
+    await store.maintenance.verify(() => Promise.resolve());
     expect(store.hasIndexGap).toBe(true);
     await overwrite(7, 20);
     const segmentCount = findFiles('.seg').length;
@@ -250,7 +250,7 @@ describe('the memtables stay bounded', () => {
     disk.watchNext({ operation: 'read', pathFilter: '.seg', run: () => void blockFlushes(store) });
     await put(store, 2000);
     await tick();
-    expect(store.durablePosition() - store.recoveredPosition).toBeGreaterThan(10_000);
+    expect(store.node.durablePosition() - store.node.recoveredPosition).toBeGreaterThan(10_000);
     expect(store.state.index.tables.memtableBytes).toBeLessThan(2 ** 16);
   });
 

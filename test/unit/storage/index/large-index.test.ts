@@ -30,14 +30,16 @@ describe('a large index', () => {
     };
     const first = await openStoreOrThrow(disk.boot(), options);
     const keys = Array.from({ length: 2000 }, (_, n) => makeKey(1, n));
-    await Promise.all(keys.map((key) => first.accept(key, key, ballot(1), tombstone(ballot(1)))));
+    await Promise.all(keys.map((key) => first.registers.accept(key, key, ballot(1), tombstone(ballot(1)))));
     await first.close();
     const store = await openStoreOrThrow(disk.boot(), options);
     const { tables } = store.state.index;
     const { readBytes } = tables.stats();
-    expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
-    expect(await store.findName(makeKey(1, 700))).toBe(keys[700]);
-    expect((await store.scan(tokenRange(0, 0), makeKey(1, 1400), 1)).entries).toMatchObject([{ key: keys[1401] }]);
+    expect(store.maintenance.report().sinceCheckpointBytes).toBe(0);
+    expect(await store.registers.findName(makeKey(1, 700))).toBe(keys[700]);
+    expect((await store.scanner.scan(tokenRange(0, 0), makeKey(1, 1400), 1)).entries).toMatchObject([
+      { key: keys[1401] },
+    ]);
     expect(tables.stats().readBytes - readBytes).toBeLessThan(30 * TINY_INDEX.tables.blockBytes);
   });
 
@@ -48,23 +50,23 @@ describe('a large index', () => {
       bodyId: deriveLinkId(makeBodyId(1), String(n).repeat(16)),
     }));
     for (const link of links)
-      await store.accept(link.key, 'name', ballot(1), buildLiveRecord(ballot(1), link.bodyId, 5));
-    expect(await store.findReferences([{ key, bodyId: makeBodyId(1) }], 'any')).toEqual(links);
+      await store.registers.accept(link.key, 'name', ballot(1), buildLiveRecord(ballot(1), link.bodyId, 5));
+    expect(await store.unreferenced.findReferences([{ key, bodyId: makeBodyId(1) }], 'any')).toEqual(links);
     await store.close();
   });
 
   test('needs no scan for missing bodies until one is missing or coded', async () => {
     const store = await openStoreOrThrow(createTestDisk('bodies').boot(), SHARD_OPTIONS);
     const key = makeKey(1);
-    await store.accept(key, 'name', ballot(1), buildLiveRecord(ballot(1), bodyId(1), 5));
-    expect(store.mayLackBodies()).toBe(true);
-    await store.stage(key, bodyId(2), Buffer.alloc(5));
-    await store.accept(key, 'name', ballot(2), buildLiveRecord(ballot(2), bodyId(2), 5));
-    expect(store.mayLackBodies()).toBe(false);
+    await store.registers.accept(key, 'name', ballot(1), buildLiveRecord(ballot(1), bodyId(1), 5));
+    expect(store.bodies.mayLackBodies()).toBe(true);
+    await store.bodies.stage(key, bodyId(2), Buffer.alloc(5));
+    await store.registers.accept(key, 'name', ballot(2), buildLiveRecord(ballot(2), bodyId(2), 5));
+    expect(store.bodies.mayLackBodies()).toBe(false);
     await assignSlot(store);
     await putShard(store, key, bodyId(3), 3);
     await assignSlot(store, 0);
-    expect([peek(store).hasBody(key, bodyId(3)), store.mayLackBodies()]).toEqual([false, true]);
+    expect([peek(store).hasBody(key, bodyId(3)), store.bodies.mayLackBodies()]).toEqual([false, true]);
     await store.close();
   });
 });

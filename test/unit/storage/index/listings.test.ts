@@ -37,22 +37,22 @@ test('the names behave as a sorted set, for any prefix and cursor', async () => 
     const store = await openStoreOrThrow(createTestDisk('1').boot(), { ...TINY_INDEX, indexBytesMax: 2 ** 16 });
     const model = new Set<string>();
     for (const [name, roll] of changes) {
-      await store.accept(hashName(name), name, ballot(1), {
+      await store.registers.accept(hashName(name), name, ballot(1), {
         ...buildLiveRecord(ballot(1), bodyId(1), 0),
         hasWork: true,
       });
       const [oldest = name] = model.add(name);
       if (roll === 0 && model.delete(oldest))
-        await store.dropRegisters([{ key: hashName(oldest), accepted: ballot(1) }]);
+        await store.registers.dropRegisters([{ key: hashName(oldest), accepted: ballot(1) }]);
     }
     const sorted = [...model].sort(compareBytes);
     const expected = sorted.filter(
       (name) =>
         name.startsWith(prefix) && (from === null || compareBytes(name, from.name) >= (from.isInclusive ? 0 : 1)),
     );
-    const { entries } = await store.scanNames(prefix, from, Infinity);
+    const { entries } = await store.scanner.scanNames(prefix, from, Infinity);
     expect(entries.map(({ name, key }) => [name, key])).toEqual(expected.map((name) => [name, hashName(name)]));
-    expect((await store.scanWork(sorted[0] ?? null, Infinity)).entries.map(({ name }) => name)).toEqual(
+    expect((await store.scanner.scanWork(sorted[0] ?? null, Infinity)).entries.map(({ name }) => name)).toEqual(
       sorted.slice(1),
     );
   });
@@ -62,20 +62,26 @@ test('the names behave as a sorted set, for any prefix and cursor', async () => 
 test('a name may have the maximum length, and a cursor may exceed it', async () => {
   const store = await openStoreOrThrow(createTestDisk('1').boot(), TINY_INDEX);
   const name = 'é'.repeat(MAX_NAME_BYTES / 2);
-  await store.accept(hashName(name), name, ballot(1), { ...buildLiveRecord(ballot(1), bodyId(1), 0), hasWork: true });
-  const { entries } = await store.scanNames('', { name: 'z'.repeat(5000), isInclusive: false }, 2);
-  expect([...entries, ...(await store.scanWork(null, 2)).entries]).toMatchObject([{ name }, { name }]);
+  await store.registers.accept(hashName(name), name, ballot(1), {
+    ...buildLiveRecord(ballot(1), bodyId(1), 0),
+    hasWork: true,
+  });
+  const { entries } = await store.scanner.scanNames('', { name: 'z'.repeat(5000), isInclusive: false }, 2);
+  expect([...entries, ...(await store.scanner.scanWork(null, 2)).entries]).toMatchObject([{ name }, { name }]);
 });
 
 describe('a scan for work', () => {
   const write = (store: LocalStore, name: string, round: number, hasWork: boolean): Promise<unknown> =>
-    store.accept(hashName(name), name, ballot(round), { ...buildLiveRecord(ballot(round), bodyId(round), 0), hasWork });
+    store.registers.accept(hashName(name), name, ballot(round), {
+      ...buildLiveRecord(ballot(round), bodyId(round), 0),
+      hasWork,
+    });
 
   async function expectWorkFromMemory(store: LocalStore, name: string): Promise<void> {
-    const { entries } = await store.scanNames(name, null, 1);
+    const { entries } = await store.scanner.scanNames(name, null, 1);
     const scan = jest.spyOn(LsmTable.prototype, 'scan');
     try {
-      expect(await store.scanWork(null, 10)).toEqual({ entries, isLast: true });
+      expect(await store.scanner.scanWork(null, 10)).toEqual({ entries, isLast: true });
       expect(scan).not.toHaveBeenCalled();
     } finally {
       scan.mockRestore();
@@ -87,9 +93,9 @@ describe('a scan for work', () => {
     const names = Array.from({ length: MAX_CACHED_WORK }, (_, i) => `finished/${i}`);
     await Promise.all(names.map((name) => write(store, name, 1, true)));
     await write(store, 'pending', 1, true);
-    expect((await store.scanWork(null, Infinity)).entries).toHaveLength(MAX_CACHED_WORK + 1);
+    expect((await store.scanner.scanWork(null, Infinity)).entries).toHaveLength(MAX_CACHED_WORK + 1);
     await Promise.all(names.map((name) => write(store, name, 2, false)));
-    expect((await store.scanWork(null, 10)).entries).toMatchObject([{ name: 'pending' }]);
+    expect((await store.scanner.scanWork(null, 10)).entries).toMatchObject([{ name: 'pending' }]);
     await expectWorkFromMemory(store, 'pending');
     await write(store, 'pending', 2, true);
     await expectWorkFromMemory(store, 'pending');
@@ -102,7 +108,7 @@ describe('a scan for work', () => {
     await first.close();
     const store = await openStoreOrThrow(disk.boot());
     await write(store, 'new', 1, true);
-    expect((await store.scanWork(null, 10)).entries).toMatchObject([{ name: 'new' }, { name: 'old' }]);
+    expect((await store.scanner.scanWork(null, 10)).entries).toMatchObject([{ name: 'new' }, { name: 'old' }]);
     await write(store, 'new', 2, false);
     await expectWorkFromMemory(store, 'old');
   });
@@ -116,15 +122,15 @@ describe('store listings', () => {
     const disk = createTestDisk('1');
     let store = await openStoreOrThrow(disk.boot());
     for (const [i, name] of names.entries())
-      await store.accept(buildKeyAt(i), name, ballot(i + 10), buildLiveRecord(ballot(i + 1), bodyId(i), i));
-    await store.promise(buildKeyAt(50), 'only promised', ballot(1), null);
-    await store.accept(buildKeyAt(1), 'a/2', ballot(30), tombstone(ballot(30)));
+      await store.registers.accept(buildKeyAt(i), name, ballot(i + 10), buildLiveRecord(ballot(i + 1), bodyId(i), i));
+    await store.registers.promise(buildKeyAt(50), 'only promised', ballot(1), null);
+    await store.registers.accept(buildKeyAt(1), 'a/2', ballot(30), tombstone(ballot(30)));
     for (const isRestarted of [false, true]) {
       if (isRestarted) {
         await store.close();
         store = await openStoreOrThrow(disk.boot());
       }
-      const { entries, isLast } = await store.scanNames('', null, 100);
+      const { entries, isLast } = await store.scanner.scanNames('', null, 100);
       expect(entries.map(({ name }) => name)).toEqual(sorted);
       expect(isLast).toBe(true);
       expect(entries[0]).toMatchObject({
@@ -152,36 +158,37 @@ describe('store listings', () => {
         recordBytes: expect.any(Number),
       });
     }
-    const first = await store.scanNames('a', null, 2);
+    const first = await store.scanner.scanNames('a', null, 2);
     expect(first).toMatchObject({ entries: [{ name: 'a' }, { name: 'a/1' }], isLast: false });
-    expect(await store.scanNames('a', { name: 'a/1', isInclusive: false }, 2)).toMatchObject({
+    expect(await store.scanner.scanNames('a', { name: 'a/1', isInclusive: false }, 2)).toMatchObject({
       entries: [{ name: 'a/2' }],
       isLast: true,
     });
-    expect(await store.scanNames('a/', { name: 'a', isInclusive: true }, 2)).toMatchObject({
+    expect(await store.scanner.scanNames('a/', { name: 'a', isInclusive: true }, 2)).toMatchObject({
       entries: [{ name: 'a/1' }, { name: 'a/2' }],
       isLast: true,
     });
-    expect((await store.scanNames('', null, 6)).isLast).toBe(true);
-    expect(await store.scanNames('c', null, 6)).toEqual({ entries: [], isLast: true });
-    expect(await store.scanNames('', null, 0)).toEqual({ entries: [], isLast: false });
+    expect((await store.scanner.scanNames('', null, 6)).isLast).toBe(true);
+    expect(await store.scanner.scanNames('c', null, 6)).toEqual({ entries: [], isLast: true });
+    expect(await store.scanner.scanNames('', null, 0)).toEqual({ entries: [], isLast: false });
   });
 
   test('omit removed objects and include recreated ones', async () => {
     const disk = createTestDisk('1');
     let store = await openStoreOrThrow(disk.boot());
-    for (const [i, name] of names.entries()) await store.accept(buildKeyAt(i), name, ballot(1), tombstone(ballot(1)));
-    await store.dropRegisters([
+    for (const [i, name] of names.entries())
+      await store.registers.accept(buildKeyAt(i), name, ballot(1), tombstone(ballot(1)));
+    await store.registers.dropRegisters([
       { key: buildKeyAt(0), accepted: ballot(1) },
       { key: buildKeyAt(2), accepted: ballot(1) },
     ]);
-    await store.accept(buildKeyAt(2), 'a/1', ballot(2), buildLiveRecord(ballot(2), bodyId(2), 7));
+    await store.registers.accept(buildKeyAt(2), 'a/1', ballot(2), buildLiveRecord(ballot(2), bodyId(2), 7));
     for (const isRestarted of [false, true]) {
       if (isRestarted) {
         await store.close();
         store = await openStoreOrThrow(disk.boot());
       }
-      const { entries } = await store.scanNames('', null, 100);
+      const { entries } = await store.scanner.scanNames('', null, 100);
       expect(entries.map(({ name }) => name)).toEqual(sorted.filter((name) => name !== 'b'));
       expect(entries.find(({ name }) => name === 'a/1')).toMatchObject({ kind: 'object', size: 7 });
     }
@@ -190,9 +197,9 @@ describe('store listings', () => {
   test('recover the name of an object whose record is corrupt', async () => {
     const disk = createTestDisk('1');
     const store = await openStoreOrThrow(disk.boot(), { recordCacheBytes: 0 });
-    await store.accept(hashName('damaged'), 'damaged', ballot(1), tombstone(ballot(1)));
+    await store.registers.accept(hashName('damaged'), 'damaged', ballot(1), tombstone(ballot(1)));
     for (const [path, bytes] of disk.snapshot('.seg')) disk.flipBit(path, bytes.indexOf('damaged'), 1);
-    expect(await store.findName(hashName('damaged'))).toBe('damaged');
-    expect(await store.findName(hashName('absent'))).toBeNull();
+    expect(await store.registers.findName(hashName('damaged'))).toBe('damaged');
+    expect(await store.registers.findName(hashName('absent'))).toBeNull();
   });
 });

@@ -29,7 +29,7 @@ function accept(state: StoreState, name: string, kind: Kind, minute: number): vo
 
 async function walk(state: StoreState, budget = Infinity, includesHidden = false) {
   const seen: string[] = [];
-  const result = await state.walkNames({
+  const result = await state.scanner.walkNames({
     ...{ prefix: '', from: null, until: null, budget, includesHidden },
     onSkip: (_, high, low) => void seen.push(Uint32Array.of(high, low).join()),
     visit: ({ name }) => {

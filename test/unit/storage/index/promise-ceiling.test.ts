@@ -43,19 +43,19 @@ const ballotAt = (aheadMs = 0, epoch = 1): Ballot => ({
 
 /** Returns a layout in which this node replicates the whole ring. */
 const singleNodeLayout = (store: LocalStore, epoch = 1): Layout =>
-  createSingleRangeLayout(epoch, [store.nodeId], [store.nodeId]);
+  createSingleRangeLayout(epoch, [store.node.nodeId], [store.node.nodeId]);
 
 async function openReplica(options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> {
   const store = await open(options);
-  await store.adoptLayout(singleNodeLayout(store), []);
+  await store.node.adoptLayout(singleNodeLayout(store), []);
   return store;
 }
 
 /** Makes a promise and returns whether it waited for a log write. */
 async function waitsForLog(store: LocalStore, key: ObjectKey, ballot: Ballot): Promise<boolean> {
-  const before = store.durablePosition();
-  await store.promise(key, 'n', ballot, null);
-  return store.durablePosition() > before;
+  const before = store.node.durablePosition();
+  await store.registers.promise(key, 'n', ballot, null);
+  return store.node.durablePosition() > before;
 }
 
 describe('a promise', () => {
@@ -63,7 +63,7 @@ describe('a promise', () => {
     const store = await openReplica();
     expect(await waitsForLog(store, KEY, ballotAt())).toBe(false);
     expect(peek(store).getSummary(KEY)?.promised).toEqual(ballotAt());
-    await store.accept(OTHER_KEY, 'm', ballotAt(), tombstone(ballotAt()));
+    await store.registers.accept(OTHER_KEY, 'm', ballotAt(), tombstone(ballotAt()));
     disk.crash();
     expect(peek(await open()).getSummary(KEY)?.promised).toEqual(ballotAt());
   });
@@ -75,13 +75,13 @@ describe('a promise', () => {
     expect(await waitsForLog(store, KEY, ballotAt(1))).toBe(false);
     expect(await waitsForLog(store, KEY, ballotAt(CEILING_LEAD_MS + 1))).toBe(true);
     expect(await waitsForLog(store, KEY, ballotAt(0, 2))).toBe(true);
-    await store.adoptLayout(createSingleRangeLayout(2, [node(1)], [node(1)]), []);
+    await store.node.adoptLayout(createSingleRangeLayout(2, [node(1)], [node(1)]), []);
     expect(await waitsForLog(store, OTHER_KEY, ballotAt(0, 2))).toBe(true);
   });
 
   test("waits until the key's accepted record is durable, because the reply includes that record", async () => {
     const store = await openReplica();
-    void store.accept(KEY, 'n', ballotAt(), tombstone(ballotAt()));
+    void store.registers.accept(KEY, 'n', ballotAt(), tombstone(ballotAt()));
     expect(await waitsForLog(store, KEY, ballotAt(1))).toBe(true);
   });
 
@@ -89,7 +89,7 @@ describe('a promise', () => {
     const store = await openReplica();
     const before = ballotAt(1000);
     clock.advance(-3_600_000);
-    await store.accept(OTHER_KEY, 'm', ballotAt(), tombstone(ballotAt()));
+    await store.registers.accept(OTHER_KEY, 'm', ballotAt(), tombstone(ballotAt()));
     expect(await waitsForLog(store, KEY, before)).toBe(true);
     expect(await waitsForLog(store, OTHER_KEY, ballotAt(1))).toBe(false);
   });
@@ -101,9 +101,9 @@ describe('after a crash', () => {
   test('the recovered ceiling covers every acknowledged promise', async () => {
     const store = await openReplica();
     const promised = ballotAt(CEILING_LEAD_MS);
-    await store.promise(KEY, 'n', promised, null);
+    await store.registers.promise(KEY, 'n', promised, null);
     disk.crash();
-    expect(isAbove((await open()).recoveredPromiseCeiling, promised)).toBe(true);
+    expect(isAbove((await open()).registers.recoveredPromiseCeiling, promised)).toBe(true);
   });
 
   test('the recovered ceiling survives a second crash, a backward clock step and a checkpoint', async () => {
@@ -111,38 +111,39 @@ describe('after a crash', () => {
       maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity, settleMs: 2 ** 30 },
     });
     const promised = ballotAt(CEILING_LEAD_MS);
-    await store.promise(KEY, 'n', promised, null);
+    await store.registers.promise(KEY, 'n', promised, null);
     disk.crash();
     clock.advance(-3_600_000);
     for (let start = 0; start < 2; start++) {
       const reopenedStore = await open({
         maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity, settleMs: 2 ** 30 },
       });
-      expect(isAbove(reopenedStore.recoveredPromiseCeiling, promised)).toBe(true);
-      for (let n = 0; n < 5; n++) await reopenedStore.accept(OTHER_KEY, 'm', ballotAt(n), tombstone(ballotAt(n)));
-      reopenedStore.requestCheckpoint();
-      await reopenedStore.waitForFlush();
+      expect(isAbove(reopenedStore.registers.recoveredPromiseCeiling, promised)).toBe(true);
+      for (let n = 0; n < 5; n++)
+        await reopenedStore.registers.accept(OTHER_KEY, 'm', ballotAt(n), tombstone(ballotAt(n)));
+      reopenedStore.maintenance.requestCheckpoint();
+      await reopenedStore.registers.waitForFlush();
       if (start === 0) disk.crash();
       else await reopenedStore.close();
     }
-    expect(isAbove((await open()).recoveredPromiseCeiling, promised)).toBe(true);
+    expect(isAbove((await open()).registers.recoveredPromiseCeiling, promised)).toBe(true);
   });
 
   test('abandoning the cluster resets the recovered ceiling', async () => {
     const store = await openReplica();
     disk.crash();
     const reopenedStore = await open();
-    await reopenedStore.abandonLayout(singleNodeLayout(store).clusterId);
-    expect(reopenedStore.recoveredPromiseCeiling).toEqual(ZERO_BALLOT);
+    await reopenedStore.node.abandonLayout(singleNodeLayout(store).clusterId);
+    expect(reopenedStore.registers.recoveredPromiseCeiling).toEqual(ZERO_BALLOT);
   });
 });
 
 test('a clean shutdown persists all promises and leaves no ceiling to recover', async () => {
   const store = await openReplica();
-  await store.promise(KEY, 'n', ballotAt(), null);
+  await store.registers.promise(KEY, 'n', ballotAt(), null);
   await store.close();
   const reopenedStore = await open();
-  expect([peek(reopenedStore).getSummary(KEY)?.promised, reopenedStore.recoveredPromiseCeiling]).toEqual([
+  expect([peek(reopenedStore).getSummary(KEY)?.promised, reopenedStore.registers.recoveredPromiseCeiling]).toEqual([
     ballotAt(),
     ZERO_BALLOT,
   ]);

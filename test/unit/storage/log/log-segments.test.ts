@@ -75,9 +75,9 @@ test('a store keeps no more log and index files open than its share of the descr
   mounted.open = countFiles({ open: mounted.open.bind(mounted) } as Disk, counts).open;
   const store = await openStoreOrThrow(mounted, { ...TINY_INDEX, segmentBytes: 1024, openFilesMax: 4 });
   const numbers = Array.from({ length: 200 }, (_, i) => i + 1);
-  for (const n of numbers) await store.accept(buildKeyAt(n), `${n}`, ballot(n), tombstone(ballot(n)));
+  for (const n of numbers) await store.registers.accept(buildKeyAt(n), `${n}`, ballot(n), tombstone(ballot(n)));
   await store.state.index.tables.whenIdle();
-  await store.verifyCheckpoints(tick);
+  await store.maintenance.verify(tick);
   await store.state.index.tables.whenIdle();
   expect(counts.open).toBeLessThanOrEqual(12);
   await store.close();

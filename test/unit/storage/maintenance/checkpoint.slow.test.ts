@@ -50,53 +50,53 @@ async function applyRandomChanges(
   for (let n = from; n < from + count; n++) {
     const key = makeKey(random.intBelow(60));
     const name = `name of ${key}`;
-    await store.hold(key, () => {
+    await store.registers.hold(key, () => {
       switch (random.intBelow(12)) {
         case 0:
-          void store.promise(key, name, ballot(n, 1, 1 + random.intBelow(3)), null);
+          void store.registers.promise(key, name, ballot(n, 1, 1 + random.intBelow(3)), null);
           break;
         case 1:
-          void store.accept(key, name, ballot(n), tombstone(ballot(n)));
+          void store.registers.accept(key, name, ballot(n), tombstone(ballot(n)));
           break;
         case 2:
-          void store.stage(key, bodyId(n), makeBody(n));
+          void store.bodies.stage(key, bodyId(n), makeBody(n));
           staged.push({ key, bodyId: bodyId(n) });
           break;
         case 3:
-          void store.raiseWatermark(
+          void store.registers.raiseWatermark(
             tokenRange(random.intBelow(2 ** 47), 2 ** 47 + random.intBelow(2 ** 46)),
             ballot(n),
           );
           break;
         case 4: {
           const summary = peek(store).getSummary(key);
-          if (summary !== null) void store.dropRegisters([{ key, accepted: summary.accepted }]);
+          if (summary !== null) void store.registers.dropRegisters([{ key, accepted: summary.accepted }]);
           break;
         }
         case 5:
-          store.recordPeerPosition(node(1 + random.intBelow(3)), n, n);
+          store.node.recordPeerPosition(node(1 + random.intBelow(3)), n, n);
           break;
         case 6:
           if (random.intBelow(4) > 0) break;
-          void store.adoptLayout(makeSingleNodeLayout(n), [
+          void store.node.adoptLayout(makeSingleNodeLayout(n), [
             tokenRange(random.intBelow(2 ** 48), random.intBelow(2 ** 48)),
           ]);
-          void store.saveCaughtUpRanges(n, new Set([n as Position]));
-          void store.saveLayoutPaxosState({
+          void store.node.saveCaughtUpRanges(n, new Set([n as Position]));
+          void store.node.saveLayoutPaxosState({
             promised: ballot(n),
             accepted: { ballot: ballot(n), value: makeSingleNodeLayout(n + 1) },
           });
           break;
         default:
-          void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
-          void store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), makeBody(n).length));
+          void store.registers.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
+          void store.registers.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), makeBody(n).length));
       }
     });
-    if (random.intBelow(3) === 0) await store.waitForFlush();
+    if (random.intBelow(3) === 0) await store.registers.waitForFlush();
     if (random.intBelow(5) === 0) await tick();
   }
   // The log positions reported by peers are persisted only with the next batch, so force a batch.
-  await store.promise(makeKey(100), 'last', ballot(from + count), null);
+  await store.registers.promise(makeKey(100), 'last', ballot(from + count), null);
   await tick();
   return staged;
 }
@@ -167,7 +167,7 @@ describe('checkpoints', () => {
     const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
     await tick();
     for (const path of [...listFiles(disk, '.a'), ...listFiles(disk, 'manifest.b')]) disk.flipBit(path, 20, 1);
-    await store.verifyCheckpoints(tick);
+    await store.maintenance.verify(tick);
     await waitTicks(20);
     await store.close();
     for (const path of listFiles(disk, '.b')) disk.loseFile(path);
@@ -177,13 +177,13 @@ describe('checkpoints', () => {
   test('verification triggers a checkpoint only if the log has grown', async () => {
     const disk = createTestDisk('grown');
     const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
-    await store.promise(makeKey(1), 'n', ballot(1), null);
-    expect(await store.verifyCheckpoints(tick)).toBe(true);
-    while (store.maintenanceStats().checkpoints === 0) await tick();
-    expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
-    expect(await store.verifyCheckpoints(tick)).toBe(true);
+    await store.registers.promise(makeKey(1), 'n', ballot(1), null);
+    expect(await store.maintenance.verify(tick)).toBe(true);
+    while (store.maintenance.report().checkpoints === 0) await tick();
+    expect(store.maintenance.report().sinceCheckpointBytes).toBe(0);
+    expect(await store.maintenance.verify(tick)).toBe(true);
     await waitTicks(20);
-    expect(store.maintenanceStats().checkpoints).toBe(1);
+    expect(store.maintenance.report().checkpoints).toBe(1);
     await store.close();
   });
 
@@ -191,14 +191,14 @@ describe('checkpoints', () => {
     const disk = createTestDisk('expired');
     const clock = createTestClock();
     const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS, { clock });
-    for (let n = 1; n <= 40; n++) await store.stage(makeKey(n), bodyId(n), Buffer.alloc(300, n));
-    for (let n = 100; n < 140; n++) await store.promise(makeKey(n), 'n', ballot(n), null);
-    store.requestCheckpoint();
+    for (let n = 1; n <= 40; n++) await store.bodies.stage(makeKey(n), bodyId(n), Buffer.alloc(300, n));
+    for (let n = 100; n < 140; n++) await store.registers.promise(makeKey(n), 'n', ballot(n), null);
+    store.maintenance.requestCheckpoint();
     await waitTicks(20);
     clock.advance(2 * STAGING_TTL_MS);
     const isDone = (): boolean => listFiles(disk, '000001.seg').length === 0;
     for (let n = 140; n < 400 && !isDone(); n++) {
-      await store.promise(makeKey(n), 'x'.repeat(100), ballot(n), null);
+      await store.registers.promise(makeKey(n), 'x'.repeat(100), ballot(n), null);
       await waitTicks(2);
     }
     expect(isDone()).toBe(true);
@@ -207,7 +207,7 @@ describe('checkpoints', () => {
     expect(await dumpStore(reopened)).toEqual(dump);
     for (let n = 1; n <= 40; n++)
       expect(peek(reopened).hasBody(makeKey(n), bodyId(n))).toBe(
-        (await reopened.readBody(makeKey(n), bodyId(n), 0, 300)) !== null,
+        (await reopened.bodies.readBody(makeKey(n), bodyId(n), 0, 300)) !== null,
       );
     await reopened.close();
   });
@@ -217,7 +217,7 @@ describe('checkpoints', () => {
     let store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS);
     // Paxos promises create no live data. Each is a separate batch of varying size, so segment boundaries vary.
     for (let n = 1; n <= 2000; n++) {
-      await store.promise(makeKey(1), 'n'.repeat(1 + (n % 50)), ballot(n), null);
+      await store.registers.promise(makeKey(1), 'n'.repeat(1 + (n % 50)), ballot(n), null);
       await waitTicks(1);
       if (n % 100 !== 0) continue;
       const dump = await dumpStore(store);
@@ -343,7 +343,7 @@ describe('checkpoints', () => {
     const dump = await dumpStore(store, staged);
     await store.close();
     expect(listFiles(disk, '.a')).toHaveLength(disk.snapshot('/index/').size / 2);
-    expect(store.maintenanceStats().checkpoints).toBeGreaterThan(0);
+    expect(store.maintenance.report().checkpoints).toBeGreaterThan(0);
     expect(await dumpStore(await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS), staged)).toEqual(dump);
   });
 

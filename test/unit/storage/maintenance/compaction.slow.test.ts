@@ -34,8 +34,8 @@ const makeKey = (n: number): ObjectKey => buildKeyAt((n * 0x1234_5678_9ab) % 2 *
 const makeBody = (n: number): Buffer => Buffer.alloc(BODY_BYTES, n & 255);
 
 async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
-  void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
-  await store.accept(key, `name of ${key}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES));
+  void store.registers.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
+  await store.registers.accept(key, `name of ${key}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES));
 }
 
 const listSegments = (disk: SimDisk): string[] =>
@@ -58,13 +58,13 @@ describe('compaction', () => {
         if (n % KEY_COUNT === 0) peakBytes = Math.max(peakBytes, getLogBytes(disk));
       }
       await waitTicks(20);
-      const { liveBytes, compactedSegments, removedSegments, copiedBytes } = store.maintenanceStats();
+      const { liveBytes, compactedSegments, removedSegments, copiedBytes } = store.maintenance.report();
       expect(liveBytes).toBeGreaterThan(KEY_COUNT * BODY_BYTES);
       expect(getLogBytes(disk)).toBeLessThan(2 * liveBytes + 3 * CHECKPOINT_BYTES);
       expect(peakBytes).toBeLessThan(2 * liveBytes + 4 * CHECKPOINT_BYTES);
       expect(removedSegments).toBeGreaterThan(50);
       // Compaction copies no more than it reclaims.
-      expect(copiedBytes).toBeLessThanOrEqual(store.recoveredPosition + removedSegments * 8192);
+      expect(copiedBytes).toBeLessThanOrEqual(store.node.recoveredPosition + removedSegments * 8192);
       if (order === 'random order') expect(compactedSegments).toBeGreaterThan(5);
       const dump = await dumpStore(store);
       await store.close();
@@ -86,21 +86,26 @@ describe('compaction', () => {
       peaks.push(peakBytes);
     }
     // What is written during a round raises the level, but must not accumulate.
-    expect(Math.max(...peaks)).toBeLessThan(Math.min(5 * store.maintenanceStats().liveBytes, 1.1 * (peaks[0] ?? 0)));
+    expect(Math.max(...peaks)).toBeLessThan(Math.min(5 * store.maintenance.report().liveBytes, 1.1 * (peaks[0] ?? 0)));
   });
 
   test('preserves staged (uploaded but uncommitted) bodies', async () => {
     const disk = createTestDisk('staged');
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    await store.stage(makeKey(9999), bodyId(77_777), makeBody(7));
+    await store.bodies.stage(makeKey(9999), bodyId(77_777), makeBody(7));
     for (let n = 0; n < 10 * KEY_COUNT; n++) await put(store, makeKey(n % KEY_COUNT), n + 1);
     await waitTicks(20);
     expect(listSegments(disk)[0]).not.toBe(`${DIRECTORY}/log/000001.seg`);
-    expect((await store.readBody(makeKey(9999), bodyId(77_777), 0, BODY_BYTES))?.bytes).toEqual(makeBody(7));
-    await store.accept(makeKey(9999), 'late', ballot(1), buildLiveRecord(ballot(1), bodyId(77_777), BODY_BYTES));
+    expect((await store.bodies.readBody(makeKey(9999), bodyId(77_777), 0, BODY_BYTES))?.bytes).toEqual(makeBody(7));
+    await store.registers.accept(
+      makeKey(9999),
+      'late',
+      ballot(1),
+      buildLiveRecord(ballot(1), bodyId(77_777), BODY_BYTES),
+    );
     await store.close();
     const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect((await reopened.readBody(makeKey(9999), bodyId(77_777), 0, BODY_BYTES))?.bytes).toEqual(makeBody(7));
+    expect((await reopened.bodies.readBody(makeKey(9999), bodyId(77_777), 0, BODY_BYTES))?.bytes).toEqual(makeBody(7));
   });
 
   test('never undoes a concurrent Paxos promise, accept or key removal', async () => {
@@ -114,12 +119,12 @@ describe('compaction', () => {
         const key = makeKey(random.intBelow(KEY_COUNT));
         const roll = random.intBelow(10);
         // A change to a held key applies at once.
-        await store.hold(key, () => {
+        await store.registers.hold(key, () => {
           if (roll < 2) {
-            void store.promise(key, `name of ${key}`, ballot(n), null);
+            void store.registers.promise(key, `name of ${key}`, ballot(n), null);
             promised.set(key, n);
           } else if (roll === 2) {
-            void store.dropRegisters([{ key, accepted: ballot(accepted.get(key) ?? 0) }]);
+            void store.registers.dropRegisters([{ key, accepted: ballot(accepted.get(key) ?? 0) }]);
             const isRemoved = peek(store).getSummary(key) === null;
             if (isRemoved) {
               promised.delete(key);
@@ -133,9 +138,9 @@ describe('compaction', () => {
         });
         if (random.intBelow(8) === 0) await tick();
       }
-      await store.waitForFlush();
+      await store.registers.waitForFlush();
       await waitTicks(10);
-      expect(store.maintenanceStats().compactedSegments).toBeGreaterThan(0);
+      expect(store.maintenance.report().compactedSegments).toBeGreaterThan(0);
       const check = (candidate: LocalStore): void => {
         for (let k = 0; k < KEY_COUNT; k++) {
           const indexEntry = peek(candidate).getSummary(makeKey(k));
@@ -163,8 +168,8 @@ describe('compaction', () => {
     for (let n = KEY_COUNT; n < 12 * KEY_COUNT; n++) await put(store, makeKey(2 + (n % (KEY_COUNT - 2))), n + 1);
     await waitTicks(20);
     if (unchangedEntry === null || overwrittenEntry === null) throw new Error('no index entry');
-    expect((await store.load(makeKey(1), unchangedEntry))?.record.version).toEqual(ballot(2));
-    expect(await store.load(makeKey(2), overwrittenEntry)).toBeNull();
+    expect((await store.registers.load(makeKey(1), unchangedEntry))?.record.version).toEqual(ballot(2));
+    expect(await store.registers.load(makeKey(2), overwrittenEntry)).toBeNull();
   });
 
   test('reports corrupt data without copying it, and keeps its segment', async () => {
@@ -172,7 +177,7 @@ describe('compaction', () => {
     const corruptKeys: (ObjectKey | null)[] = [];
     const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onCorruption: (_, key) => corruptKeys.push(key) });
     for (let n = 0; n < 3; n++) await put(store, makeKey(1000 + n), n + 1);
-    await store.waitForFlush();
+    await store.registers.waitForFlush();
     const firstSegment = `${DIRECTORY}/log/000001.seg`;
     const stored = disk.snapshot().get(firstSegment) ?? Buffer.alloc(0);
     // Corrupt the body of the first object and the record of the second.
@@ -184,13 +189,13 @@ describe('compaction', () => {
     // The keys are reported so that repair starts immediately instead of waiting for scrub.
     expect(new Set(corruptKeys)).toEqual(new Set([makeKey(1000), makeKey(1001)]));
     expect(corruptKeys).toHaveLength(2);
-    await store.verify(makeKey(1000), () => Promise.resolve());
+    await store.registers.verify(makeKey(1000), () => Promise.resolve());
     expect(peek(store).hasPartialBody(makeKey(1000), bodyId(1))).toBe(true);
     expect(listSegments(disk)[0]).toBe(firstSegment);
     const indexEntry = peek(store).getSummary(makeKey(1001));
     if (indexEntry === null) throw new Error('no index entry');
-    await expect(store.load(makeKey(1001), indexEntry)).rejects.toThrow();
-    expect((await store.readBody(makeKey(1002), bodyId(3), 0, BODY_BYTES))?.bytes).toEqual(makeBody(3));
+    await expect(store.registers.load(makeKey(1001), indexEntry)).rejects.toThrow();
+    expect((await store.bodies.readBody(makeKey(1002), bodyId(3), 0, BODY_BYTES))?.bytes).toEqual(makeBody(3));
   });
 });
 
@@ -203,7 +208,7 @@ describe('compaction of one segment of a large index', () => {
     const store = await openStoreOrThrow(disk.boot());
     const append = jest.spyOn(WriteAheadLog.prototype, 'append');
     for (const n of [1, 2]) await put(store, makeKey(n), n);
-    await store.stage(makeKey(3), bodyId(3), makeBody(3));
+    await store.bodies.stage(makeKey(3), bodyId(3), makeBody(3));
     const log = append.mock.contexts[0] as WriteAheadLog;
     const { state } = store;
     state.index.totals.registers = 10_000;
@@ -224,7 +229,7 @@ describe('compaction of one segment of a large index', () => {
       return { ...result, walks: walk.mock.calls.length, bodies };
     };
     const acceptStaged = (key: ObjectKey): Promise<void> =>
-      store.accept(key, 'late', ballot(3), buildLiveRecord(ballot(3), bodyId(3), BODY_BYTES));
+      store.registers.accept(key, 'late', ballot(3), buildLiveRecord(ballot(3), bodyId(3), BODY_BYTES));
     return { disk, store, log, throttle, compact, acceptStaged };
   }
 
@@ -239,9 +244,9 @@ describe('compaction of one segment of a large index', () => {
     store.state.index.totals.registers = 1e6;
     log.requestRotation();
     const accept = (n: number): Promise<void> =>
-      store.accept(makeKey(5), 'x'.repeat(400), ballot(n), buildLiveRecord(ballot(n), bodyId(n), 0));
+      store.registers.accept(makeKey(5), 'x'.repeat(400), ballot(n), buildLiveRecord(ballot(n), bodyId(n), 0));
     const accepts = Array.from({ length: 3500 }, (_, i) => accept(100 + i));
-    await Promise.all([...accepts, store.stage(makeKey(6), bodyId(6), makeBody(6))]);
+    await Promise.all([...accepts, store.bodies.stage(makeKey(6), bodyId(6), makeBody(6))]);
     expect(await compact(log.segments.all().length - 1)).toMatchObject({ walks: 0, bodies: [6] });
     expect(throttle.mock.calls.length).toBeGreaterThan(3);
   });

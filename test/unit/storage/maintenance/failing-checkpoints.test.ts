@@ -28,12 +28,12 @@ const KEY_COUNT = 400;
 const makeKey = (n: number): ObjectKey => buildKeyAt(n * 2 ** 32);
 
 async function put(store: LocalStore, n: number): Promise<void> {
-  await store.stage(makeKey(n), bodyId(n), BODY);
-  await store.accept(makeKey(n), String(n), ballot(n), buildLiveRecord(ballot(n), bodyId(n), BODY.length));
+  await store.bodies.stage(makeKey(n), bodyId(n), BODY);
+  await store.registers.accept(makeKey(n), String(n), ballot(n), buildLiveRecord(ballot(n), bodyId(n), BODY.length));
 }
 
 const remove = (store: LocalStore, n: number): Promise<void> =>
-  store.accept(makeKey(n), String(n), ballot(9999), tombstone(ballot(9999)), 'frees-space');
+  store.registers.accept(makeKey(n), String(n), ballot(9999), tombstone(ballot(9999)), 'frees-space');
 
 /** Changes `KEY_COUNT` keys, and returns the number of successes and the distinct error codes. */
 async function changeKeys(first: number, change: (n: number) => Promise<unknown>): Promise<[number, unknown[]]> {
@@ -111,7 +111,7 @@ describe('while flushes fail, the memtables stay bounded', () => {
   test('during a cleanup', async () => {
     const { disk, store } = await createFilled();
     failFlushes(disk);
-    await changeKeys(1, (n) => store.dropRegisters([{ key: makeKey(n), accepted: ballot(n) }]));
+    await changeKeys(1, (n) => store.registers.dropRegisters([{ key: makeKey(n), accepted: ballot(n) }]));
     expect(store.state.index.tables.unflushedBytes).toBeLessThan(MAX_BYTES);
   });
 
@@ -124,7 +124,7 @@ describe('while flushes fail, the memtables stay bounded', () => {
     disk.watchNext({ operation: 'read', pathFilter: '.seg', run: () => failFlushes(disk) });
     await put(store, 2000);
     await waitTicks(50);
-    expect(store.durablePosition() - store.recoveredPosition).toBeGreaterThan(10_000);
+    expect(store.node.durablePosition() - store.node.recoveredPosition).toBeGreaterThan(10_000);
     // Compaction checks the limit after each batch of copies.
     expect(store.state.index.tables.unflushedBytes).toBeLessThan(3 * MAX_BYTES);
   });
@@ -144,7 +144,7 @@ describe('while flushes fail, the memtables stay bounded', () => {
     const runInventory = async (): Promise<void> => {
       for (let i = 0; i < KEY_COUNT + 50; i++) {
         clock.advance(50);
-        await outcome.store.saveCaughtUpRanges(1, new Set());
+        await outcome.store.node.saveCaughtUpRanges(1, new Set());
         await waitTicks(1);
       }
     };
@@ -165,10 +165,10 @@ test.each(['/index/', '.seg'])('a failed read of %s only postpones compaction', 
   const store = await openStoreOrThrow(disk.boot(), options, { onFailure: (error) => failures.push(error) });
   await waitTicks(20);
   disk.failNext('read', 'ESTALE', 0, pathFilter);
-  await store.saveCaughtUpRanges(1, new Set());
+  await store.node.saveCaughtUpRanges(1, new Set());
   await waitTicks(20);
   expect([disk.faultCount(), failures]).toEqual([1, []]);
   await changeKeys(1000, (n) => put(store, n));
   await waitTicks(20);
-  expect(store.maintenanceStats().compactedSegments).toBeGreaterThan(0);
+  expect(store.maintenance.report().compactedSegments).toBeGreaterThan(0);
 });

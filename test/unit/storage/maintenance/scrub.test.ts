@@ -24,12 +24,14 @@ test.each([
         disk: createTestDisk('1').boot(),
         clock,
         store: {
-          findNextKey: () => Promise.resolve(buildKeyAt(1)),
-          verify: () => {
-            visitTimes.push(clock.monotonicNow());
-            return Promise.resolve({ bytes, isIntact: true });
+          scanner: { findNextKey: () => Promise.resolve(buildKeyAt(1)) },
+          registers: {
+            verify: () => {
+              visitTimes.push(clock.monotonicNow());
+              return Promise.resolve({ bytes, isIntact: true });
+            },
           },
-          verifyCheckpoints: () => Promise.resolve(true),
+          maintenance: { verify: () => Promise.resolve(true) },
           totals: () => ({ registers: keyCount, bodyBytes }),
         },
         onVerified: () => undefined,
@@ -53,12 +55,16 @@ test('a scrub pass ends by verifying the checkpoints, and reports a corrupt chec
       disk: createTestDisk('2').boot(),
       clock,
       store: {
-        findNextKey: (after) => Promise.resolve(after === null ? buildKeyAt(1) : null),
+        scanner: { findNextKey: (after) => Promise.resolve(after === null ? buildKeyAt(1) : null) },
         totals: () => ({ registers: 1, bodyBytes: 0 }),
-        verify: () => Promise.resolve({ bytes: 0, isIntact: true }),
-        verifyCheckpoints: async (pause) => {
-          await pause();
-          return false;
+        registers: {
+          verify: () => Promise.resolve({ bytes: 0, isIntact: true }),
+        },
+        maintenance: {
+          verify: async (pause) => {
+            await pause();
+            return false;
+          },
         },
       },
       onVerified: (result) => {
@@ -93,13 +99,15 @@ describe('on a drive with three keys', () => {
       }
     };
     const store: ScrubTarget = {
-      findNextKey: (after) => Promise.resolve(keys.find((key) => after === null || key > after) ?? null),
+      scanner: { findNextKey: (after) => Promise.resolve(keys.find((key) => after === null || key > after) ?? null) },
       totals: () => totals,
-      verify: (key) => {
-        verified.push(keys.indexOf(key));
-        return Promise.resolve({ bytes: 0, isIntact: true });
+      registers: {
+        verify: (key) => {
+          verified.push(keys.indexOf(key));
+          return Promise.resolve({ bytes: 0, isIntact: true });
+        },
       },
-      verifyCheckpoints: () => Promise.resolve(true),
+      maintenance: { verify: () => Promise.resolve(true) },
     };
     const start = async (): Promise<Scrub> => {
       await disk.makeDirectory('/data');
@@ -114,7 +122,7 @@ describe('on a drive with three keys', () => {
   test('the scrub retries after a disk error', async () => {
     const { store, advance, start } = setUp();
     const cursors: unknown[] = [];
-    store.findNextKey = (after) => {
+    store.scanner.findNextKey = (after) => {
       cursors.push(after);
       return Promise.reject(new DhtError('DHT_ERR_DISK_FAILED', 'injected'));
     };
@@ -178,23 +186,27 @@ describe('on a hard disk with 8 ms per seek and 200 MB/s', () => {
         disk: createTestDisk('3').boot(),
         clock: { wallNow: () => now as WallMs, monotonicNow: () => now as MonotonicMs, after },
         store: {
-          findNextKey: () => Promise.resolve(startTimes.length < registers ? key : null),
+          scanner: { findNextKey: () => Promise.resolve(startTimes.length < registers ? key : null) },
           totals: () => ({ registers, bodyBytes: cycles * cycleBytes }),
-          verify: async (_, throttle) => {
-            const size = sizes[startTimes.length % sizes.length] ?? 0;
-            startTimes.push(now);
-            // The record, and a file's inode.
-            read(size === 0 ? 1 : 2, 1000);
-            for (let offset = 0; offset < size; offset += MIB) {
-              read(1, Math.min(MIB, size - offset));
-              await throttle(Math.min(MIB, size - offset));
-            }
-            return { bytes: size + 1000, isIntact: true };
+          registers: {
+            verify: async (_, throttle) => {
+              const size = sizes[startTimes.length % sizes.length] ?? 0;
+              startTimes.push(now);
+              // The record, and a file's inode.
+              read(size === 0 ? 1 : 2, 1000);
+              for (let offset = 0; offset < size; offset += MIB) {
+                read(1, Math.min(MIB, size - offset));
+                await throttle(Math.min(MIB, size - offset));
+              }
+              return { bytes: size + 1000, isIntact: true };
+            },
           },
-          verifyCheckpoints: () => {
-            void scrub.stop();
-            finish(undefined);
-            return Promise.resolve(true);
+          maintenance: {
+            verify: () => {
+              void scrub.stop();
+              finish(undefined);
+              return Promise.resolve(true);
+            },
           },
         },
         onVerified: () => undefined,

@@ -49,18 +49,18 @@ class Fixture {
   async put(keys: readonly ObjectKey[], bytes = BODY_BYTES): Promise<void> {
     for (const key of keys) {
       const n = ++this.#writes;
-      void this.store.promise(key, 'name', ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bytes, n) });
-      await this.store.accept(key, key.slice(-4), ballot(n), buildLiveRecord(ballot(n), bodyId(n), bytes));
+      void this.store.registers.promise(key, 'name', ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bytes, n) });
+      await this.store.registers.accept(key, key.slice(-4), ballot(n), buildLiveRecord(ballot(n), bodyId(n), bytes));
     }
   }
 
   async delete(keys: readonly ObjectKey[]): Promise<void> {
     const version = ballot(++this.#writes);
-    await Promise.all(keys.map((key) => this.store.accept(key, key.slice(-4), version, tombstone(version))));
+    await Promise.all(keys.map((key) => this.store.registers.accept(key, key.slice(-4), version, tombstone(version))));
   }
 
   async purge(keys: readonly ObjectKey[]): Promise<void> {
-    await this.store.purgeTombstones(keys.map((key) => ({ key, ballot: ballot(this.#writes) })));
+    await this.store.registers.purgeTombstones(keys.map((key) => ({ key, ballot: ballot(this.#writes) })));
   }
 
   async wait(intervals = 10): Promise<void> {
@@ -71,10 +71,13 @@ class Fixture {
   }
 
   async expectNoWrites(): Promise<void> {
-    const position = this.store.durablePosition();
-    const { checkpoints } = this.store.maintenanceStats();
+    const position = this.store.node.durablePosition();
+    const { checkpoints } = this.store.maintenance.report();
     await this.wait(40);
-    expect([this.store.durablePosition(), this.store.maintenanceStats().checkpoints]).toEqual([position, checkpoints]);
+    expect([this.store.node.durablePosition(), this.store.maintenance.report().checkpoints]).toEqual([
+      position,
+      checkpoints,
+    ]);
   }
 }
 
@@ -145,13 +148,13 @@ describe('the log shrinks', () => {
 
   test('only once the deletes have subsided', async () => {
     const fixture = await Fixture.fill();
-    fixture.store.requestCheckpoint();
+    fixture.store.maintenance.requestCheckpoint();
     for (let part = 0; part < 10; part++) {
       await fixture.delete(KEYS.filter((_, n) => n % 10 === part));
       if (part > 0) await fixture.wait(1);
     }
     await fixture.wait();
-    expect(fixture.store.maintenanceStats().copiedBytes).toBeLessThan(SEGMENT_BYTES);
+    expect(fixture.store.maintenance.report().copiedBytes).toBeLessThan(SEGMENT_BYTES);
   });
 });
 
@@ -168,7 +171,7 @@ describe('write amplification', () => {
         await fixture.open(settleMs);
         await fixture.wait();
       }
-      return fixture.store.durablePosition();
+      return fixture.store.node.durablePosition();
     };
     // A restart shifts the later rounds, which moves the total by about 1% either way.
     expect(await measure(SETTLE_MS)).toBeLessThan(1.03 * (await measure(Infinity)));
@@ -179,8 +182,8 @@ describe('write amplification', () => {
     const deletedBytes = selectEvery(step).length * BODY_BYTES;
     await fixture.delete(selectEvery(step));
     await fixture.wait();
-    expect(fixture.store.maintenanceStats().copiedBytes).toBeLessThan(Math.min(deletedBytes, SEGMENT_BYTES));
-    expect(fixture.store.reclaimableBytes).toBeGreaterThan(deletedBytes - SEGMENT_BYTES);
+    expect(fixture.store.maintenance.report().copiedBytes).toBeLessThan(Math.min(deletedBytes, SEGMENT_BYTES));
+    expect(fixture.store.maintenance.garbageBytes).toBeGreaterThan(deletedBytes - SEGMENT_BYTES);
     await fixture.store.close();
     await fixture.open();
     await fixture.expectNoWrites();

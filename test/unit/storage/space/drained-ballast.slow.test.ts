@@ -49,17 +49,19 @@ test.each([
   const objects = Array.from({ length: OBJECTS }, (_, i) => ({ n: i + 1, name: random.hex(16) }));
   for (const { n, name } of objects) {
     const [key, bytes] = [buildKeyAt(n * 1000), 4096 * (1 + (n % 8))];
-    void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bytes) });
-    await store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bytes));
+    void store.registers.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bytes) });
+    await store.registers.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bytes));
   }
   for (let i = 0; i < 100; i++) await pass(100);
-  expect(store.spaceView().ballastBytes).toBe(16 * MIB);
-  for (let hlc = 1e5; store.spaceView().ballastBytes > leftBytes; hlc++) {
+  expect(store.space.view().ballastBytes).toBe(16 * MIB);
+  for (let hlc = 1e5; store.space.view().ballastBytes > leftBytes; hlc++) {
     disk.setCapacity(disk.usedBytes());
-    void store.accept(buildKeyAt(1), 'other', ballot(hlc), tombstone(ballot(hlc)), 'frees-space').catch(() => null);
+    void store.registers
+      .accept(buildKeyAt(1), 'other', ballot(hlc), tombstone(ballot(hlc)), 'frees-space')
+      .catch(() => null);
     await pass(10);
   }
-  disk.setCapacity(disk.usedBytes() + leftBytes - store.spaceView().ballastBytes);
+  disk.setCapacity(disk.usedBytes() + leftBytes - store.space.view().ballastBytes);
   await pass(storeOptions.space.sampleMs);
 
   problems.length = 0;
@@ -67,12 +69,12 @@ test.each([
   const remove = async (n: number, suffix: number, name: string): Promise<void> => {
     const [key, version] = [buildKeyAt(n * 1000, suffix), ballot(++hlc)];
     try {
-      await store.promise(key, name, version, null, 'frees-space');
+      await store.registers.promise(key, name, version, null, 'frees-space');
     } catch (error) {
       if ((error as DhtError).code !== 'DHT_ERR_OVERLOADED') throw error;
       return await sleep(100).then(() => remove(n, suffix, name));
     }
-    await store.accept(key, name, version, tombstone(version), 'frees-space');
+    await store.registers.accept(key, name, version, tombstone(version), 'frees-space');
     await sleep(10);
   };
   const results = { deleted: 0, rejected: 0 };

@@ -54,18 +54,23 @@ async function flushMicrotasks(): Promise<void> {
 
 function put(store: LocalStore, n: number, bytes: number): Promise<void> {
   const key = buildKeyAt(n * 1000);
-  const staged = store.promise(key, `file ${n}`, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bytes, n) });
-  return staged.then(() => store.accept(key, `file ${n}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bytes)));
+  const staged = store.registers.promise(key, `file ${n}`, ballot(n), {
+    bodyId: bodyId(n),
+    bytes: Buffer.alloc(bytes, n),
+  });
+  return staged.then(() =>
+    store.registers.accept(key, `file ${n}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bytes)),
+  );
 }
 
 async function putFile(store: LocalStore, n: number, bytes: number): Promise<void> {
   const key = buildKeyAt(n * 1000);
   const record = buildLiveRecord(ballot(n), bodyId(n), bytes);
-  const writer = await store.openBody(key, bodyId(n), 'size', 'frees-space');
+  const writer = await store.bodies.openBody(key, bodyId(n), 'size', 'frees-space');
   if (writer === 'busy') throw new Error('Expected a writer.');
   await writer.append(Buffer.alloc(bytes));
   await writer.finish({ size: bytes, digest: record.body.digest });
-  await store.accept(key, 'large', ballot(n), { ...record, body: { ...record.body, where: 'file' } });
+  await store.registers.accept(key, 'large', ballot(n), { ...record, body: { ...record.body, where: 'file' } });
 }
 
 const isStored = (store: LocalStore, n: number): boolean =>
@@ -83,9 +88,9 @@ test('the first write to an idle volume restores the normal interval of the spac
   for (let i = 0; i < 7; i++) await advanceOneInterval();
   await fillVolume(disk);
   await advanceOneInterval();
-  expect(store.checkCapacity('client')).toBeNull();
+  expect(store.admission.checkCapacity('client')).toBeNull();
   await advanceOneInterval();
-  expect(store.checkCapacity('client')).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+  expect(store.admission.checkCapacity('client')).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
 });
 
 describe('a shared volume', () => {
@@ -116,20 +121,20 @@ describe('a shared volume', () => {
     [14_000, { reserveMib: 20_000 }, false],
   ])('with %i MiB free and %j accepts uploads: %s', async (freeMib, tuning, isAccepted) => {
     const { store } = await openShared(freeMib, tuning);
-    expect(store.checkCapacity('client') === null).toBe(isAccepted);
+    expect(store.admission.checkCapacity('client') === null).toBe(isAccepted);
   });
 
   test('keeps uploads from using up the reserve between two samples', async () => {
     const { store, space } = await openShared(2000);
     space.freeBytes = 300 * MIB;
-    const opening = store.openBody(buildKeyAt(1000), bodyId(1), 'size', 'client');
+    const opening = store.bodies.openBody(buildKeyAt(1000), bodyId(1), 'size', 'client');
     await expect(opening).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
   });
 
   test('gets a ballast although it is too full for uploads', async () => {
     const { store, clock } = await openShared(500, { ballastBytes: MIB, ballastChunkBytes: MIB });
     await passTime(clock);
-    expect(store.spaceView()).toMatchObject({ level: 'full', ballastBytes: MIB });
+    expect(store.space.view()).toMatchObject({ level: 'full', ballastBytes: MIB });
   });
 
   test('gets the ballast for its keys without the startup delay', async () => {
@@ -137,17 +142,17 @@ describe('a shared volume', () => {
     const { store, clock } = await openShared(14_000, tuning);
     for (let n = 1; n <= 10; n++) await put(store, n, 60_000);
     await passTime(clock);
-    expect(store.spaceView().ballastBytes).toBe(2 * MIB);
+    expect(store.space.view().ballastBytes).toBe(2 * MIB);
   });
 
   test('gets a small ballast while it stores little', async () => {
     const { store, clock } = await openShared(100_000, { ballastBytes: 256 * MIB, ballastChunkBytes: MIB });
     await put(store, 1, 1000);
     await passTime(clock);
-    expect(store.spaceView().ballastBytes).toBe(4 * MIB);
+    expect(store.space.view().ballastBytes).toBe(4 * MIB);
     for (let n = 2; n < 8; n++) await putFile(store, n, MIB);
     await passTime(clock);
-    expect(store.spaceView().ballastBytes).toBe(8 * MIB);
+    expect(store.space.view().ballastBytes).toBe(8 * MIB);
   });
 
   test.each([
@@ -161,11 +166,11 @@ describe('a shared volume', () => {
     await passTime(clock);
     space.freeBytes = freeMib * MIB;
     await passTime(clock);
-    const { copiedBytes } = store.maintenanceStats();
+    const { copiedBytes } = store.maintenance.report();
     for (let n = 5; n <= 200; n += 5)
-      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+      await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
     for (let i = 0; i < 3; i++) await passTime(clock);
-    expect(store.maintenanceStats().copiedBytes - copiedBytes > 200_000).toBe(isCompacted);
+    expect(store.maintenance.report().copiedBytes - copiedBytes > 200_000).toBe(isCompacted);
   });
 
   test('that has no space for the lock gives up a part of the ballast to start', async () => {
@@ -176,7 +181,7 @@ describe('a shared volume', () => {
     await passTime(clock);
     await store.close();
     jest.spyOn(disk, 'lock').mockRejectedValueOnce(Object.assign(new Error('full'), { code: 'ENOSPC' }));
-    expect((await openStoreOrThrow(disk, { space }, { clock })).spaceView().ballastBytes).toBe(2 * MIB);
+    expect((await openStoreOrThrow(disk, { space }, { clock })).space.view().ballastBytes).toBe(2 * MIB);
   });
 
   test('does not give its ballast to another program for the sake of a merge', async () => {
@@ -185,12 +190,13 @@ describe('a shared volume', () => {
     const space = { ...storeOptions.space, ballastBytes: MIB, ballastChunkBytes: 64 * 1024 };
     const store = await openStoreOrThrow(disk.boot(), { space }, { clock });
     for (const hlc of [1, 2]) {
-      for (let n = 1; n <= 20; n++) await store.accept(buildKeyAt(n), `${n}`, ballot(hlc), tombstone(ballot(hlc)));
+      for (let n = 1; n <= 20; n++)
+        await store.registers.accept(buildKeyAt(n), `${n}`, ballot(hlc), tombstone(ballot(hlc)));
       await passTime(clock);
       // The second checkpoint makes a merge due, but the last sample has found too little space.
       const freeBytes = jest.spyOn(SpaceGuard.prototype, 'freeBytes', 'get');
       if (hlc === 2) freeBytes.mockReturnValue(0);
-      store.requestCheckpoint();
+      store.maintenance.requestCheckpoint();
       await new Promise(setImmediate);
       freeBytes.mockRestore();
     }
@@ -200,17 +206,17 @@ describe('a shared volume', () => {
       await new Promise(setImmediate);
     }
     expect(store.state.index.tables.lacksMergeSpace).toBe(true);
-    expect(store.spaceView().ballastBytes).toBeGreaterThan(MIB / 2);
+    expect(store.space.view().ballastBytes).toBeGreaterThan(MIB / 2);
   });
 
   test('does not give the space of the next checkpoint to a merge', async () => {
     const { store } = await openShared(14_000);
     const { tables } = store.state.index;
     const write = (n: number, hlc: number): Promise<void> =>
-      store.accept(buildKeyAt(n), `${n}`.repeat(100), ballot(hlc), tombstone(ballot(hlc)));
+      store.registers.accept(buildKeyAt(n), `${n}`.repeat(100), ballot(hlc), tombstone(ballot(hlc)));
     for (const hlc of [1, 2]) {
       await write(hlc, hlc);
-      store.requestCheckpoint();
+      store.maintenance.requestCheckpoint();
       await new Promise(setImmediate);
     }
     await Promise.all(Array.from({ length: 2000 }, (_, n) => write(n + 3, 3)));
@@ -235,9 +241,9 @@ describe('a shared volume', () => {
     await passTime(clock);
     for (let n = 1; n <= 200; n++) {
       if (n % 50 === 1) await fillVolume(disk);
-      void store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+      void store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
       await flushMicrotasks();
-      expect(store.isKeyDurable(buildKeyAt(n * 1000))).toBe(true);
+      expect(store.registers.isKeyDurable(buildKeyAt(n * 1000))).toBe(true);
     }
   });
 });
@@ -248,8 +254,8 @@ describe('a full volume', () => {
     const disk = Object.assign(createDisk(4 * MIB).boot(), { getSpace: () => Promise.resolve(space) });
     const store = await openStoreOrThrow(disk, {}, { clock: createTestClock() });
     const key = buildKeyAt(2000);
-    await expect(store.openBody(key, bodyId(2), 'size')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
-    const writer = await store.openBody(key, bodyId(2), 'size', 'frees-space');
+    await expect(store.bodies.openBody(key, bodyId(2), 'size')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    const writer = await store.bodies.openBody(key, bodyId(2), 'size', 'frees-space');
     if (writer === 'busy') throw new Error('Expected a writer.');
     await writer.append(Buffer.alloc(100));
     expect(await writer.finish({ size: 100, digest: '0'.repeat(64) })).toBe('stored');
@@ -264,18 +270,18 @@ describe('a full volume', () => {
     disk.setUsedFraction(0.975);
     clock.advance(storeOptions.space.sampleMs);
     await flushMicrotasks();
-    expect(store.spaceView().level).toBe('read-only');
+    expect(store.space.view().level).toBe('read-only');
     await expect(put(store, 2, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(peek(store).getSummary(buildKeyAt(2000))).toBeNull();
-    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'SHA256')).rejects.toMatchObject({
+    await expect(store.bodies.openBody(buildKeyAt(2000), bodyId(2), 'SHA256')).rejects.toMatchObject({
       code: 'DHT_ERR_DISK_FULL',
     });
-    await store.promise(buildKeyAt(2000), 'file 2', ballot(20), null);
-    await store.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    await store.registers.promise(buildKeyAt(2000), 'file 2', ballot(20), null);
+    await store.registers.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     disk.setCapacity(4 * MIB);
     clock.advance(storeOptions.space.sampleMs);
     await flushMicrotasks();
-    expect(store.spaceView().level).toBe('ample');
+    expect(store.space.view().level).toBe('ample');
     await put(store, 22, 1000);
     await store.close();
   });
@@ -301,13 +307,13 @@ describe('a full volume', () => {
     await store.close();
     const reopened = await openStoreOrThrow(disk.boot(), { space }, { clock });
     disk.setUsedFraction(1);
-    await reopened.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    await reopened.registers.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     expect(ballastBytes()).toBe(space.ballastBytes - space.ballastChunkBytes);
-    expect(reopened.spaceView().level).toBe('read-only');
+    expect(reopened.space.view().level).toBe('read-only');
     disk.setCapacity(16 * MIB);
     await advanceTime();
     expect(ballastBytes()).toBe(space.ballastBytes);
-    expect(reopened.spaceView().level).toBe('ample');
+    expect(reopened.space.view().level).toBe('ample');
     await reopened.close();
   });
 
@@ -325,7 +331,7 @@ describe('a full volume', () => {
     await fillVolume(disk.boot());
     const reopened = await openStoreOrThrow(disk.boot(), { space }, { clock });
     expect(isStored(reopened, 1)).toBe(true);
-    await reopened.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    await reopened.registers.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     await reopened.close();
     expect(peek(await openStoreOrThrow(disk.boot(), { space }, { clock })).getSummary(buildKeyAt(1000))?.kind).toBe(
       'tombstone',
@@ -347,7 +353,7 @@ describe('a full volume', () => {
       mountedDisk = disk.boot();
       await fillVolume(mountedDisk);
       store = await openStoreOrThrow(mountedDisk, options);
-      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(20 + n), tombstone(ballot(20 + n)));
+      await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(20 + n), tombstone(ballot(20 + n)));
       await expect(put(store, 9, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     }
     expect([1, 2, 3].map((n) => peek(store).getSummary(buildKeyAt(n * 1000))?.kind)).toEqual([
@@ -376,7 +382,7 @@ describe('a full volume', () => {
     disk.kill();
     const reopened = await openStoreOrThrow(disk.boot(), sibling);
     expect(disk.snapshot().has(`${DIRECTORY}/ballast`)).toBe(false);
-    await reopened.savePromisedBootstrapNode(reopened.nodeId);
+    await reopened.node.savePromisedBootstrapNode(reopened.node.nodeId);
     await reopened.close();
   });
 
@@ -388,16 +394,16 @@ describe('a full volume', () => {
     await put(store, 1, 1000);
     disk.totalInodes = 1000;
     for (let n = 0; disk.space().freeInodes >= 10; n++) await (await mountedDisk.open(`/data/${n}`, 'create')).close();
-    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'SHA256')).rejects.toThrow(
+    await expect(store.bodies.openBody(buildKeyAt(2000), bodyId(2), 'SHA256')).rejects.toThrow(
       /^the remaining 9 of 1000 inodes/,
     );
-    expect(store.spaceView().level).toBe('ample');
-    expect(store.spaceView().lastRejection).toContain('inodes');
+    expect(store.space.view().level).toBe('ample');
+    expect(store.space.view().lastRejection).toContain('inodes');
     clock.advance(storeOptions.space.sampleMs);
     await flushMicrotasks();
-    expect(store.spaceView()).toMatchObject({ level: 'read-only', limitingResource: 'inodes' });
-    expect(store.checkCapacity('client')?.message).toContain('inodes');
-    await store.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    expect(store.space.view()).toMatchObject({ level: 'read-only', limitingResource: 'inodes' });
+    expect(store.admission.checkCapacity('client')?.message).toContain('inodes');
+    await store.registers.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     await store.close();
   });
 
@@ -410,30 +416,36 @@ describe('a full volume', () => {
     let isDone = false;
     // Exceed the log's preallocated space.
     const blockedWrites = Promise.all(
-      Array.from({ length: 40 }, (_, i) => store.promise(buildKeyAt(i), 'waits'.repeat(100), ballot(50), null)),
+      Array.from({ length: 40 }, (_, i) =>
+        store.registers.promise(buildKeyAt(i), 'waits'.repeat(100), ballot(50), null),
+      ),
     ).then(() => {
       isDone = true;
     });
     await flushMicrotasks();
-    expect(store.spaceView().isStalled).toBe(true);
-    await expect(store.promise(buildKeyAt(77), 'n', ballot(51), null)).rejects.toMatchObject({
+    expect(store.space.view().isStalled).toBe(true);
+    await expect(store.registers.promise(buildKeyAt(77), 'n', ballot(51), null)).rejects.toMatchObject({
       code: 'DHT_ERR_DISK_FULL',
     });
     clock.advance(10 * RETRY_MS);
     await flushMicrotasks();
     expect(isDone).toBe(false);
     expect(
-      (await store.load(buildKeyAt(1000), assertDefined(peek(store).getSummary(buildKeyAt(1000)), 'the register')))
-        ?.name,
+      (
+        await store.registers.load(
+          buildKeyAt(1000),
+          assertDefined(peek(store).getSummary(buildKeyAt(1000)), 'the register'),
+        )
+      )?.name,
     ).toBe('file 1');
     disk.setCapacity(4 * MIB);
     clock.advance(RETRY_MS);
     await flushMicrotasks();
     await blockedWrites;
-    expect(store.spaceView().isStalled).toBe(false);
+    expect(store.space.view().isStalled).toBe(false);
     clock.advance(storeOptions.space.sampleMs);
     await flushMicrotasks();
-    await store.promise(buildKeyAt(77), 'n', ballot(51), null);
+    await store.registers.promise(buildKeyAt(77), 'n', ballot(51), null);
     await store.close();
     const reopened = await openStoreOrThrow(disk.boot(), {}, { clock });
     expect(peek(reopened).getSummary(buildKeyAt(39))?.promised).toEqual(ballot(50));
@@ -506,7 +518,7 @@ describe('a volume that is full of small objects', () => {
       }
     };
     let count = 0;
-    while (store.spaceView().level !== 'full') {
+    while (store.space.view().level !== 'full') {
       for (let bytes = 0; bytes < BODY_BYTES; bytes += bodyBytes) await put(store, ++count, bodyBytes);
       await pass(1);
     }
@@ -521,9 +533,9 @@ describe('a volume that is full of small objects', () => {
     const { store, disk, count, pass } = await createFullStore();
     const numbers = Array.from({ length: count }, (_, i) => i + 1);
     for (const n of numbers.filter((each) => !isKept(each)))
-      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+      await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
     await pass(120);
-    expect(store.spaceView()).toMatchObject({ level: 'ample', isStalled: false, lastRejection: null });
+    expect(store.space.view()).toMatchObject({ level: 'ample', isStalled: false, lastRejection: null });
     disk.crash();
     const recovered = await openStoreOrThrow(disk.boot());
     expect(numbers.filter((n) => isStored(recovered, n))).toEqual(numbers.filter(isKept));
@@ -547,22 +559,22 @@ describe('a volume that is full of small objects', () => {
       }
     };
     let count = 0;
-    while (store.spaceView().level !== 'full') {
+    while (store.space.view().level !== 'full') {
       await put(store, ++count, 20_000);
       if (count % 20 === 0) await pass(1);
     }
     if (isExhausted) disk.setUsedFraction(1);
     const { freeBytes } = disk.space();
     for (let n = 10; n <= count; n += 10)
-      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
+      await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
     if (isRestarted) {
       disk.crash();
       store = await openStoreOrThrow(disk.boot(), options, { clock });
     }
     await pass(30);
-    const gainedBytes = disk.space().freeBytes - freeBytes + store.spaceView().ballastBytes - (32 * MIB) / 64;
+    const gainedBytes = disk.space().freeBytes - freeBytes + store.space.view().ballastBytes - (32 * MIB) / 64;
     expect(gainedBytes).toBeGreaterThan(0.07 * count * 20_000);
-    expect(store.spaceView().isStalled).toBe(false);
+    expect(store.space.view().isStalled).toBe(false);
     for (let n = 1; n <= count; n++) expect(isStored(store, n)).toBe(n % 10 !== 0);
     await store.close();
   });
@@ -570,11 +582,11 @@ describe('a volume that is full of small objects', () => {
   test('keeps room for the checkpoints of tiny objects', async () => {
     const { store, count, pass } = await createFullStore(64 * 1024, 1000);
     for (let n = 2; n <= count; n += 2) {
-      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
+      await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
       if (n % 200 === 0) await pass(1);
     }
     await pass(60);
-    expect(store.spaceView()).toMatchObject({ level: 'ample', lastRejection: null });
+    expect(store.space.view()).toMatchObject({ level: 'ample', lastRejection: null });
   });
 
   /** Fills a volume, and then deletes every object in random order, as a versioned bucket would. */
@@ -597,11 +609,19 @@ describe('a volume that is full of small objects', () => {
     await putFile(store, 1e5, 2 * MIB);
     disk.setCapacity(14 * MIB);
     const objects: { n: number; name: string }[] = [];
-    while (store.spaceView().level !== 'full') {
+    while (store.space.view().level !== 'full') {
       const [n, name] = [objects.length + 1, random.hex(nameBytes / 2)];
       objects.push({ n, name });
-      void store.promise(buildKeyAt(n * 1000), name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bodyBytes) });
-      await store.accept(buildKeyAt(n * 1000), name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bodyBytes));
+      void store.registers.promise(buildKeyAt(n * 1000), name, ballot(n), {
+        bodyId: bodyId(n),
+        bytes: Buffer.alloc(bodyBytes),
+      });
+      await store.registers.accept(
+        buildKeyAt(n * 1000),
+        name,
+        ballot(n),
+        buildLiveRecord(ballot(n), bodyId(n), bodyBytes),
+      );
       if (n % 10 === 0) await pass(1000);
     }
     if (isExhausted) disk.setCapacity(disk.usedBytes());
@@ -609,12 +629,12 @@ describe('a volume that is full of small objects', () => {
     const remove = async (key: ObjectKey, name: string): Promise<void> => {
       const version = ballot(++hlc);
       try {
-        await store.promise(key, name, version, null, 'frees-space');
+        await store.registers.promise(key, name, version, null, 'frees-space');
       } catch (error) {
         if ((error as DhtError).code !== 'DHT_ERR_OVERLOADED') throw error;
         return await sleep(100).then(() => remove(key, name));
       }
-      await store.accept(key, name, version, tombstone(version), 'frees-space');
+      await store.registers.accept(key, name, version, tombstone(version), 'frees-space');
       await sleep(10);
     };
     const results = { deleted: 0, rejected: 0 };
@@ -626,7 +646,7 @@ describe('a volume that is full of small objects', () => {
     const run = async (items: typeof objects): Promise<void> => {
       const done = pMap(items, (item) => deleteVersion(item).catch(() => results.rejected++), { concurrency: 32 });
       const total = results.deleted + results.rejected + items.length;
-      for (let ms = 0; ms < 300_000 && !store.spaceView().isStalled; ms += 10) {
+      for (let ms = 0; ms < 300_000 && !store.space.view().isStalled; ms += 10) {
         if (results.deleted + results.rejected === total) return void (await done);
         await pass(10);
       }
@@ -645,7 +665,7 @@ describe('a volume that is full of small objects', () => {
     { nameBytes: 20, bodyBytes: 4000, isExhausted: true },
   ])('survives the deletion of all versions at full speed, with %j', async ({ nameBytes, bodyBytes, isExhausted }) => {
     const { store, objects, results } = await deleteAtFullSpeed(nameBytes, bodyBytes, isExhausted);
-    expect([results.deleted, store.spaceView().isStalled]).toEqual([objects.length, false]);
+    expect([results.deleted, store.space.view().isStalled]).toEqual([objects.length, false]);
   });
 
   test('stops deletes that free less than they take, also after restarts, but deletes a large object', async () => {
@@ -656,11 +676,11 @@ describe('a volume that is full of small objects', () => {
       await run(objects.slice(-200));
     }
     const store = await restart();
-    expect(store.spaceView().isStalled).toBe(false);
+    expect(store.space.view().isStalled).toBe(false);
     // This is how the deletion of a multipart object begins.
-    await store.promise(buildKeyAt((objects.at(-1)?.n ?? 0) * 1000), 'head', ballot(1e7), null, 'replica');
-    await store.promise(buildKeyAt(1e8), 'large', ballot(1e7), null, 'frees-space');
-    await store.accept(buildKeyAt(1e8), 'large', ballot(1e7), tombstone(ballot(1e7)));
+    await store.registers.promise(buildKeyAt((objects.at(-1)?.n ?? 0) * 1000), 'head', ballot(1e7), null, 'replica');
+    await store.registers.promise(buildKeyAt(1e8), 'large', ballot(1e7), null, 'frees-space');
+    await store.registers.accept(buildKeyAt(1e8), 'large', ballot(1e7), tombstone(ballot(1e7)));
     await pass(2000);
     await pass(2000);
     const { rejected } = results;
@@ -683,13 +703,13 @@ describe('a volume that is full of small objects', () => {
     };
     for (let n = 1; n <= 1000; n++) {
       const [key, name] = [buildKeyAt(n * 1000), random.hex(500)];
-      void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(1) });
-      await store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), 1));
+      void store.registers.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(1) });
+      await store.registers.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), 1));
     }
     await pass(30);
     disk.setCapacity(disk.usedBytes() + MIB);
     await pass(120);
-    expect(disk.space().freeBytes + store.spaceView().ballastBytes).toBeGreaterThan(1.5 * MIB);
+    expect(disk.space().freeBytes + store.space.view().ballastBytes).toBeGreaterThan(1.5 * MIB);
   });
 
   test.each(['small', 'large'])('does not copy tiny objects again and again on a %s volume', async (size) => {
@@ -702,51 +722,57 @@ describe('a volume that is full of small objects', () => {
       disk.setUsedFraction(0.96);
     }
     await pass(60);
-    const { copiedBytes } = store.maintenanceStats();
+    const { copiedBytes } = store.maintenance.report();
     for (let n = 1; n <= 5; n++) {
-      await store.promise(buildKeyAt(1000), 'file 1', ballot(9000 + n), null);
+      await store.registers.promise(buildKeyAt(1000), 'file 1', ballot(9000 + n), null);
       await pass(10);
     }
-    expect(store.maintenanceStats().copiedBytes - copiedBytes).toBeLessThan(2 * 64 * 1024);
+    expect(store.maintenance.report().copiedBytes - copiedBytes).toBeLessThan(2 * 64 * 1024);
   });
 
   test.each([64 * 1024, MIB])('is not exhausted by rewrites that bypass the limit (segments of %i)', async (bytes) => {
     const { store, pass } = await createFullStore(bytes);
     const key = buildKeyAt(1000);
-    for (let n = 1000; n < 1200 && !store.spaceView().isStalled; n++) {
+    for (let n = 1000; n < 1200 && !store.space.view().isStalled; n++) {
       const body = { bodyId: bodyId(n), bytes: Buffer.alloc(4000) };
-      void store.promise(key, 'file 1', ballot(n), body, 'frees-space');
-      void store.accept(key, 'file 1', ballot(n), buildLiveRecord(ballot(n), bodyId(n), 4000), 'frees-space');
+      void store.registers.promise(key, 'file 1', ballot(n), body, 'frees-space');
+      void store.registers.accept(key, 'file 1', ballot(n), buildLiveRecord(ballot(n), bodyId(n), 4000), 'frees-space');
       await pass(1);
     }
-    expect(store.spaceView().isStalled).toBe(false);
+    expect(store.space.view().isStalled).toBe(false);
   });
 
   test.each([1000, 10])('recovers from copies that bypass the limit, at %i per second', async (rate) => {
     const { store, count, pass } = await createFullStore(64 * 1024);
     const copy = async (n: number): Promise<void> => {
       const [key, name] = [buildKeyAt(n * 1000), `file ${n}`];
-      await store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(20_000) }, 'frees-space');
-      await store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), 20_000), 'frees-space');
+      await store.registers.promise(
+        key,
+        name,
+        ballot(n),
+        { bodyId: bodyId(n), bytes: Buffer.alloc(20_000) },
+        'frees-space',
+      );
+      await store.registers.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), 20_000), 'frees-space');
     };
     for (let n = count + 1; n <= count + 200; n++) {
       copy(n).catch(() => undefined);
       await (n % rate === 0 ? pass(1) : flushMicrotasks());
     }
-    expect([isStored(store, count + 1), store.spaceView().isStalled]).toEqual([true, false]);
+    expect([isStored(store, count + 1), store.space.view().isStalled]).toEqual([true, false]);
     for (let n = 1; n <= count / 2; n++) {
-      void store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
+      void store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
       if (n % 5 === 0) await pass(1);
     }
     await pass(60);
-    expect(store.spaceView().level).toBe('ample');
+    expect(store.space.view().level).toBe('ample');
   });
 
   test('writes no more checkpoints while it is idle', async () => {
     const { store, pass } = await createFullStore();
     await pass(120);
-    const { checkpoints } = store.maintenanceStats();
+    const { checkpoints } = store.maintenance.report();
     await pass(120);
-    expect(store.maintenanceStats().checkpoints).toBe(checkpoints);
+    expect(store.maintenance.report().checkpoints).toBe(checkpoints);
   });
 });

@@ -25,7 +25,7 @@ class Volume {
   async fill(): Promise<void> {
     this.disk.setCapacity(6 * MIB);
     await this.open();
-    while (this.store.checkCapacity('client') === null) {
+    while (this.store.admission.checkCapacity('client') === null) {
       for (let i = 0; i < WRITES_PER_SECOND; i++) void this.#put();
       await this.pass(1);
     }
@@ -34,16 +34,16 @@ class Volume {
   async #put(): Promise<void> {
     const name = objectKey(`${this.names.length}`, 48).slice(0, 20);
     const [key, id] = [objectKey(name, 48), bodyId(this.names.push(name))];
-    await this.store.promise(key, name, ballot(1), { bodyId: id, bytes: Buffer.alloc(BODY_BYTES) });
-    await this.store.accept(key, name, ballot(1), buildLiveRecord(ballot(1), id, BODY_BYTES));
+    await this.store.registers.promise(key, name, ballot(1), { bodyId: id, bytes: Buffer.alloc(BODY_BYTES) });
+    await this.store.registers.accept(key, name, ballot(1), buildLiveRecord(ballot(1), id, BODY_BYTES));
   }
 
   async delete(names: readonly string[]): Promise<void> {
     for (const [i, name] of names.entries()) {
-      void this.store.accept(objectKey(name, 48), name, ballot(2), tombstone(ballot(2)));
+      void this.store.registers.accept(objectKey(name, 48), name, ballot(2), tombstone(ballot(2)));
       if (i % WRITES_PER_SECOND !== 0) continue;
       await this.pass(1);
-      expect({ i, isStalled: this.store.spaceView().isStalled }).toEqual({ i, isStalled: false });
+      expect({ i, isStalled: this.store.space.view().isStalled }).toEqual({ i, isStalled: false });
     }
     await this.pass(1);
   }
@@ -59,7 +59,7 @@ class Volume {
 test('a full volume survives deleting all objects in scattered order, and a restart midway', async () => {
   const volume = new Volume();
   await volume.fill();
-  expect(volume.store.maintenanceStats().checkpointBytes).toBeGreaterThan(MIB);
+  expect(volume.store.maintenance.report().checkpointBytes).toBeGreaterThan(MIB);
   const names = volume.names.toSorted();
   await volume.delete(names.splice(0, names.length / 4));
   volume.disk.crash();
@@ -67,6 +67,6 @@ test('a full volume survives deleting all objects in scattered order, and a rest
   await volume.delete(names);
   await volume.pass(30);
   expect(volume.store.totals().objects).toBe(0);
-  expect(volume.store.spaceView().level).toBe('ample');
+  expect(volume.store.space.view().level).toBe('ample');
   expect(volume.store.diskBytes() / volume.disk.usedBytes()).toBeCloseTo(1, 1);
 });

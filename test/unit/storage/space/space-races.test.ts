@@ -73,7 +73,8 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
 test('a checkpoint gives up its space instead of waiting for a log that needs it', async () => {
   const clock = createTestClock();
   const mounted = createTestDisk('1').boot();
-  const remove = (n: number): Promise<void> => store.accept(buildKeyAt(n), `${n}`, ballot(n), tombstone(ballot(n)));
+  const remove = (n: number): Promise<void> =>
+    store.registers.accept(buildKeyAt(n), `${n}`, ballot(n), tombstone(ballot(n)));
   const state = { isFull: false, isWritten: false, checkpoints: 0 };
   const disk = override<Disk>(mounted, {
     open: async (path, mode) => {
@@ -94,7 +95,7 @@ test('a checkpoint gives up its space instead of waiting for a log that needs it
   });
   const store = await openStoreOrThrow(disk, {}, { clock });
   await remove(1);
-  store.requestCheckpoint();
+  store.maintenance.requestCheckpoint();
   for (let i = 0; i < 20; i++) {
     await tick();
     clock.advance(storeOptions.space.retryMs);

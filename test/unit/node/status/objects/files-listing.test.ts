@@ -5,8 +5,8 @@ import { isInTokenRange, type TokenRange } from '../../../../../src/common/domai
 import { NO_OVERLOAD } from '../../../../../src/cluster/ring/cluster-view.ts';
 import { findReplicaSets } from '../../../../../src/cluster/ring/placement.ts';
 import { listFilesPage } from '../../../../../src/node/status/objects/files-listing.ts';
-import type { RegisterStore } from '../../../../../src/storage/io/register-store.ts';
 import { buildInitialLayout, buildJoiningNode } from '../../../cluster/ring/ring-fixture.ts';
+import { createFakeStore } from '../../../../support/fake-store.ts';
 
 const KEY_BITS = 8;
 
@@ -15,13 +15,13 @@ test('a file at the position of the system records has one owner and two backups
     (n) => hasher(n, KEY_BITS) === SYSTEM_POSITION,
   );
   const entry = { key: objectKey(name ?? '', KEY_BITS), kind: 'object', isHidden: false };
-  const store = {
+  const store = createFakeStore({
     scan: ({ from, to }: TokenRange) => ({
       entries: isInTokenRange(SYSTEM_POSITION, from, to) ? [entry] : [],
       isLast: true,
     }),
     findName: () => Promise.resolve(name),
-  } as unknown as RegisterStore;
+  });
   const members = Array.from({ length: 6 }, (_, i) => buildJoiningNode(`n${i}:1`));
   const layout = buildInitialLayout(members, { keyBits: KEY_BITS });
   const pages = await Promise.all(

@@ -49,17 +49,22 @@ async function put(
   value: string | Buffer,
   beforeAccept?: () => Promise<void>,
 ): Promise<void> {
-  const [key, bytes, version] = [toKey(name), Buffer.from(value), { ...ballot(hlc), nodeId: store.nodeId }];
+  const [key, bytes, version] = [toKey(name), Buffer.from(value), { ...ballot(hlc), nodeId: store.node.nodeId }];
   const record = buildLiveRecord(version, bodyId(hlc), bytes.length);
   const where = value === LARGE ? 'file' : 'inline';
   const body = { ...record.body, digest: hash('sha256', bytes, 'hex'), where } as const;
-  const writer = where === 'file' ? await store.openBody(key, body.bodyId, 'size') : 'busy';
+  const writer = where === 'file' ? await store.bodies.openBody(key, body.bodyId, 'size') : 'busy';
   if (writer !== 'busy') await writer.append(bytes).then(() => writer.finish(body));
-  const promised = store.promise(key, name, version, where === 'file' ? null : { bodyId: body.bodyId, bytes });
+  const promised = store.registers.promise(
+    key,
+    name,
+    version,
+    where === 'file' ? null : { bodyId: body.bodyId, bytes },
+  );
   if (beforeAccept !== undefined) await promised.then(beforeAccept);
   await Promise.all([
     promised,
-    store.accept(key, name, version, { ...record, body, meta: [['note', `record ${hlc}`]] }),
+    store.registers.accept(key, name, version, { ...record, body, meta: [['note', `record ${hlc}`]] }),
   ]);
 }
 
@@ -72,13 +77,13 @@ async function createFiles(
   const disk = createTestDisk('salvage');
   const store = await openStoreOrThrow(disk.boot(), { segmentBytes: 4096, ...options });
   const members = [
-    buildMember(store.nodeId, '127.0.0.1:7001', [1]),
+    buildMember(store.node.nodeId, '127.0.0.1:7001', [1]),
     ...(hasPeer ? [buildMember(node(2), 'b:1', [2])] : []),
   ];
   members.sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
   const ids = members.map(({ nodeId }) => nodeId);
   const range = { end: members[0]?.tokens[0] as never, old: ids, new: ids, replicaStartEpochs: new Map() };
-  await store.adoptLayout(
+  await store.node.adoptLayout(
     buildLayout(members, ids, [range], { clusterId: node(1) as string as ClusterId, epoch: 1 }),
     [],
   );
@@ -91,7 +96,7 @@ async function writeHistory(store: LocalStore): Promise<void> {
   await put(store, 2, 'replaced', 'old value');
   await put(store, 3, 'deleted', 'gone');
   await put(store, 4, 'replaced', 'new value');
-  await store.accept(toKey('deleted'), 'deleted', ballot(5), tombstone(ballot(5)));
+  await store.registers.accept(toKey('deleted'), 'deleted', ballot(5), tombstone(ballot(5)));
   await put(store, 6, 'last', 'last value');
 }
 
@@ -152,8 +157,8 @@ async function readAll(disk: SimDisk, names = Object.keys(EXPECTED)): Promise<Re
   for (const name of names) {
     const summary = peek(store).getSummary(toKey(name));
     if (summary?.kind !== 'object' || summary.bodyId === null) values[name] = null;
-    else if ((await store.load(toKey(name), summary).catch(() => null)) === null) values[name] = 'lost';
-    else values[name] = (await store.readBody(toKey(name), summary.bodyId, 0, 1e6))?.bytes.toString() ?? 'lost';
+    else if ((await store.registers.load(toKey(name), summary).catch(() => null)) === null) values[name] = 'lost';
+    else values[name] = (await store.bodies.readBody(toKey(name), summary.bodyId, 0, 1e6))?.bytes.toString() ?? 'lost';
   }
   await store.close();
   return values;
@@ -184,7 +189,9 @@ describe('a flipped bit', () => {
   });
 
   test('in the length of an object never turns its bytes into records', async () => {
-    const other = await createFiles((store) => store.accept(toKey('kept'), 'kept', ballot(9), tombstone(ballot(9))));
+    const other = await createFiles((store) =>
+      store.registers.accept(toKey('kept'), 'kept', ballot(9), tombstone(ballot(9))),
+    );
     const log = other.get(LOG) as Buffer;
     const start = log.lastIndexOf('d417ba7c', log.length, 'hex') + BATCH_HEADER_BYTES;
     const forged = log.subarray(start, start + 10 + log.readUInt32BE(start + 6));
@@ -251,7 +258,7 @@ describe('damage that cannot be corrected', () => {
   test('in a whole batch names the keys before it, and counts as a recovery', async () => {
     const disk = mount(await createFiles(writeHistory), eraseBatch('record 4'));
     expect((await salvage(disk)).list('may-be-outdated')).toEqual(['kept', 'replaced']);
-    expect((await openStoreOrThrow(disk.boot())).layout()?.recoveries).toHaveLength(1);
+    expect((await openStoreOrThrow(disk.boot())).node.layout()?.recoveries).toHaveLength(1);
   });
 
   test('in a whole batch names the keys whose previous version may have been archived there', async () => {
@@ -264,13 +271,13 @@ describe('damage that cannot be corrected', () => {
     const disk = mount(files, (copies) => copies.get(LOG)?.fill(0, 0, SEGMENT_HEADER_BYTES + 100));
     expect(await salvage(disk)).toMatchObject({ needsPeers: false });
     expect(await readAll(disk, ['kept'])).toEqual({ kept: 'first' });
-    expect((await openStoreOrThrow(disk.boot())).layout()?.members).toHaveLength(1);
+    expect((await openStoreOrThrow(disk.boot())).node.layout()?.members).toHaveLength(1);
   });
 
   test('in the only layout with an S3 profile selects the default one', async () => {
     const files = await createFiles(async (store) => {
-      await store.adoptLayout(
-        { ...assertDefined(store.layout(), 'a layout'), epoch: 2, minVersion: 13, s3Profile: 'aws' },
+      await store.node.adoptLayout(
+        { ...assertDefined(store.node.layout(), 'a layout'), epoch: 2, minVersion: 13, s3Profile: 'aws' },
         [],
       );
       await put(store, 1, 'kept', 'first');
@@ -279,7 +286,7 @@ describe('damage that cannot be corrected', () => {
       [...copies.keys()].map((path) => path.endsWith('.seg') && copies.delete(path)),
     );
     await salvage(disk);
-    expect((await openStoreOrThrow(disk.boot())).layout()?.s3Profile).toBe('minio');
+    expect((await openStoreOrThrow(disk.boot())).node.layout()?.s3Profile).toBe('minio');
   });
 
   test.each([false, true])('to the whole log sets the body files aside (peers: %s)', async (hasPeer) => {
@@ -290,7 +297,7 @@ describe('damage that cannot be corrected', () => {
     const { needsPeers, findings } = await salvage(disk);
     expect(needsPeers).toBe(hasPeer);
     expect(findings).toContainEqual({ status: 'set-aside', bodyId: bodyId(1) });
-    expect((await openStoreOrThrow(disk.boot())).layout()?.members.length).toBe(hasPeer ? undefined : 1);
+    expect((await openStoreOrThrow(disk.boot())).node.layout()?.members.length).toBe(hasPeer ? undefined : 1);
   });
 
   test('keeps a node without an identity file from starting empty after its first log was deleted', async () => {
@@ -328,7 +335,7 @@ describe('damage that cannot be corrected', () => {
   test('keeps a node with peers from voting', async () => {
     const disk = mount(await createFiles(writeHistory, true), overwrite('record 4'));
     expect(await salvage(disk)).toMatchObject({ needsPeers: true });
-    expect((await openStoreOrThrow(disk.boot())).rolledBackAfter).toBe('');
+    expect((await openStoreOrThrow(disk.boot())).node.rolledBackAfter).toBe('');
   });
 
   test('does not resume inside a stored copy of the log', async () => {
@@ -524,12 +531,12 @@ describe('the index of a compacted log', () => {
     });
     await put(store, ++hlc, 'dense after', 'x'.repeat(2500));
     for (const name of ['key 0', 'key 7']) {
-      await store.accept(toKey(name), name, ballot(++hlc), tombstone(ballot(hlc)));
-      await store.purgeTombstones([{ key: toKey(name), ballot: ballot(hlc) }]);
+      await store.registers.accept(toKey(name), name, ballot(++hlc), tombstone(ballot(hlc)));
+      await store.registers.purgeTombstones([{ key: toKey(name), ballot: ballot(hlc) }]);
       expected[name] = null;
     }
     for (let i = 0; i < 40; i++) await put(store, ++hlc, 'garbage', 'x'.repeat(1500)).then(tick);
-    expect(store.maintenanceStats().removedSegments).toBeGreaterThan(10);
+    expect(store.maintenance.report().removedSegments).toBeGreaterThan(10);
     await store.close();
   }
 
@@ -588,9 +595,9 @@ describe('the index of a compacted log', () => {
     if (opened.kind !== 'opened') throw new Error(opened.kind);
     const { store } = opened;
     const ring = tokenRange(0, 0);
-    await expect(store.scan(ring, null, 100)).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DAMAGED' });
-    expect((await store.scanTombstones(ring, null, 100)).next).toBeNull();
-    expect((await store.scan(ring, null, 100, 'skip')).isLast).toBe(true);
+    await expect(store.scanner.scan(ring, null, 100)).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DAMAGED' });
+    expect((await store.scanner.scanTombstones(ring, null, 100)).next).toBeNull();
+    expect((await store.scanner.scan(ring, null, 100, 'skip')).isLast).toBe(true);
     await store.recheckIndexGaps();
     expect(store.hasIndexGap).toBe(true);
     for (const path of runFiles) await (await handle.open(path, 'update')).writeDurably(0, [files.get(path) as Buffer]);
@@ -617,7 +624,7 @@ test('a large log without an index is indexed in scratch space, which is then re
 test('the rewritten log keeps a damage mark that is in the index', async () => {
   const write = async (store: LocalStore): Promise<void> => {
     await put(store, 7, 'large', LARGE);
-    await store.hold(toKey('large'), () => store.markWrongShard(toKey('large'), bodyId(7)));
+    await store.registers.hold(toKey('large'), () => store.bodies.markWrongShard(toKey('large'), bodyId(7)));
     await writeHistory(store);
   };
   const files = await createFiles(write, false, { bodies: { ...storeOptions.bodies, damageMarksMax: 0 } });

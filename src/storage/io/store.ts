@@ -166,6 +166,12 @@ export interface ShardPin {
   readonly pinnedAt: MonotonicMs;
 }
 
+export interface PinnedRecord {
+  readonly name: string;
+  readonly ballot: Ballot;
+  readonly record: ObjectRecord | null;
+}
+
 /** `unpin` leaves an ordinary staged body, and `retain` one that neither expires nor is evicted. */
 export type PinRelease = 'delete' | 'unpin' | 'retain';
 
@@ -259,6 +265,18 @@ export interface NameWalkResult {
   readonly cost: number;
 }
 
+/** The parts of a store that the simulator also implements in memory. A caller picks those that it needs. */
+export interface Store {
+  readonly registers: RegisterStore;
+  readonly scanner: RegisterScanner;
+  readonly bodies: BodyStore;
+  readonly pins: PinStore;
+  readonly node: NodeStateStore;
+  readonly admission: WriteAdmission;
+  totals(): StoreTotals;
+}
+
+/** Reads and changes the registers of given keys. */
 export interface RegisterStore {
   /**
    * Loads the index entries of the keys, calls `run`, and keeps them in memory until its result has settled. If nothing
@@ -295,8 +313,6 @@ export interface RegisterStore {
   loadListed(entries: readonly (ListedLocation | null)[]): Promise<(ObjectRecord | null)[]>;
   /** Returns the name of an accepted register, even if its record is corrupt. */
   findName(key: ObjectKey): Promise<string | null>;
-  /** Describes a stored body without its record. Returns null if the body is not stored or is corrupt. */
-  describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null>;
   /**
    * Resolves when all changes to the key so far are durable, except promises whose logging is deferred (see `promise`).
    */
@@ -334,6 +350,84 @@ export interface RegisterStore {
     origin?: WriteOrigin,
     joinsNextCommit?: boolean,
   ): Promise<void>;
+
+  /** Calls `listener` whenever a record gains `hasWork`. Returns a function that unsubscribes. */
+  subscribeToWork(listener: () => void): () => void;
+  /**
+   * Purges each tombstone whose promised and accepted ballots both still equal the given ballot, and atomically raises
+   * its bucket's watermark to that ballot (R13). Does the same for an empty register without pins whose promise still
+   * equals the ballot. Resolves to the number purged.
+   */
+  purgeTombstones(entries: readonly KeyBallot[]): Promise<number>;
+
+  /** Returns the highest watermark among the buckets that overlap the token range. */
+  getRangeWatermark(range: TokenRange): Ballot;
+  /**
+   * Raises the watermark of the buckets that overlap the token range. Used when streaming a range to this node (R11).
+   */
+  raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void>;
+  /**
+   * Copies the key's record out of the log if it is corrupt, so that dropping the register destroys none of its bytes.
+   *
+   * @returns False if that failed or is unknown, for example on a full disk. Never rejects.
+   */
+  setAsideIfCorrupt(key: ObjectKey): Promise<boolean>;
+  /** Drops registers that this node no longer replicates (R15), skipping any whose `accepted` has changed. */
+  dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void>;
+}
+
+/** Reads many registers from the index, by token range or by name. */
+export interface RegisterScanner {
+  /**
+   * Returns up to `limit` registers of the token range after the cursor, clockwise from `range.from`. A page is not a
+   * snapshot: each entry was current at some time during the call, and no key that existed throughout is missed.
+   *
+   * @throws DhtError if the index cannot be read.
+   */
+  scan(range: TokenRange, after: ObjectKey | null, limit: number, gaps?: GapHandling): Promise<ScanPage>;
+  /**
+   * Returns up to `limit` accepted registers whose names start with `prefix`, in UTF-8 byte order, beginning at `from`.
+   * Includes hidden records. Not a snapshot: see `walkNames`.
+   */
+  scanNames(
+    prefix: string,
+    from: { readonly name: string; readonly isInclusive: boolean } | null,
+    limit: number,
+  ): Promise<NamedPage>;
+  /**
+   * Visits the accepted registers of an interval in UTF-8 byte order. The callbacks must not use the store. Each entry
+   * has a value that it had at some time during the walk, and no register that existed throughout is missed.
+   *
+   * @throws DhtError if the index cannot be read.
+   */
+  walkNames(walk: NameWalk): Promise<NameWalkResult>;
+  /**
+   * Returns up to `limit` registers whose accepted record has `hasWork` set, in UTF-8 byte order, after `afterName`.
+   * The cost does not depend on the number of other registers.
+   */
+  scanWork(afterName: string | null, limit: number): Promise<NamedPage>;
+
+  /**
+   * Returns the tombstones and the promises of empty registers among the next `maxScanned` registers of the token
+   * range. `next` is the cursor for the following call, or null at the end.
+   */
+  scanTombstones(range: TokenRange, after: ObjectKey | null, maxScanned: number): Promise<TombstonePage>;
+
+  /**
+   * Returns hash tree digests (hash-tree.ts) of non-overlapping token ranges. A page is an inner tree node that covers
+   * a group of buckets. If `page` is null, there is one digest per page; otherwise there is one per bucket of that
+   * page. Each digest is DIGEST_WORDS words long. Equal digests imply equal accepted ballots.
+   * A bucket that the ranges cover only partly is read like a `scan`.
+   */
+  digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array>;
+  /** Excludes tombstones and hidden records. Reads the index where a range covers only part of a bucket. */
+  countObjects(ranges: readonly TokenRange[]): Promise<number>;
+}
+
+/** Stores and reads the bodies of objects. */
+export interface BodyStore {
+  /** Describes a stored body without its record. Returns null if the body is not stored or is corrupt. */
+  describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null>;
   /**
    * Stores an unreferenced body until STAGING_TTL_MS expires, unless the key's accepted record already has a copy. The
    * store takes ownership of the buffer.
@@ -395,7 +489,7 @@ export interface RegisterStore {
     length: number,
   ): Promise<BodyBytes | null>;
   /** Like `readDamagedChunk`, for one of those shards. */
-  readDamagedDisplacedChunk(...args: Parameters<RegisterStore['readDisplacedShard']>): Promise<DamagedChunk | null>;
+  readDamagedDisplacedChunk(...args: Parameters<BodyStore['readDisplacedShard']>): Promise<DamagedChunk | null>;
   /**
    * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged, or the key's accepted
    * record references it. A pinned shard is dropped when that pin is released. Never rejected for lack of capacity.
@@ -423,26 +517,6 @@ export interface RegisterStore {
    */
   confirmBody(key: ObjectKey, bodyId: BodyId): Promise<void> | null;
   /**
-   * Pins this node's shard of a body, so that only `releasePin` can remove it (C1, C3). Accepting a record that
-   * references the shard ends the pin, and accepting another in its place pins the shard again.
-   *
-   * @returns Null if this node lacks its intact shard or has too many pins. Otherwise a promise that resolves once the
-   *   pin and every earlier promise are durable.
-   */
-  pinShard(key: ObjectKey, name: string, bodyId: BodyId): Promise<void> | null;
-  /** Returns the pins, oldest first. The iterator stays valid while pins change. */
-  listPins(): Iterable<ShardPin>;
-  /** Returns the same object until the shard is pinned again or its pin ends. */
-  getPin(bodyId: BodyId): ShardPin | null;
-  /** Returns the name of a register that has a pinned shard, or null. */
-  getPinnedName(key: ObjectKey): string | null;
-  /** Ends a pin, if it exists. For a shard, the caller must check C4 in the same synchronous step. */
-  releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void>;
-  /** The number of pins at which `pinShard` refuses new ones. */
-  readonly pinsMax: number;
-  /** Sets the function that is called in the middle of a change that adds a pin. It must not use the store. */
-  setPinListener(listener: () => void): void;
-  /**
    * Reads and verifies bytes [offset, offset + length) of a body. Returns null if those bytes are missing or corrupt.
    * The other chunks of a corrupt file stay readable, although `hasBody` is false.
    * A large body that is replaced during a download stays readable as long as the download keeps reading it.
@@ -460,76 +534,40 @@ export interface RegisterStore {
   markWrongShard(key: ObjectKey, bodyId: BodyId): void;
   /** Reads one chunk without verifying it. Returns null if this node has no copy of the body. */
   readDamagedChunk(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null>;
+}
 
+/** See `ShardPin`. */
+export interface PinStore {
   /**
-   * Returns up to `limit` registers of the token range after the cursor, clockwise from `range.from`. A page is not a
-   * snapshot: each entry was current at some time during the call, and no key that existed throughout is missed.
+   * Pins this node's shard of a body, so that only `releasePin` can remove it (C1, C3). Accepting a record that
+   * references the shard ends the pin, and accepting another in its place pins the shard again.
    *
-   * @throws DhtError if the index cannot be read.
+   * @returns Null if this node lacks its intact shard or has too many pins. Otherwise a promise that resolves once the
+   *   pin and every earlier promise are durable.
    */
-  scan(range: TokenRange, after: ObjectKey | null, limit: number, gaps?: GapHandling): Promise<ScanPage>;
+  pinShard(key: ObjectKey, name: string, bodyId: BodyId): Promise<void> | null;
+  /** Returns the pins, oldest first. The iterator stays valid while pins change. */
+  listPins(): Iterable<ShardPin>;
+  /** Returns the same object until the shard is pinned again or its pin ends. */
+  getPin(bodyId: BodyId): ShardPin | null;
+  /** Returns the name of a register that has a pinned shard, or null. */
+  getPinnedName(key: ObjectKey): string | null;
   /**
-   * Returns up to `limit` accepted registers whose names start with `prefix`, in UTF-8 byte order, beginning at `from`.
-   * Includes hidden records. Not a snapshot: see `walkNames`.
-   */
-  scanNames(
-    prefix: string,
-    from: { readonly name: string; readonly isInclusive: boolean } | null,
-    limit: number,
-  ): Promise<NamedPage>;
-  /**
-   * Visits the accepted registers of an interval in UTF-8 byte order. The callbacks must not use the store. Each entry
-   * has a value that it had at some time during the walk, and no register that existed throughout is missed.
+   * Returns the newest pinned record of the key whose ballot is below the given one (C9), or null if there is none.
+   * `record` is null if it is corrupt. Its body can be read like a staged one.
    *
-   * @throws DhtError if the index cannot be read.
+   * @throws DhtError if a read fails but the record may be intact.
    */
-  walkNames(walk: NameWalk): Promise<NameWalkResult>;
-  /**
-   * Returns up to `limit` registers whose accepted record has `hasWork` set, in UTF-8 byte order, after `afterName`.
-   * The cost does not depend on the number of other registers.
-   */
-  scanWork(afterName: string | null, limit: number): Promise<NamedPage>;
+  loadPinnedRecord(key: ObjectKey, below: Ballot, bound?: 'inclusive'): Promise<PinnedRecord | null>;
+  /** Ends a pin, if it exists. For a shard, the caller must check C4 in the same synchronous step. */
+  releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void>;
+  /** The number of pins at which `pinShard` refuses new ones. */
+  readonly pinsMax: number;
+  /** Sets the function that is called in the middle of a change that adds a pin. It must not use the store. */
+  setPinListener(listener: () => void): void;
+}
 
-  /** Calls `listener` whenever a record gains `hasWork`. Returns a function that unsubscribes. */
-  subscribeToWork(listener: () => void): () => void;
-
-  /**
-   * Returns the tombstones and the promises of empty registers among the next `maxScanned` registers of the token
-   * range. `next` is the cursor for the following call, or null at the end.
-   */
-  scanTombstones(range: TokenRange, after: ObjectKey | null, maxScanned: number): Promise<TombstonePage>;
-  /**
-   * Purges each tombstone whose promised and accepted ballots both still equal the given ballot, and atomically raises
-   * its bucket's watermark to that ballot (R13). Does the same for an empty register without pins whose promise still
-   * equals the ballot. Resolves to the number purged.
-   */
-  purgeTombstones(entries: readonly KeyBallot[]): Promise<number>;
-
-  /** Returns the highest watermark among the buckets that overlap the token range. */
-  getRangeWatermark(range: TokenRange): Ballot;
-  /**
-   * Raises the watermark of the buckets that overlap the token range. Used when streaming a range to this node (R11).
-   */
-  raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void>;
-  /**
-   * Copies the key's record out of the log if it is corrupt, so that dropping the register destroys none of its bytes.
-   *
-   * @returns False if that failed or is unknown, for example on a full disk. Never rejects.
-   */
-  setAsideIfCorrupt(key: ObjectKey): Promise<boolean>;
-  /** Drops registers that this node no longer replicates (R15), skipping any whose `accepted` has changed. */
-  dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void>;
-
-  /**
-   * Returns hash tree digests (hash-tree.ts) of non-overlapping token ranges. A page is an inner tree node that covers
-   * a group of buckets. If `page` is null, there is one digest per page; otherwise there is one per bucket of that
-   * page. Each digest is DIGEST_WORDS words long. Equal digests imply equal accepted ballots.
-   * A bucket that the ranges cover only partly is read like a `scan`.
-   */
-  digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array>;
-  /** Excludes tombstones and hidden records. Reads the index where a range covers only part of a bucket. */
-  countObjects(ranges: readonly TokenRange[]): Promise<number>;
-
+export interface WriteAdmission {
   /**
    * Returns an error if there is too little disk space for a write of this key from `source`, otherwise
    * null. Callers need not check before a promise, a delete, or an accept whose body is already stored.
@@ -539,13 +577,11 @@ export interface RegisterStore {
    * is rejected while the log is blocked on disk space.
    */
   checkCapacity(source: WriteOrigin): DhtError | null;
-
-  totals(): StoreTotals;
 }
 
 /** Returns whether a record with this body may be accepted (R6). An empty body needs no staging. */
-export function isBodyStored(store: Pick<RegisterStore, 'hasBody'>, key: ObjectKey, body: RecordBody): boolean {
-  return body.size === 0 || store.hasBody(key, body.bodyId);
+export function isBodyStored(bodies: Pick<BodyStore, 'hasBody'>, key: ObjectKey, body: RecordBody): boolean {
+  return body.size === 0 || bodies.hasBody(key, body.bodyId);
 }
 
 /** Durable node state other than registers. Changes apply immediately and resolve when durable. */
@@ -581,15 +617,15 @@ export interface NodeStateStore {
   readonly recoveredPosition: number;
 }
 
-/** Confirms the bodies of the keys' accepted records, one at a time. See `RegisterStore.confirmBody`. */
+/** Confirms the bodies of the keys' accepted records, one at a time. See `BodyStore.confirmBody`. */
 export async function confirmAcceptedBodies(
-  store: Pick<RegisterStore, 'hold' | 'getSummary' | 'confirmBody'>,
+  store: Pick<Store, 'registers' | 'bodies'>,
   entries: readonly { readonly key: ObjectKey }[],
 ): Promise<void> {
   for (const { key } of entries) {
-    await store.hold(key, async () => {
-      const bodyId = store.getSummary(key)?.bodyId ?? null;
-      if (bodyId !== null) await store.confirmBody(key, bodyId);
+    await store.registers.hold(key, async () => {
+      const bodyId = store.registers.getSummary(key)?.bodyId ?? null;
+      if (bodyId !== null) await store.bodies.confirmBody(key, bodyId);
     });
   }
 }
