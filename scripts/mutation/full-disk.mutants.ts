@@ -43,16 +43,22 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/storage/space/space-guard.ts',
+    'src/storage/store/admission.ts',
     ['test/unit/storage/space/full-volume.slow.test.ts'],
-    [['copies of inline bodies take the whole ballast', 'this.#copyBudget.tryTake(bytes)', 'true']],
+    [['copies of inline bodies take the whole ballast', "maintenance.admitDelete('inline-copy', bodyBytes)", 'null']],
   ),
   ...createMutants(
-    'src/storage/space/copy-budget.ts',
-    ['test/unit/storage/space/copy-budget.test.ts'],
+    'src/storage/space/floors.ts',
+    ['test/unit/storage/space/space-ledger.test.ts'],
+    [['no copy is admitted below the floor', 'neededBallastBytes, inputs.copiedBytes)', 'neededBallastBytes)']],
+  ),
+  ...createMutants(
+    'src/storage/space/space-ledger.ts',
+    ['test/unit/storage/space/space-ledger.test.ts'],
     [
-      ['no copy is admitted below the floor', 'floorBytes, total + bytes)', 'floorBytes)'],
-      ['each sample renews the allowance for copies', 'space.isUnderPressure ? total : 0', '0'],
+      ['each sample renews the allowance for copies', 'if (!sample.isUnderPressure) this.#copied', 'this.#copied'],
+      ['two jobs plan with the same space', 'this.#grantedBytes += bytes;', ''],
+      ['files do not count until the next sample', 'this.#fileBytes += bytes;', ''],
     ],
   ),
   ...createMutants(

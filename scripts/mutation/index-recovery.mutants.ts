@@ -34,7 +34,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['the usage pass misses staged bodies', 'usage.addBody(at, size)', ''],
     ['the usage pass takes a gap for absence', 'position >= this.lostRowsEnd && ', ''],
   ]),
-  ...createMutants('src/storage/maintenance/log-maintenance.ts', TESTS, [
+  ...createMutants('src/storage/maintenance/log-cleaner.ts', TESTS, [
     ['a second gap protects no newer segments', 'this.#lastLoss?.lostBlocks !== lostBlocks', 'this.#lastLoss === null'],
     ['a gap keeps every segment', 'usage.lostRowsEnd = this.#findLostRowsEnd()', ''],
   ]),

@@ -110,7 +110,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/storage/index/bulk-reader.test.ts'],
     [
       ['the log is read once per batch', 'Math.max(residentBytes, fileBytes)', 'residentBytes'],
-      ['spools may use up the reserve', 'KEPT_RESERVE_FRACTION = 1 / 2', 'KEPT_RESERVE_FRACTION = 0'],
       ['a retry needs files again', 'error instanceof SpoolError', 'false'],
     ],
   ),
@@ -143,5 +142,10 @@ export const MUTANTS: readonly Mutant[] = [
       ['a trim clears the flags of other subscriptions', '!isClean || id !== subscription', '!isClean'],
       ['a failed delivery is trimmed', 'subscription).then(() => true)', 'subscription).then(() => true, () => true)'],
     ],
+  ),
+  ...createMutants(
+    'src/storage/space/floors.ts',
+    ['test/unit/storage/index/bulk-reader.test.ts'],
+    [['spools may use up the reserve', 'SCAN_FRACTION = 1 / 2', 'SCAN_FRACTION = 0']],
   ),
 ];

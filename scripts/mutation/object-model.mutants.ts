@@ -20,7 +20,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     [
       'the current version is not archived before the commit',
-      'const outcome = await this.#update(body, swap, { after, isHighYield }).finally(() => after);',
+      'const outcome = await this.#update(body, swap, { after, hasPriority }).finally(() => after);',
       'mayPropose = true; const outcome = await this.#update(body, swap);',
     ],
     ['a commit follows a failed archive', 'let mayPropose = archive === undefined;', 'let mayPropose = true;'],

@@ -2,6 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const SIMULATION = 'test/simulation/cluster/replication/body-sweeper.slow.test.ts';
+const FULL_VOLUME = ['test/unit/storage/space/full-volume.slow.test.ts'];
 const SHRINK = 'test/unit/storage/maintenance/shrink.test.ts';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -87,20 +88,23 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/simulation/cluster/environment/full-volume.slow.test.ts'],
     [['pressure compacts only sparse segments', 'MAX_LIVE_FRACTION = 0.97', 'MAX_LIVE_FRACTION = 0.5']],
   ),
-  ...createMutants(
-    'src/storage/maintenance/log-maintenance.ts',
-    ['test/unit/storage/space/full-volume.slow.test.ts'],
-    [
-      ['deletes outpace compaction and merges', 'this.#budget.getState(this.#usedBytes, hasPriority)', "'ample'"],
-      ['compaction takes the room for merges', 'lostBytes <= 0 ||', 'true ||'],
-      ['no space is kept for tombstones', 'TOMBSTONE_GROWTH_FACTOR = 3 / 2', 'TOMBSTONE_GROWTH_FACTOR = 0'],
-    ],
-  ),
-  ...createMutants(
-    'src/storage/space/deletion-budget.ts',
-    ['test/unit/storage/space/full-volume.slow.test.ts'],
-    [['deletes that free nothing take the ballast', '(hasPriority ? LAST_FRACTION : 1)', '0']],
-  ),
+  ...createMutants('src/storage/space/space-ledger.ts', FULL_VOLUME, [
+    ['deletes outpace compaction and merges', 'stepEndBytes - this.#usage.usedBytes', 'stepEndBytes + Infinity'],
+    ['no space is kept for checkpoints', '(headroomBytes + backlogBytes)', 'backlogBytes'],
+  ]),
+  ...createMutants('src/storage/maintenance/compaction-policy.ts', FULL_VOLUME, [
+    ['compaction takes the room for merges', 'lostBytes <= 0 ||', 'true ||'],
+  ]),
+  ...createMutants('src/storage/maintenance/store-usage.ts', FULL_VOLUME, [
+    ['no space is kept for tombstones', 'TOMBSTONE_GROWTH_FACTOR = 3 / 2', 'TOMBSTONE_GROWTH_FACTOR = 0'],
+  ]),
+  ...createMutants('src/storage/space/floors.ts', FULL_VOLUME, [
+    ['deletes that free nothing take the ballast', "PRIORITY_FRACTION * computeFloor('delete', inputs)", '0'],
+    ['a merge takes the space of a checkpoint', ' + inputs.checkpointBytes', ''],
+  ]),
+  ...createMutants('src/storage/space/ballast.ts', FULL_VOLUME, [
+    ['the whole ballast is released at once', 'RELEASE_FRACTION = 1 / 16', 'RELEASE_FRACTION = 1'],
+  ]),
   ...createMutants(
     'src/storage/tables/merge-policy.ts',
     ['test/unit/storage/tables/merge-policy.test.ts'],
@@ -116,30 +120,17 @@ export const MUTANTS: readonly Mutant[] = [
     [SHRINK],
     [['a restart forgets the deleted bytes', 'target.state.debt.bytes = debtBytes', '']],
   ),
-  ...createMutants(
-    'src/storage/space/space-guard.ts',
-    ['test/unit/storage/space/full-volume.slow.test.ts'],
-    [
-      ['a past shortage compacts dense segments', 'Math.max(0, goalBytes - this.freeBytes)', 'goalBytes'],
-      ['an empty store gets the whole ballast', 'BALLAST_STEP_BYTES = 4', 'BALLAST_STEP_BYTES = 256'],
-      ['no space is kept for checkpoints', 'this.#reclaimer?.estimateHeadroomBytes() ?? 0', '0'],
-      ['the whole ballast is released at once', 'RELEASE_FRACTION = 1 / 16', 'RELEASE_FRACTION = 1'],
-      ['an upload may use up the reserve', "if (source === 'frees-space') return MIN", 'return MIN'],
-    ],
-  ),
-  ...createMutants(
-    'src/storage/local-store.ts',
-    ['test/unit/storage/space/full-volume.slow.test.ts'],
-    [
-      ['segments do not fit the volume', "space.fitSize('segment', options.segmentBytes)", 'options.segmentBytes'],
-      ['a merge takes the space of a checkpoint', ' - this.maintenance.claimedBytes', ''],
-    ],
-  ),
-  ...createMutants(
-    'src/storage/maintenance/segment-usage.ts',
-    ['test/unit/storage/space/full-volume.slow.test.ts'],
-    [['compaction counts its own overhead as a gain', 'MOVE_RECORD_BYTES = 64', 'MOVE_RECORD_BYTES = 0']],
-  ),
+  ...createMutants('src/storage/space/space-guard.ts', FULL_VOLUME, [
+    ['a past shortage compacts dense segments', ' - this.#freeBytes);', ');'],
+    ['an empty store gets the whole ballast', 'BALLAST_STEP_BYTES = 4', 'BALLAST_STEP_BYTES = 256'],
+    ['an upload may use up the reserve', "'file-copy' : 'transfer'", "'file-copy' : 'file-copy'"],
+  ]),
+  ...createMutants('src/storage/local-store.ts', FULL_VOLUME, [
+    ['segments do not fit the volume', "space.fitSize('segment', options.segmentBytes)", 'options.segmentBytes'],
+  ]),
+  ...createMutants('src/storage/maintenance/segment-usage.ts', FULL_VOLUME, [
+    ['compaction counts its own overhead as a gain', 'MOVE_RECORD_BYTES = 64', 'MOVE_RECORD_BYTES = 0'],
+  ]),
   ...createMutants(
     'src/platform/runtime/conversion/conversion-files.ts',
     ['test/unit/app/program/system-entries.test.ts'],

@@ -251,7 +251,6 @@ export class LocalStore implements Store {
         log: this.#log,
         state,
         syncUnlinks: () => this.#bodies.files.syncUnlinks(),
-        waitUnlessStalled: (work) => space.waitUnlessStalled(work),
         space,
         onCorruption: deps.onCorruption,
       },
@@ -275,9 +274,7 @@ export class LocalStore implements Store {
         state,
         self: identity.nodeId,
         onFailure: deps.onFailure,
-        onOutOfSpace: (detail) => {
-          space.recordRejection(detail);
-        },
+        space,
         onCorruption: deps.onCorruption,
         onBodyDamaged: (bodyId) => deps.onBodyDamaged?.(bodyId),
         onInventoryComplete: () => deps.onInventoryComplete?.(),
@@ -331,7 +328,6 @@ export class LocalStore implements Store {
     this.#startIndex();
     this.maintenance.checkpointer.deleteLeftovers();
     this.whenInventoryEnds = this.#bodies.start(listing, corruptInline);
-    space.setReclaimer(this.maintenance);
     this.#discardCleaner.start();
   }
 
@@ -344,7 +340,7 @@ export class LocalStore implements Store {
     };
     index.tables.start({
       verifyOwnership: () => this.#ownership.verifyOwnership(),
-      getFreeBytes: () => Math.max(0, this.space.freeBytes - this.maintenance.claimedBytes),
+      getFreeBytes: () => Math.max(0, this.space.ledger.getSpareBytes('reclaim')),
       onFailure: this.#deps.onFailure,
       onDamage: (detail, isLost) =>
         this.#deps.onCorruption(isLost ? `${detail}; see docs/operations/salvage.md` : detail, null),

@@ -65,8 +65,8 @@ export interface WriteTask {
   readonly intent: WriteIntent;
   readonly body: WriteBody;
   readonly origin: WriteOrigin;
-  /** @see UpdateRequest.isHighYield */
-  readonly isHighYield?: boolean;
+  /** @see UpdateRequest.hasPriority */
+  readonly hasPriority?: boolean;
   readonly deadline: MonotonicMs;
   /** The earliest time at which the client may have sent the write to another node. Null without an idempotency key. */
   readonly firstSent: FirstAttemptTime | null;
@@ -211,14 +211,14 @@ export class QuorumWrite {
     this.#round = round;
     this.#attempt++;
     this.#operation.begin(ballot, sets, view.unreachable, this.#task.firstSent, (id) => isRemoved(layout, id));
-    const { name, isHighYield = false } = this.#task;
+    const { name, hasPriority = false } = this.#task;
     const { intent } = this.#operation;
     const body = Buffer.isBuffer(this.#body) && this.#body.length > 0 ? this.#body : null;
     const descriptor = intent.kind === 'update' && body !== null ? intent.body : null;
     const staged = descriptor && { bodyId: descriptor.bodyId, digest: descriptor.digest };
     // Without a body, a replica on an exhausted volume accepts this origin for longer than `frees-space`.
     const origin =
-      isHighYield && staged === null && this.#task.origin === 'frees-space' ? 'replica' : this.#task.origin;
+      hasPriority && staged === null && this.#task.origin === 'frees-space' ? 'replica' : this.#task.origin;
     const request: PrepareRequest = { kind: 'prepare', epoch: layout.epoch, name, ballot, origin, staged, body };
     const coded = intent.kind === 'update' && intent.body?.dataShards !== undefined ? intent.body : null;
     const sent = coded === null ? request : { ...request, codedBodyId: coded.bodyId };

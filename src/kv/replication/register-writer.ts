@@ -204,7 +204,7 @@ export class RegisterWriter {
       intent,
       body: location && (location.kind === 'inline' ? location.bytes : location),
       origin: getOrigin(request),
-      isHighYield: request.isHighYield === true,
+      hasPriority: request.hasPriority === true,
       deadline,
       firstSent,
       isClientWaiting,

@@ -313,7 +313,8 @@ export class KeyRegisters {
   }
 
   async #update(name: string, change: UpdateRequest['change'], options?: UpdateOptions): Promise<void> {
-    const request = { ...options, name, change, opId: null, isIdempotent: true, freesSpace: this.#freesSpace };
+    const space = { freesSpace: this.#freesSpace, hasPriority: true };
+    const request = { ...options, ...space, name, change, opId: null, isIdempotent: true };
     const outcome = await this.#registers.update(request);
     if (outcome.kind === 'not-applied') throw new DhtError(outcome.code, outcome.detail);
     // None of these writes changes the key's versions, so the client's request has definitely not been applied.

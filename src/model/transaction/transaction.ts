@@ -465,8 +465,8 @@ class Transaction {
     );
     const swap: UpdateRequest['change'] = (state, ballot) =>
       mayPropose && isUnchanged(getLiveRecord(state), snapshot) ? this.#propose(head, change, ballot) : KEEP;
-    const isHighYield = hasHighYield(change, this.#request.name);
-    const outcome = await this.#update(body, swap, { after, isHighYield }).finally(() => after);
+    const hasPriority = hasHighYield(change, this.#request.name);
+    const outcome = await this.#update(body, swap, { after, hasPriority }).finally(() => after);
     if (outcome.kind === 'written') return await this.#finish(outcome);
     try {
       const fence = (await archive) ?? null;
@@ -514,8 +514,8 @@ class Transaction {
     {
       replacesLost = false,
       after,
-      isHighYield = false,
-    }: Pick<UpdateRequest, 'replacesLost' | 'after' | 'isHighYield'> = {},
+      hasPriority = false,
+    }: Pick<UpdateRequest, 'replacesLost' | 'after' | 'hasPriority'> = {},
   ): Promise<Extract<UpdateOutcome, { kind: 'written' | 'kept' }>> {
     const { name, identity, isClientWaiting, freesSpace = false } = this.#request;
     const outcome = await this.#deps.registers.update({
@@ -525,7 +525,7 @@ class Transaction {
       change,
       body: body ?? null,
       freesSpace,
-      isHighYield,
+      hasPriority,
       replacesLost,
       after,
       ...(isClientWaiting && { isClientWaiting }),

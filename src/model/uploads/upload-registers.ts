@@ -203,7 +203,8 @@ export class UploadRegisters {
   }
 
   async #update(name: string, change: UpdateRequest['change'], options?: WriteOptions): Promise<void> {
-    const request = { ...options, name, change, opId: null, isIdempotent: true, freesSpace: this.#freesSpace };
+    const space = { freesSpace: this.#freesSpace, hasPriority: true };
+    const request = { ...options, ...space, name, change, opId: null, isIdempotent: true };
     const outcome = await this.#registers.update(request);
     if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
   }

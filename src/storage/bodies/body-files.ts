@@ -23,7 +23,7 @@ import { type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { Coalescer } from '../../common/pacing/coalescer.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
-import type { Disk, DiskSpace } from '../../common/ports/disk.ts';
+import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import {
   toBodyWriteError,
@@ -47,8 +47,9 @@ import {
 } from './body-format.ts';
 import { BodyDirectories } from './body-directories.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';
-import { BodyFileWriter, SYNC_INTERVAL_CHUNKS } from './body-writer.ts';
-import type { BodyCheck, BodyContent, BodyWriter, LinkOutcome } from '../io/store.ts';
+import { BodyFileWriter } from './body-writer.ts';
+import type { BodyCheck, BodyContent, BodyWriter, LinkOutcome, WriteOrigin } from '../io/store.ts';
+import type { SpaceGuard } from '../space/space-guard.ts';
 import type { StoreState } from '../index/store-state.ts';
 
 export interface BodyFilesDeps {
@@ -58,8 +59,7 @@ export interface BodyFilesDeps {
   readonly state: Pick<StoreState, 'index' | 'bodies'>;
   /** Called when an fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
-  /** Called when a body is rejected for lack of space. */
-  readonly onOutOfSpace: (detail: string) => void;
+  readonly space: Pick<SpaceGuard, 'ledger' | 'describeShortfall' | 'recordRejection'>;
   /** Expires staged bodies that were never committed. Returns the IDs of those whose files must be unlinked. */
   readonly dropExpired: () => readonly BodyId[];
   /** If so, the files that the log does not explain never expire, because each may be one of the last k (C8). */
@@ -77,8 +77,8 @@ export interface BodyFilesOptions {
 }
 
 export interface BodyWriteRequest {
-  /** The write fails rather than leave less free space. */
-  readonly minFreeBytes: number;
+  /** Determines the free space that the write must leave. */
+  readonly origin: WriteOrigin;
   readonly key: ObjectKey;
   readonly check: BodyCheck;
   /** Logs that the body is stored. */
@@ -117,12 +117,6 @@ interface Orphan {
 
 /** Maximum concurrent writers, each using two file descriptors. Additional writers get `busy`. */
 const MAX_WRITERS = 512;
-/** Inodes reserved for log segments, checkpoints and files created at startup. */
-const RESERVE_INODES = 16;
-/** How long uploads rely on one measurement of the free space. Other processes may use the volume too. */
-const SPACE_MAX_AGE_MS = 1000;
-/** A body file, its checksum file and two levels of directories. */
-const MAX_INODES_PER_BODY = 4;
 /** Lets many deletes share one attempt, and keeps uploads from recreating the current directory each time. */
 export const DIRECTORY_REMOVAL_DELAY_MS = 5_000;
 /** Large objects add so little to the log that the checkpoint of a stop could have months of directories to sync. */
@@ -147,8 +141,6 @@ export class BodyFiles {
   readonly #deferredUnlinks = new Set<BodyId>();
   readonly #handles: BodyHandles;
   readonly #directories: BodyDirectories;
-  /** How many more uploads fit in the free space that was last measured. */
-  #spaceCredit: { uploads: number; readonly measuredAt: MonotonicMs } | null = null;
   /** Abandoned staging files and unreferenced body files. */
   readonly #orphans = new Map<BodyId, Orphan>();
   /** Orphans that a lack of space does not remove. */
@@ -186,14 +178,14 @@ export class BodyFiles {
 
   async #openWriter(
     bodyId: BodyId,
-    { key, check, onCommit, onReleased, isReferenced, mayBeLogged, hasLeftover, minFreeBytes }: BodyWriteRequest,
+    { key, check, onCommit, onReleased, isReferenced, mayBeLogged, hasLeftover, origin }: BodyWriteRequest,
   ): Promise<BodyWriter> {
     let writer: BodyFileWriter | null = null;
     // An orphan may exist at the final path as well as at the staging path. Both files must be garbage collected.
     let wasOrphan = false;
     try {
       const isUpload = check === 'size' || check === 'upload' || check === 'single-chunk';
-      if (!isUpload || !this.#takeSpaceCredit()) await this.#ensureSpace(minFreeBytes);
+      await this.#ensureSpace(origin, 0);
       // An orphan may have a staged file to resume.
       const isOrphan = hasLeftover || this.#orphans.has(bodyId);
       const mayWriteInPlace = (isUpload || check === 'shard') && !isOrphan && !mayBeLogged();
@@ -203,8 +195,9 @@ export class BodyFiles {
           disk: this.#deps.disk,
           directories: this.#directories,
           onFailure: this.#deps.onFailure,
-          ensureSpace: (bytes) => this.#ensureSpace(minFreeBytes + bytes),
-          onOutOfSpace: this.#deps.onOutOfSpace,
+          ensureSpace: (bytes) => this.#ensureSpace(origin, bytes),
+          onWrite: (bytes) => this.#deps.space.ledger.recordFileWrite(bytes),
+          onOutOfSpace: (detail) => this.#deps.space.recordRejection(detail),
           beforeReplace: (shard) => this.#deps.beforeReplace(key, bodyId, shard),
           onCommit: async (content) => {
             this.#markCommitted(bodyId);
@@ -232,7 +225,7 @@ export class BodyFiles {
       throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
     } catch (error) {
       const failure = toBodyWriteError(error);
-      if (isOutOfSpace(failure)) this.#deps.onOutOfSpace(failure.message);
+      if (isOutOfSpace(failure)) this.#deps.space.recordRejection(failure.message);
       throw failure;
     } finally {
       if (writer === null) this.#release(bodyId);
@@ -633,42 +626,16 @@ export class BodyFiles {
   }
 
   /**
-   * Checks that `bytes` are free, removing orphans if necessary.
+   * Checks that a file may grow by `bytes`, removing orphans if necessary.
    *
    * @throws DHT_ERR_DISK_FULL otherwise.
    */
-  async #ensureSpace(bytes: number): Promise<void> {
-    if ((await this.#describeShortfall(bytes)) === null) return;
+  async #ensureSpace(origin: WriteOrigin, bytes: number): Promise<void> {
+    if ((await this.#deps.space.describeShortfall(origin, bytes)) === null) return;
     const removable = [...this.#orphans.keys()].filter((bodyId) => !this.#keptUnderPressure.has(bodyId));
     await this.#removeOrphans(0, removable);
-    const shortfall = await this.#describeShortfall(bytes);
+    const shortfall = await this.#deps.space.describeShortfall(origin, bytes);
     if (shortfall !== null) throw new DhtError('DHT_ERR_DISK_FULL', shortfall);
-  }
-
-  /** Returns whether a recent measurement leaves room for another upload until its first background fsync. */
-  #takeSpaceCredit(): boolean {
-    const credit = this.#spaceCredit;
-    if (credit === null || elapsedMs(credit.measuredAt, this.#deps.clock.monotonicNow()) >= SPACE_MAX_AGE_MS)
-      return false;
-    return --credit.uploads >= 0;
-  }
-
-  #renewSpaceCredit({ freeBytes, totalInodes, freeInodes }: DiskSpace, minFreeBytes: number): void {
-    const byBytes = (freeBytes - minFreeBytes) / (SYNC_INTERVAL_CHUNKS * this.#options.bodies.chunkBytes);
-    const byInodes = totalInodes > 0 ? (freeInodes - RESERVE_INODES) / MAX_INODES_PER_BODY : Infinity;
-    const uploads = Math.min(byBytes, byInodes) - this.#writers.size;
-    this.#spaceCredit = { uploads, measuredAt: this.#deps.clock.monotonicNow() };
-  }
-
-  async #describeShortfall(bytes: number): Promise<string | null> {
-    const space = await this.#deps.disk.getSpace(this.#options.directory);
-    this.#renewSpaceCredit(space, bytes);
-    const { freeBytes, totalInodes, freeInodes } = space;
-    if (freeBytes < bytes)
-      return `the remaining ${Math.floor(freeBytes / 2 ** 20)} MiB on the volume are reserved for deletes`;
-    if (totalInodes > 0 && freeInodes < RESERVE_INODES)
-      return `the remaining ${freeInodes} of ${totalInodes} inodes on the volume are reserved for deletes`;
-    return null;
   }
 
   #runInBackground(work: Promise<unknown>): void {

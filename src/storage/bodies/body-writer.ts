@@ -56,6 +56,8 @@ export interface BodyFileWriterDeps {
   readonly onFailure: (error: unknown) => void;
   /** Rejects if the volume has no space for `bytes` more. */
   readonly ensureSpace: (bytes: number) => Promise<void>;
+  /** Called with the size of each appended chunk. */
+  readonly onWrite: (bytes: number) => void;
   /** Called when the volume is out of space. */
   readonly onOutOfSpace: (detail: string) => void;
   /** Awaited before a shard replaces whatever is at the final path. */
@@ -77,7 +79,7 @@ export interface BodyFileWriterOptions {
 }
 
 /** Chunks between background fsyncs (16 MiB). A higher value means fewer fsyncs but a slower final one. */
-export const SYNC_INTERVAL_CHUNKS = 64;
+const SYNC_INTERVAL_CHUNKS = 64;
 
 interface WriteBatch {
   readonly chunks: Buffer[];
@@ -174,6 +176,7 @@ export class BodyFileWriter implements BodyWriter {
     this.#assertOpen();
     const done = this.#write(bytes);
     this.#trackChunk(bytes, damage);
+    this.#deps.onWrite(bytes.length);
     try {
       await done;
       this.#throwIfFailed();

@@ -16,14 +16,13 @@ import type { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
-import { MIN_RESERVE_BYTES } from '../../common/domain/drives/space-level.ts';
 import { BodyHasher, computeBodyDigest, matchesDigest } from '../../common/encoding/body-digest.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { IndexEntry } from '../index/entry-format.ts';
 import { LogCache } from '../log/log-cache.ts';
-import { BodyFiles, type BodyWriteRequest } from './body-files.ts';
+import { BodyFiles, type BodyFilesDeps, type BodyWriteRequest } from './body-files.ts';
 import { getWholeSize, listLinkIds } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
 import { BodyInventory, type BodyInventoryDeps, type BodyInventoryOptions } from './body-inventory.ts';
@@ -36,7 +35,15 @@ import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
 import type { DamageKind, LogRecord } from '../log/log-record.ts';
 import { parseAcceptedRecord } from '../log/stored-record.ts';
-import type { BodyBytes, BodyCheck, BodyContent, BodyIdentity, BodyWriter, DamagedChunk } from '../io/store.ts';
+import type {
+  BodyBytes,
+  BodyCheck,
+  BodyContent,
+  BodyIdentity,
+  BodyWriter,
+  DamagedChunk,
+  WriteOrigin,
+} from '../io/store.ts';
 import { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from '../index/staged-bodies.ts';
 import { listBodyFiles, StoredFileReader, type BodyFilesQuery, type StoredFile } from './stored-files.ts';
@@ -51,8 +58,7 @@ export interface LocalBodiesDeps extends Pick<BodyInventoryDeps, 'random' | 'onI
   readonly self: NodeId;
   /** Called when an fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
-  /** Called when a body is rejected for lack of space. */
-  readonly onOutOfSpace: (detail: string) => void;
+  readonly space: BodyFilesDeps['space'];
   readonly onCorruption: (detail: string, key: ObjectKey | null, cause?: 'body') => void;
   /** See `LocalStoreDeps`. */
   readonly onBodyDamaged: (bodyId: BodyId) => void;
@@ -464,12 +470,12 @@ export class LocalBodies {
     key: ObjectKey,
     bodyId: BodyId,
     check: BodyCheck,
-    minFreeBytes = MIN_RESERVE_BYTES,
+    origin: WriteOrigin = 'frees-space',
   ): Promise<BodyWriter | 'busy'> {
     return new Promise((resolve, reject) => {
       const write = async (): Promise<void> => {
         const released = Promise.withResolvers<void>();
-        const writer = await this.#openWriter(bodyId, { key, check, minFreeBytes, onReleased: released.resolve });
+        const writer = await this.#openWriter(bodyId, { key, check, origin, onReleased: released.resolve });
         resolve(writer);
         if (writer !== 'busy') await released.promise;
       };
@@ -479,7 +485,7 @@ export class LocalBodies {
 
   async #openWriter(
     bodyId: BodyId,
-    request: Pick<BodyWriteRequest, 'key' | 'check' | 'minFreeBytes' | 'onReleased'>,
+    request: Pick<BodyWriteRequest, 'key' | 'check' | 'origin' | 'onReleased'>,
   ): Promise<BodyWriter | 'busy'> {
     const { key, check } = request;
     // The scrub may have just cleared the mark, and the links must still follow the new file.

@@ -10,7 +10,7 @@ import type { Disk, DiskFile, DiskLock, SharedVolume } from '../../common/ports/
 import type { Log } from '../../common/ports/log.ts';
 import { isOutOfSpace, removeIfExists } from '../io/disk-errors.ts';
 import { Lease, type LeaseDeps } from './lease.ts';
-import { getBallastPath, retryWithBallast } from '../space/space-guard.ts';
+import { getBallastPath, retryWithBallast } from '../space/ballast.ts';
 import { takeOver } from './takeover.ts';
 
 export interface DirectoryGuardDeps extends LeaseDeps {

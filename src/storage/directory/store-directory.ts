@@ -40,7 +40,7 @@ import {
 import { readMinLogEnd } from './log-end-file.ts';
 import { keepTornWrite } from './salvage/salvage-writer.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
-import { BALLAST_NAME, getBallastPath, retryWithBallast } from '../space/space-guard.ts';
+import { BALLAST_NAME, getBallastPath, retryWithBallast } from '../space/ballast.ts';
 import type { IndexTuning } from '../index/index-tables.ts';
 import type { TableSet } from '../tables/table-set.ts';
 import { closeRecovered, recoverStore, type RecoveredStore, type StoreRecoveryOptions } from './store-recovery.ts';

@@ -9,7 +9,6 @@
  * Damage is not reported. For a record that is missing, the caller makes an ordinary read, which handles it.
  */
 import { KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import { isAtLeast } from '../../common/domain/drives/space-level.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
@@ -34,7 +33,7 @@ export interface BulkReaderDeps {
   readonly index: Pick<KeyIndex, 'find' | 'hold'>;
   readonly log: Pick<WriteAheadLog, 'segments' | 'durablePosition'>;
   readonly cache: Pick<LogCache, 'view' | 'put'>;
-  readonly space: Pick<SpaceGuard, 'view' | 'measureFreeBytes'>;
+  readonly space: Pick<SpaceGuard, 'measureScanBytes'>;
 }
 
 export interface BulkReadTuning extends SpoolOptions {
@@ -86,8 +85,6 @@ export const BULK_READ_TUNING: BulkReadTuning = {
 
 /** The batches of a pass without files. They are kept compressed, typically to the size of one. */
 const BATCHES_IN_MEMORY = 4;
-/** The part of the disk reserve that stays free for deletes and checkpoints. */
-const KEPT_RESERVE_FRACTION = 1 / 2;
 /** What an entry without a location counts toward its batch, besides its name. */
 const ENTRY_BYTES = 256;
 /** In a stored record, the name follows the key and its own 16-bit length. */
@@ -119,7 +116,7 @@ export class BulkReader {
     this.#hasFailed = false;
     for (let isLast = false; !isLast;) {
       // Half is left to other writers, even if the records are incompressible.
-      const fileBytes = mayUseFiles ? (await this.#measureSpareBytes()) / 2 : 0;
+      const fileBytes = mayUseFiles ? (await this.#deps.space.measureScanBytes()) / 2 : 0;
       const residentBytes = BATCHES_IN_MEMORY * this.#options.batchBytes;
       const pass = this.#createPass(throttle, fileBytes > residentBytes);
       try {
@@ -138,20 +135,13 @@ export class BulkReader {
   #createPass(throttle: BulkThrottle, usesFiles: boolean): LogPass {
     const { directory, bootCount, memoryBytes } = this.#options;
     const createPath = (): string => `${directory}/${formatSpoolName(bootCount, this.#fileCount++)}`;
-    const hasRoom = async (bytes: number): Promise<boolean> => bytes <= (await this.#measureSpareBytes());
+    const hasRoom = async (bytes: number): Promise<boolean> => bytes <= (await this.#deps.space.measureScanBytes());
     const pace = async (records = 0): Promise<void> => {
       await yieldIfDue(this.#deps.clock);
       await throttle(records);
     };
     const tuning = { ...this.#options, memoryBytes: usesFiles ? memoryBytes : Infinity };
     return new LogPass({ ...this.#deps, createPath, hasRoom, pace }, tuning);
-  }
-
-  async #measureSpareBytes(): Promise<number> {
-    const { space } = this.#deps;
-    const { level, limitingResource, reserveBytes } = space.view();
-    if (isAtLeast(level, limitingResource === 'inodes' ? 'full' : 'read-only')) return 0;
-    return (await space.measureFreeBytes()) - KEPT_RESERVE_FRACTION * reserveBytes;
   }
 }
 

@@ -32,9 +32,7 @@ export interface CheckpointerDeps {
   readonly state: StoreState;
   /** Makes the removal of unreferenced body files durable. */
   readonly syncUnlinks: () => Promise<void>;
-  /** Waits for `work`, but rejects with DHT_ERR_DISK_FULL if log writes are blocked on disk space. */
-  readonly waitUnlessStalled: (work: Promise<void>) => Promise<void>;
-  readonly space: Pick<SpaceGuard, 'releaseBallast'>;
+  readonly space: Pick<SpaceGuard, 'releaseBallast' | 'waitUnlessStalled'>;
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -212,10 +210,10 @@ export class Checkpointer {
 
   /** A blocked log may need the very space that this checkpoint occupies, so it gives up instead of waiting. */
   async #waitForLog(): Promise<void> {
-    const { log, syncUnlinks, waitUnlessStalled } = this.#deps;
-    await waitUnlessStalled(log.commit());
+    const { log, syncUnlinks, space } = this.#deps;
+    await space.waitUnlessStalled(log.commit());
     // Only log replay tells a deleted body from an orphan, which is kept for a day. The checkpoint ends that replay.
-    await waitUnlessStalled(syncUnlinks());
+    await space.waitUnlessStalled(syncUnlinks());
   }
 
   /** Also deletes the files that an earlier process left out of its checkpoint. */

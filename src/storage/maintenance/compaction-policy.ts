@@ -21,6 +21,25 @@ export interface CompactionGoal {
   readonly shortfallBytes: number;
 }
 
+export interface PassCost extends SegmentCost {
+  /** The copies and their index rows. */
+  readonly requiredBytes: number;
+}
+
+export interface PassLimits extends CompactionGoal {
+  /** What the copies of one pass should take at most, and what a single segment may take. */
+  readonly preferredBytes: number;
+  readonly maxBytes: number;
+  /** What segments may cost beyond their size. Only a merge frees the index rows that their moves replace. */
+  readonly overheadBytes: number;
+}
+
+export interface Pass<T> {
+  readonly segments: readonly T[];
+  /** Whether no selected segment has to wait for another pass. */
+  readonly isLast: boolean;
+}
+
 /** No shortfall justifies more than 32 bytes of copies per freed byte. */
 const MAX_LIVE_FRACTION = 0.97;
 const MIN_DELETED_FRACTION = 1 / 4;
@@ -37,6 +56,21 @@ export function selectSegments<T extends SegmentCost>(segments: readonly T[], go
       missingBytes -= segment.bytes - segment.copyBytes;
       return true;
     });
+}
+
+/** Returns the segments to compact before the next checkpoint, which alone can free them. */
+export function planPass<T extends PassCost>(candidates: readonly T[], limits: PassLimits): Pass<T> {
+  let { overheadBytes } = limits;
+  const selected = selectSegments(candidates, limits).filter(({ bytes, requiredBytes }) => {
+    const lostBytes = requiredBytes - bytes;
+    return lostBytes <= 0 || (overheadBytes -= lostBytes) >= 0;
+  });
+  let remainingBytes = Math.min(limits.preferredBytes, limits.maxBytes);
+  const fitting = selected.filter(({ requiredBytes }) => (remainingBytes -= requiredBytes) >= 0);
+  // Earlier releases wrote large segments on any volume.
+  const segments =
+    fitting.length > 0 ? fitting : selected.filter(({ requiredBytes }) => requiredBytes <= limits.maxBytes).slice(0, 1);
+  return { segments, isLast: segments.length === selected.length };
 }
 
 /** Returns the deleted bytes that justify a round, which reads an index of the given size. */

@@ -38,16 +38,12 @@ export interface LogCompactionDeps {
   readonly now: () => MonotonicMs;
   /** Throttle, awaited after `bytes` of work. Rejects when the store is closing. */
   readonly throttle: (bytes: number) => Promise<void>;
+  /** Called with the bytes of each copy. */
+  readonly onCopy: (bytes: number) => void;
   /** Returns whether compaction has fallen far behind. */
   readonly isBehind: () => boolean;
   /** `key` is the affected object key, or null if no key is known. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
-}
-
-export interface CompactionResult {
-  readonly copiedBytes: number;
-  /** Segments that must be kept because a record, body or index entry is unreadable. */
-  readonly corruptSegments: ReadonlySet<number>;
 }
 
 /** Maximum items and bytes copied before yielding to the event loop. */
@@ -87,11 +83,15 @@ interface LoadedItem extends LiveItem {
   readonly stored: Buffer;
 }
 
-/** Copies the live data out of closed segments. Rejects if the log fails or the store is closing. */
+/**
+ * Copies the live data out of closed segments. Rejects if the log fails or the store is closing.
+ *
+ * @returns The numbers of the segments that must be kept, because a record, body or index entry is unreadable.
+ */
 export async function compactSegments(
   deps: LogCompactionDeps,
   segments: readonly Segment[],
-): Promise<CompactionResult> {
+): Promise<ReadonlySet<number>> {
   const compaction = new Compaction(deps);
   const bytes = segments.reduce((sum, segment) => sum + getSegmentEnd(segment) - segment.position, 0);
   const prefersWalk = bytes >= MIN_BYTES_PER_WALKED_ENTRY * deps.state.index.totals.registers;
@@ -102,11 +102,10 @@ export async function compactSegments(
   if (remaining.length > 0) await compaction.copyByWalking(remaining);
   // The copies must be durable before they are reported.
   if (segments.length > 0) await deps.log.commit();
-  return { copiedBytes: compaction.copiedBytes, corruptSegments: compaction.corruptSegments };
+  return compaction.corruptSegments;
 }
 
 class Compaction {
-  copiedBytes = 0;
   readonly corruptSegments = new Set<number>();
   readonly #deps: LogCompactionDeps;
   /** Items that wait to be moved within one hold. */
@@ -270,7 +269,7 @@ class Compaction {
       const at = log.append(record, body, 'none');
       state.apply(record, at, body?.length ?? 0, now());
       const bytes = at.recordBytes + (body?.length ?? 0);
-      this.copiedBytes += bytes;
+      this.#deps.onCopy(bytes);
       this.#batchBytes += bytes;
       this.#batchItems++;
       return true;

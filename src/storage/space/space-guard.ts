@@ -1,18 +1,14 @@
 /**
- * Monitors free space and inodes (see space-level.ts) and maintains the ballast, a file that reserves disk space
- * for emergencies. The process exits if the data directory has disappeared.
+ * Samples the free space and inodes for the ledger (space-ledger.ts), derives the volume's level (space-level.ts), and
+ * decides when the ballast grows and shrinks. The process exits if the data directory has disappeared.
  *
- * When the log hits ENOSPC, the ballast shrinks and the write is retried, so that deletes, Paxos promises and
- * membership changes can still be logged. It shrinks in steps, because another program may take whatever is released,
- * and grows again once space is available. If there is no ballast, new changes are rejected and the blocked write is
- * retried until it succeeds, with no restart needed.
+ * When the log hits ENOSPC, the ballast shrinks and the write is retried. If there is no ballast, new changes are
+ * rejected and the blocked write is retried until it succeeds, with no restart needed.
  *
- * The ballast is filled with incompressible data, because a sparse file reserves nothing. What the stored keys need is
- * written immediately. It then grows with the stored bytes, after a delay so as not to slow startup. Ballast that is
- * not yet written already counts as used space.
+ * The ballast that the stored keys need is written immediately. It then grows with the stored bytes, after a delay so
+ * as not to slow startup. Ballast that is not yet written already counts as used space.
  *
- * Cost: one `statfs` per `sampleMs`, and fewer while an ample volume gets no writes. Preallocating log segments was
- * rejected because it protects only the active segment.
+ * Cost: one `statfs` per `sampleMs`, and fewer while an ample volume gets no writes.
  *
  * Source: protocol#overload; invariant I25 in test/README.md.
  */
@@ -31,20 +27,15 @@ import {
   type VolumeResource,
   type VolumeSpace,
 } from '../../common/domain/drives/space-level.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
 import { alignDelay, type Clock, type Timer } from '../../common/ports/clock.ts';
-import type { Disk, DiskFile, DiskSpace } from '../../common/ports/disk.ts';
+import type { Disk, DiskSpace } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import {
-  toDiskFullError,
-  isOutOfSpace,
-  isResourceExhausted,
-  openIfExists,
-  removeIfExists,
-  withFile,
-} from '../io/disk-errors.ts';
-import { CopyBudget } from './copy-budget.ts';
+import { toDiskFullError, isOutOfSpace, isResourceExhausted } from '../io/disk-errors.ts';
 import type { WriteOrigin } from '../io/store.ts';
+import { Ballast, BALLAST_DIVISOR, getMaxBallastBytes } from './ballast.ts';
+import { SpaceLedger, type SpaceSample, type StoreUsage } from './space-ledger.ts';
 
 export interface SpaceGuardDeps {
   readonly disk: Disk;
@@ -55,19 +46,6 @@ export interface SpaceGuardDeps {
   readonly isPresent: () => Promise<boolean>;
   /** Called when the data directory has disappeared. The process must exit. */
   readonly onFailure: (error: unknown) => void;
-}
-
-export interface SpaceReclaimer {
-  /** Called after each sample, and when the log has taken from the ballast. */
-  onSpaceSample(): void;
-  /** Returns the free bytes that it needs in order to free any. */
-  estimateHeadroomBytes(): number;
-  /** Returns the further bytes that a mass deletion takes until merges and compaction catch up. */
-  estimateBacklogBytes(): number;
-  /** Returns the bytes that deleting every key would write. */
-  estimateDeletionBytes(): number;
-  /** Returns the size of the stored objects. */
-  getStoredBytes(): number;
 }
 
 export interface SpaceTuning {
@@ -109,12 +87,6 @@ export interface SpaceView extends DiskSpace {
   readonly ballastBytes: number;
 }
 
-/** The ballast is at most the volume size divided by this. */
-const BALLAST_DIVISOR = 64;
-/** That would not last for one DeleteObjects on a tiny volume, which gets up to this much. */
-const TINY_BALLAST = { divisor: 16, maxBytes: 16 * 2 ** 20 };
-/** A release frees this fraction of the ballast, and at least one chunk. */
-const RELEASE_FRACTION = 1 / 16;
 const MIB = 2 ** 20;
 /** On tmpfs, the ballast takes memory, so an empty store has only this much. It grows in steps of the same size. */
 const BALLAST_STEP_BYTES = 4 * MIB;
@@ -126,8 +98,6 @@ const FREE_SPACE_GOAL = { usual: 5 / 4, afterRejection: 2 };
 /** How many of each the ballast must hold. Compaction needs room for one segment, also once most of it is gone. */
 const UNITS_PER_BALLAST = { segment: 8, memtable: 4 };
 const MIN_UNIT_BYTES = 256 * 1024;
-/** Smallest block size that file systems deduplicate. */
-const PAGE_BYTES = 4096;
 /** The deletes that relieved the pressure may still be running, and their space should come back too. */
 const PRESSURE_LINGER_MS = 60_000;
 /** Hysteresis rejects writes only this long, or a brief peak would leave a volume full although its data fits. */
@@ -135,6 +105,10 @@ const FULL_HOLD_MS = 20_000;
 const REJECTION_REPORT_TTL_MS = 600_000;
 /** After this many intervals without a write, an ample volume is sampled only once in as many. */
 const IDLE_INTERVALS = 5;
+/** How long, and for how many written bytes, body files rely on one sample. Others may use the volume too. */
+const FILE_SAMPLE = { maxAgeMs: 1000, maxBytes: 16 * MIB };
+/** Inodes that body files leave for log segments, checkpoints and the files that a start creates. */
+const RESERVE_INODES = 16;
 
 /** Describes how much of the volume's scarcest resource is free. */
 export function formatFreeSpace({
@@ -148,19 +122,8 @@ export function formatFreeSpace({
   return `${Math.floor(freeBytes / MIB)} MiB are free, and the reserve is ${Math.ceil(reserveBytes / MIB)} MiB`;
 }
 
-/** Returns the largest ballast for a volume with this size and reserve. */
-export function getMaxBallastBytes(totalBytes: number, reserveBytes: number): number {
-  const minBytes = Math.min(totalBytes / TINY_BALLAST.divisor, TINY_BALLAST.maxBytes);
-  return Math.floor(Math.min(Math.max(totalBytes / BALLAST_DIVISOR, minBytes), reserveBytes));
-}
-
-export const BALLAST_NAME = 'ballast';
-
-export function getBallastPath(directory: string): string {
-  return `${directory}/${BALLAST_NAME}`;
-}
-
 export class SpaceGuard {
+  readonly ledger: SpaceLedger;
   readonly #deps: SpaceGuardDeps;
   readonly #options: SpaceGuardOptions;
   #space: DiskSpace = { totalBytes: 0, freeBytes: 0, totalInodes: 0, freeInodes: 0 };
@@ -170,10 +133,9 @@ export class SpaceGuard {
   /** Whether the log has hit ENOSPC since the last sample. */
   #isLogOutOfSpace = false;
   #lastRejection: { readonly detail: string; readonly at: MonotonicMs } | null = null;
-  #ballastBytes = 0;
-  /** Free space that counts as used, because the ballast or the index will need it. */
-  #committedBytes = 0;
-  readonly #copyBudget = new CopyBudget();
+  readonly #ballast: Ballast;
+  /** When a body file last caused a sample. */
+  #fileCheckedAt: MonotonicMs | null = null;
   /** Sample intervals since the last write. */
   #idleIntervals = 0;
   /** The timer of the next sample, if it has the long interval. */
@@ -181,33 +143,31 @@ export class SpaceGuard {
   /** Number of blocked log writes. */
   #blockedWrites = 0;
   readonly #stallListeners = new Set<() => void>();
-  #reclaimer: SpaceReclaimer | null = null;
+  #onSample: (() => void) | null = null;
   /** The last time at which space was short since the volume was too full for a write, or null without pressure. */
   #pressureAt: MonotonicMs | null = null;
   readonly #timers = new Set<Timer>();
-  #ballastWrite: Promise<void> | null = null;
-  #ballastRelease: Promise<void> | null = null;
   #ballastTimer: Timer | null = null;
-  #isClosed = false;
-  readonly #sleepResolvers: (() => void)[] = [];
+  /** Stopped when the store closes. */
+  readonly #sleeper: Sleeper;
 
   /** Takes the first sample and starts monitoring. Disk errors propagate. */
   static async open(deps: SpaceGuardDeps, options: SpaceGuardOptions): Promise<SpaceGuard> {
-    const guard = new SpaceGuard(deps, options);
-    const existing = await openIfExists(deps.disk, guard.#path, 'read');
-    if (existing !== null) {
-      guard.#ballastBytes = await existing.size();
-      await existing.close();
-    }
+    const sleeper = new Sleeper(deps.clock);
+    const ballast = await Ballast.open({ ...deps, sleeper }, options.directory, options.ballastChunkBytes);
+    const guard = new SpaceGuard(deps, options, ballast, sleeper);
     await guard.#sample();
     guard.#scheduleSample();
     guard.#startBallastWrite(options.ballastChunkBytes);
     return guard;
   }
 
-  private constructor(deps: SpaceGuardDeps, options: SpaceGuardOptions) {
+  private constructor(deps: SpaceGuardDeps, options: SpaceGuardOptions, ballast: Ballast, sleeper: Sleeper) {
     this.#deps = deps;
     this.#options = options;
+    this.#ballast = ballast;
+    this.#sleeper = sleeper;
+    this.ledger = new SpaceLedger(options.directoryCount ?? 1, this.#buildSample(0));
   }
 
   get level(): SpaceLevel {
@@ -216,11 +176,6 @@ export class SpaceGuard {
 
   get isStalled(): boolean {
     return this.#blockedWrites > 0;
-  }
-
-  /** Free bytes as of the last measurement. */
-  get freeBytes(): number {
-    return this.#space.totalBytes === 0 ? Infinity : this.#space.freeBytes;
   }
 
   /** True from when the volume is too full for a write until it has had ample space for a while. */
@@ -232,42 +187,65 @@ export class SpaceGuard {
   get shortfallBytes(): number {
     if (!this.isUnderPressure) return 0;
     const factor = this.#findRejection(PRESSURE_LINGER_MS) === null ? 'usual' : 'afterRejection';
-    const goalBytes = FREE_SPACE_GOAL[factor] * Math.max(this.#reserveBytes, MIN_RESERVE_BYTES) + this.#committedBytes;
-    return Math.max(0, goalBytes - this.freeBytes);
+    const goalBytes = FREE_SPACE_GOAL[factor] * Math.max(this.#reserveBytes, MIN_RESERVE_BYTES);
+    return Math.max(0, goalBytes + this.ledger.committedBytes - this.#freeBytes);
   }
 
   get ballastBytes(): number {
-    return this.#ballastBytes;
-  }
-
-  /** The part of the full ballast that deleting the stored keys could need. */
-  get neededBallastBytes(): number {
-    return Math.min(this.#getBallastTarget(), this.#reclaimer?.estimateDeletionBytes() ?? 0);
-  }
-
-  /** The ballast, and this node's share of the free bytes. */
-  get availableBytes(): number {
-    return this.freeBytes / (this.#options.directoryCount ?? 1) + this.#ballastBytes;
+    return this.#ballast.bytes;
   }
 
   /** Whether only the space that deletes and compaction need is left, as of the last sample. */
   get isReserveExhausted(): boolean {
-    return this.#copyBudget.isExhausted;
+    return this.ledger.isReserveExhausted;
   }
 
-  /** Returns the bytes that are free now, or as of the last sample if the volume does not tell. */
-  async measureFreeBytes(): Promise<number> {
-    this.#space = await this.#deps.disk.getSpace(this.#options.directory).catch(() => this.#space);
-    return this.freeBytes;
+  /** Updates the ledger. If the volume does not tell its space, the last sample stays. */
+  async measure(): Promise<void> {
+    await this.#measure().catch(() => undefined);
   }
 
-  /** Releases as much ballast as some work needs, or none if all of it would not suffice. Returns the free bytes. */
-  async makeRoom(isEnough: (freeBytes: number) => boolean): Promise<number> {
+  /**
+   * Releases as much ballast as some work needs, or none if all of it would not suffice.
+   *
+   * @param fits - Whether the work would fit if that many bytes were released.
+   * @returns Whether it fits now.
+   */
+  async makeRoom(fits: (releasedBytes: number) => boolean): Promise<boolean> {
     for (;;) {
-      const freeBytes = await this.measureFreeBytes();
-      if (this.#isClosed || isEnough(freeBytes) || !isEnough(freeBytes + this.#ballastBytes)) return freeBytes;
+      await this.measure();
+      if (fits(0)) return true;
+      if (this.#sleeper.isStopped || !fits(this.ballastBytes)) return false;
       await this.releaseBallast();
     }
+  }
+
+  /** Returns the bytes that temporary files may take now. */
+  async measureScanBytes(): Promise<number> {
+    if (!acceptsRepairs(this.level) || isAtLeast(this.#levels.inodes, 'full')) return 0;
+    await this.measure();
+    return this.ledger.getSpareBytes('scan');
+  }
+
+  /** Returns null if there is room for a body file to grow by `bytes`, or else what is missing. */
+  async describeShortfall(origin: WriteOrigin, bytes: number): Promise<string | null> {
+    const purpose = origin === 'frees-space' ? 'file-copy' : 'transfer';
+    const now = this.#deps.clock.monotonicNow();
+    const isCurrent =
+      this.#fileCheckedAt !== null &&
+      elapsedMs(this.#fileCheckedAt, now) < FILE_SAMPLE.maxAgeMs &&
+      this.ledger.unsampledBytes + bytes < FILE_SAMPLE.maxBytes &&
+      this.#levels.inodes === 'ample';
+    if (!isCurrent || this.ledger.getSpareBytes(purpose) < bytes) {
+      await this.measure();
+      this.#fileCheckedAt = now;
+    }
+    const { freeBytes, totalInodes, freeInodes } = this.#space;
+    if (this.ledger.getSpareBytes(purpose) < bytes)
+      return `the remaining ${Math.floor(freeBytes / MIB)} MiB on the volume are reserved for deletes`;
+    if (totalInodes > 0 && freeInodes < RESERVE_INODES)
+      return `the remaining ${freeInodes} of ${totalInodes} inodes on the volume are reserved for deletes`;
+    return null;
   }
 
   /** Limits the size of log segments and memtables, so that the ballast suffices for a flush and some compaction. */
@@ -278,8 +256,10 @@ export class SpaceGuard {
     return totalBytes === 0 ? maxBytes : Math.min(maxBytes, fittingBytes);
   }
 
-  setReclaimer(reclaimer: SpaceReclaimer): void {
-    this.#reclaimer = reclaimer;
+  /** @param onSample - Called after each periodic sample, and when the log has taken from the ballast. */
+  connect(usage: StoreUsage, onSample: () => void): void {
+    this.ledger.connect(usage);
+    this.#onSample = onSample;
   }
 
   view(): SpaceView {
@@ -287,11 +267,11 @@ export class SpaceGuard {
     return {
       ...this.#space,
       level: this.level,
-      reserveBytes: Math.ceil(this.#reserveBytes + this.#committedBytes),
+      reserveBytes: Math.ceil(this.ledger.getFloor('upload')),
       limitingResource: isAtLeast(bytes, inodes) ? 'bytes' : 'inodes',
       lastRejection: this.#findRejection(REJECTION_REPORT_TTL_MS),
       isStalled: this.isStalled,
-      ballastBytes: this.#ballastBytes,
+      ballastBytes: this.ballastBytes,
     };
   }
 
@@ -303,19 +283,6 @@ export class SpaceGuard {
     return isAllowed
       ? null
       : new DhtError('DHT_ERR_DISK_FULL', `the volume is nearly full: ${formatFreeSpace(this.view())}`);
-  }
-
-  /** Admits an inline body that a deletion copies. Returns DHT_ERR_DISK_FULL if it exceeds the `CopyBudget`. */
-  admitCopy(bytes: number): DhtError | null {
-    if (this.#copyBudget.tryTake(bytes)) return null;
-    return new DhtError('DHT_ERR_DISK_FULL', 'the volume is full; retry, or delete noncurrent versions first');
-  }
-
-  /** Returns the free bytes that a body file must leave. One large upload could otherwise use up the reserve. */
-  getMinFreeBytes(source: WriteOrigin): number {
-    if (source === 'frees-space') return MIN_RESERVE_BYTES;
-    const reserveBytes = this.#reserveBytes;
-    return Math.max(MIN_RESERVE_BYTES, reserveBytes - getLendableBytes(reserveBytes) + this.#committedBytes);
   }
 
   recordRejection(detail: string): void {
@@ -339,23 +306,23 @@ export class SpaceGuard {
           await write();
           return;
         } catch (error) {
-          if (isResourceExhausted(error) && !this.#isClosed) {
+          if (isResourceExhausted(error) && !this.#sleeper.isStopped) {
             if (!hasLoggedExhaustion)
               this.#deps.log.error('Log writes are blocked: out of file descriptors or memory', {
                 detail: String(error),
               });
             hasLoggedExhaustion = true;
-            await this.#sleep(this.#options.retryMs);
+            await this.#sleeper.wait(this.#options.retryMs);
             continue;
           }
-          if (!isOutOfSpace(error) || (this.#isClosed && this.#ballastBytes === 0)) throw error;
+          if (!isOutOfSpace(error) || (this.#sleeper.isStopped && this.ballastBytes === 0)) throw error;
           this.recordRejection(toDiskFullError(error).message);
         }
         this.#isLogOutOfSpace = true;
         if (await this.releaseBallast()) {
           // Deletes could use up the ballast before the next sample.
-          await this.measureFreeBytes();
-          this.#reclaimer?.onSpaceSample();
+          await this.measure();
+          this.#onSample?.();
           continue;
         }
         if (!isWaiting) {
@@ -366,7 +333,7 @@ export class SpaceGuard {
             directory: this.#options.directory,
           });
         }
-        await this.#sleep(this.#options.retryMs);
+        await this.#sleeper.wait(this.#options.retryMs);
       }
     } finally {
       if (isWaiting) {
@@ -386,11 +353,10 @@ export class SpaceGuard {
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.#sleeper.stop();
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
-    for (const wake of this.#sleepResolvers.splice(0)) wake();
-    await this.#ballastWrite;
+    await this.#ballast.whenIdle();
   }
 
   /** Returns the details of the last rejection, or null if it is older. */
@@ -401,8 +367,8 @@ export class SpaceGuard {
       : null;
   }
 
-  get #path(): string {
-    return getBallastPath(this.#options.directory);
+  get #freeBytes(): number {
+    return this.#space.totalBytes === 0 ? Infinity : this.#space.freeBytes;
   }
 
   get #reserveBytes(): number {
@@ -410,22 +376,9 @@ export class SpaceGuard {
     return this.#options.lendsReserve === true ? bytes - getLendableBytes(bytes) : bytes;
   }
 
-  /** Frees a part of the ballast. Concurrent calls share one step. Returns false if none was left. */
-  async releaseBallast(): Promise<boolean> {
-    if (this.#ballastBytes === 0) return false;
-    await (this.#ballastRelease ??= this.#releaseBallastStep().finally(() => (this.#ballastRelease = null)));
-    return true;
-  }
-
-  async #releaseBallastStep(): Promise<void> {
-    const { disk, log } = this.#deps;
-    await this.#ballastWrite;
-    log.warn('Volume is full; releasing the space reserved for deletes', { bytes: this.#ballastBytes });
-    const stepBytes = Math.max(this.#options.ballastChunkBytes, Math.ceil(this.#ballastBytes * RELEASE_FRACTION));
-    this.#ballastBytes = await shrinkFile(disk, this.#path, this.#ballastBytes - stepBytes).catch((error: unknown) => {
-      log.warn('Failed to remove the ballast file', { error: String(error) });
-      return 0;
-    });
+  /** See `Ballast.release`. For a write that has failed with ENOSPC, and that helps to free space. */
+  releaseBallast(): Promise<boolean> {
+    return this.#ballast.release();
   }
 
   #scheduleSample(): void {
@@ -454,23 +407,17 @@ export class SpaceGuard {
   }
 
   async #sample(): Promise<void> {
-    const { disk, log, isPresent, onFailure } = this.#deps;
-    const { directory } = this.#options;
+    const { log, isPresent, onFailure } = this.#deps;
     if (!(await isPresent())) {
       // Further writes would go to unreachable files.
       onFailure(new Error('the data directory was deleted or its volume was unmounted'));
       return;
     }
-    const space = await disk.getSpace(directory);
-    this.#space = space;
     const previousLevel = this.level;
-    const missingBallastBytes = Math.max(0, this.#getBallastTarget() - this.#ballastBytes);
+    await this.#measure();
+    const space = this.#space;
     const reserveBytes = this.#reserveBytes;
-    const backlogBytes = (this.#options.directoryCount ?? 1) * (this.#reclaimer?.estimateBacklogBytes() ?? 0);
-    // With many objects, the index outgrows its half of the reserve.
-    this.#committedBytes =
-      missingBallastBytes + Math.max(0, this.#estimateHeadroomBytes() + backlogBytes - reserveBytes / 2);
-    const freeBytes = Math.max(0, space.freeBytes - this.#committedBytes);
+    const freeBytes = Math.max(0, space.freeBytes - this.ledger.committedBytes);
     this.#levels = {
       bytes: this.#computeByteLevel({ totalBytes: space.totalBytes, freeBytes, reserveBytes }),
       inodes: computeInodeLevel(space.totalInodes, space.freeInodes, this.#levels.inodes),
@@ -478,11 +425,9 @@ export class SpaceGuard {
     this.#isLogOutOfSpace = this.isStalled;
     const { level } = this;
     this.#updatePressure(level);
-    this.#reclaimer?.onSpaceSample();
-    const neededBytes = this.neededBallastBytes;
-    this.#updateCopyBudget(neededBytes / 2);
-    this.#startBallastWrite(Math.floor(neededBytes / MIB) * MIB, 0);
-    if (this.#ballastBytes < this.#getWantedBallastBytes()) this.#scheduleBallastWrite();
+    this.#onSample?.();
+    this.#startBallastWrite(Math.floor(this.ledger.neededBallastBytes / MIB) * MIB, 0);
+    if (this.ballastBytes < this.#getWantedBallastBytes()) this.#scheduleBallastWrite();
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
@@ -490,14 +435,21 @@ export class SpaceGuard {
     else log.info('The volume has enough free space again', fields);
   }
 
-  #updateCopyBudget(floorBytes: number): void {
-    const availableBytes = this.availableBytes - this.#estimateHeadroomBytes() / (this.#options.directoryCount ?? 1);
-    this.#copyBudget.recordSample({ availableBytes, floorBytes, isUnderPressure: this.isUnderPressure });
+  async #measure(): Promise<void> {
+    const writeMark = this.ledger.markWrites();
+    this.#space = await this.#deps.disk.getSpace(this.#options.directory);
+    this.ledger.recordSample(this.#buildSample(writeMark));
   }
 
-  /** The nodes on one file system hold about as many keys each, and come under pressure together. */
-  #estimateHeadroomBytes(): number {
-    return (this.#options.directoryCount ?? 1) * Math.max(0, this.#reclaimer?.estimateHeadroomBytes() ?? 0);
+  #buildSample(writeMark: number): SpaceSample {
+    return {
+      freeBytes: this.#freeBytes,
+      reserveBytes: this.#reserveBytes,
+      ballastBytes: this.ballastBytes,
+      ballastTargetBytes: this.#getBallastTarget(),
+      writeMark,
+      isUnderPressure: this.isUnderPressure,
+    };
   }
 
   #computeByteLevel(bytes: VolumeSpace): SpaceLevel {
@@ -519,16 +471,16 @@ export class SpaceGuard {
   }
 
   #getWantedBallastBytes(): number {
-    const bytes = Math.max(this.neededBallastBytes, this.#reclaimer?.getStoredBytes() ?? 0, 1);
+    const bytes = Math.max(this.ledger.neededBallastBytes, this.ledger.usage.storedBytes, 1);
     return Math.min(this.#getBallastTarget(), Math.ceil(bytes / BALLAST_STEP_BYTES) * BALLAST_STEP_BYTES);
   }
 
   /** A shared volume may stay full permanently, and needs the ballast most then. Compaction must keep its room. */
   #getBallastRoom(): number {
-    if (this.#isLogOutOfSpace || this.isStalled || this.#ballastRelease !== null) return 0;
+    if (this.#isLogOutOfSpace || this.isStalled) return 0;
     if (!isAtLeast(this.level, 'full')) return Infinity;
-    const spareBytes = this.freeBytes - this.#getBallastTarget() / 2 - this.#estimateHeadroomBytes();
-    return Math.floor(spareBytes / (this.#options.directoryCount ?? 1));
+    const shareBytes = (this.#freeBytes - this.#getBallastTarget() / 2) / (this.#options.directoryCount ?? 1);
+    return Math.floor(shareBytes - this.ledger.usage.headroomBytes);
   }
 
   #scheduleBallastWrite(): void {
@@ -539,58 +491,12 @@ export class SpaceGuard {
   }
 
   #startBallastWrite(maxBytes = Infinity, pauseMs = this.#options.ballastPauseMs): void {
-    const targetBytes = Math.min(maxBytes, this.#getWantedBallastBytes(), this.#ballastBytes + this.#getBallastRoom());
-    if (this.#isClosed || this.#ballastWrite !== null || this.#ballastBytes >= targetBytes) return;
-    this.#ballastWrite = this.#writeBallast(targetBytes, pauseMs)
-      .catch((error: unknown) => {
-        if (!isOutOfSpace(error)) this.#deps.log.warn('Failed to write the ballast file', { error: String(error) });
-      })
-      .finally(() => {
-        this.#ballastWrite = null;
-      });
-  }
-
-  /** Extends the ballast file to `targetBytes`, resuming from its current size. */
-  async #writeBallast(targetBytes: number, pauseMs: number): Promise<void> {
-    const { disk } = this.#deps;
-    const { ballastChunkBytes } = this.#options;
-    const file: DiskFile = (await openIfExists(disk, this.#path, 'update')) ?? (await disk.open(this.#path, 'create'));
-    const random = Buffer.from(
-      this.#deps.random.hex(Math.min(ballastChunkBytes, targetBytes - this.#ballastBytes)),
-      'hex',
-    );
-    try {
-      while (this.#ballastBytes < targetBytes && !this.#isClosed && this.#getBallastRoom() > 0) {
-        const chunk = random.subarray(0, targetBytes - this.#ballastBytes);
-        // Reuse the random data to save CPU, but stamp each page with its offset to defeat deduplication.
-        for (let offset = 0; offset + PAGE_BYTES <= chunk.length; offset += PAGE_BYTES)
-          chunk.writeDoubleLE(this.#ballastBytes + offset, offset);
-        await file.write(this.#ballastBytes, [chunk]);
-        this.#ballastBytes += chunk.length;
-        await this.#sleep(pauseMs);
-      }
-      await file.sync();
-    } finally {
-      await file.close();
-    }
-  }
-
-  #sleep(delayMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      if (this.#isClosed) {
-        resolve();
-        return;
-      }
-      this.#sleepResolvers.push(resolve);
-      this.#schedule(delayMs, () => {
-        this.#sleepResolvers.splice(this.#sleepResolvers.indexOf(resolve), 1);
-        resolve();
-      });
-    });
+    const targetBytes = Math.min(maxBytes, this.#getWantedBallastBytes(), this.ballastBytes + this.#getBallastRoom());
+    this.#ballast.grow(targetBytes, pauseMs, () => this.#getBallastRoom() > 0);
   }
 
   #schedule(delayMs: number, run: () => void): Timer | null {
-    if (this.#isClosed) return null;
+    if (this.#sleeper.isStopped) return null;
     const timer: Timer = this.#deps.clock.after(delayMs, () => {
       this.#timers.delete(timer);
       run();
@@ -598,41 +504,4 @@ export class SpaceGuard {
     this.#timers.add(timer);
     return timer;
   }
-}
-
-/** For startup, before there is a guard. Retries an operation that is out of space until the ballast is used up. */
-export async function retryWithBallast<T>(
-  deps: { readonly disk: Disk; readonly log: Pick<Log, 'warn'> },
-  directory: string,
-  operation: () => Promise<T>,
-): Promise<T> {
-  const path = getBallastPath(directory);
-  for (;;) {
-    try {
-      return await operation();
-    } catch (error) {
-      const bytes = isOutOfSpace(error) ? await withFile(deps.disk, path, (file) => file.size()) : null;
-      if (bytes === null) throw error;
-      await shrinkFile(deps.disk, path, bytes - Math.max(MIB, Math.ceil(bytes * RELEASE_FRACTION)));
-      deps.log.warn('Volume is full; released the space reserved for deletes in order to start', { directory });
-    }
-  }
-}
-
-/** Returns the new size. Removes the file if it cannot be truncated, as on a full copy-on-write file system. */
-async function shrinkFile(disk: Disk, path: string, bytes: number): Promise<number> {
-  const truncate = async (): Promise<boolean> => {
-    const file = await disk.open(path, 'update');
-    try {
-      await file.truncate(bytes);
-      // A journaling file system reuses the blocks only after a commit.
-      await file.sync();
-      return true;
-    } finally {
-      await file.close();
-    }
-  };
-  if (bytes > 0 && (await truncate().catch(() => false))) return bytes;
-  await removeIfExists(disk, path);
-  return 0;
 }

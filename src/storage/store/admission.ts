@@ -1,12 +1,13 @@
-/** Decides whether the store has room for a change, on the volume and in the memtables. Changes nothing. */
+/** Decides whether the store has room for a change, on the volume and in the memtables. */
 import { equalBallots } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { getKeyPosition } from '../../common/domain/cluster/ring-position.ts';
-import { findPartitionKey, SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import type { LogRecord } from '../log/log-record.ts';
 import type { LogMaintenance } from '../maintenance/log-maintenance.ts';
 import type { WriteOrigin, WriteAdmission } from '../io/store.ts';
+import type { DeletePurpose } from '../space/floors.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
 import type { StoreState } from '../index/store-state.ts';
 
@@ -47,23 +48,26 @@ export class Admission implements WriteAdmission {
     const isCopy = origin === 'frees-space' && bodyBytes > 0;
     if (rejection !== null || (!isCopy && !this.#deps.space.isUnderPressure)) return rejection;
     if (getKeyPosition(record.key, this.#deps.keyBits) === SYSTEM_POSITION) return null;
-    const shortage = record.kind === 'stage' ? null : this.#checkDeletionBudget(record, origin);
-    return shortage ?? (isCopy ? this.#deps.space.admitCopy(bodyBytes) : null);
+    const { space, maintenance } = this.#deps;
+    if (!isCopy) {
+      const purpose = record.kind === 'stage' ? null : this.#classifyChange(record, origin);
+      return purpose && maintenance.admitDelete(purpose);
+    }
+    const shortage = maintenance.admitDelete('inline-copy', bodyBytes);
+    if (shortage === null) space.ledger.recordInlineCopy(bodyBytes);
+    return shortage;
   }
 
   /**
-   * A deletion is stopped at its first step, the PREPARE of an object's head, so that nothing stays half done. The
-   * coordinator sends that with the origin `replica` if the deletion has a high yield (`UpdateRequest`).
+   * Returns null if the change frees a file, or completes a round that has been admitted. The coordinator sends a
+   * PREPARE with the origin `replica` if its delete has priority (`UpdateRequest`).
    */
-  #checkDeletionBudget(record: LogRecord & { kind: 'promise' | 'accept' }, origin: WriteOrigin): DhtError | null {
-    if (!this.#deps.space.isUnderPressure) return null;
+  #classifyChange(record: LogRecord & { kind: 'promise' | 'accept' }, origin: WriteOrigin): DeletePurpose | null {
     const entry = this.#deps.state.index.find(record.key);
     if (entry?.bodyAt === BODY_IN_FILE) return null;
-    if (record.kind === 'accept') {
-      const isPromised = entry !== null && equalBallots(entry.promised, record.ballot);
-      return isPromised ? null : this.#deps.maintenance.checkDeletionBudget(false);
-    }
-    const isIdleHead = entry?.kind === 'object' && !entry.hasWork && findPartitionKey(record.name) === null;
-    return this.#deps.maintenance.checkDeletionBudget(!isIdleHead || origin !== 'frees-space');
+    if (record.kind === 'accept')
+      return entry !== null && equalBallots(entry.promised, record.ballot) ? null : 'delete';
+    const isFirstStep = origin === 'frees-space' && entry?.kind === 'object' && !entry.hasWork;
+    return isFirstStep ? 'delete' : 'priority-delete';
   }
 }

@@ -172,8 +172,7 @@ export class LocalBodyStore implements BodyStore {
   ): Promise<BodyWriter | 'busy'> {
     const rejection = this.#deps.admission.checkCapacity(origin);
     if (rejection !== null) return Promise.reject(rejection);
-    const minFreeBytes = this.#deps.space.getMinFreeBytes(origin);
-    return this.#runWithReserve(origin, () => this.#deps.bodies.openWriter(key, bodyId, check, minFreeBytes));
+    return this.#runWithReserve(origin, () => this.#deps.bodies.openWriter(key, bodyId, check, origin));
   }
 
   linkBody(...args: Parameters<BodyStore['linkBody']>): Promise<LinkOutcome> {

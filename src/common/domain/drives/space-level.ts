@@ -48,7 +48,7 @@ const HYSTERESIS_FACTOR = 8 / 7;
 export const MIN_RESERVE_BYTES = 64 * MIB;
 
 /**
- * Returns the reserve of a volume, without the room for large checkpoints that space-guard.ts adds.
+ * Returns the reserve of a volume, without the room for large checkpoints that space-ledger.ts adds.
  *
  * @param configuredMib - The value of --disk-reserve.
  */

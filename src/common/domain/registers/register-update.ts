@@ -93,8 +93,8 @@ export interface UpdateRequest extends WriteIdentity {
   readonly replacesLost?: boolean;
   /** The update is a step of freeing space or revoking access, so the disk space limits do not apply. */
   readonly freesSpace?: boolean;
-  /** With `freesSpace`: it frees far more than it writes, so it may use the very last of the space. */
-  readonly isHighYield?: boolean;
+  /** With `freesSpace`: it may use the very last of the space, because it continues a delete or frees far more. */
+  readonly hasPriority?: boolean;
   readonly isClientWaiting?: IsClientWaiting;
 }
 

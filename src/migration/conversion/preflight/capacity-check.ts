@@ -10,7 +10,7 @@ import {
 } from '../../../common/domain/drives/space-level.ts';
 import type { DiskSpace } from '../../../common/ports/disk.ts';
 import { NODE_TUNING } from '../../../node/lifecycle/node-tuning.ts';
-import { getMaxBallastBytes } from '../../../storage/space/space-guard.ts';
+import { getMaxBallastBytes } from '../../../storage/space/ballast.ts';
 
 /** In the log and the index files. */
 const RECORD_BYTES = 1_500;

@@ -10,7 +10,7 @@ function exhaustVolume({ registers }: StoreFixture): void {
   jest
     .spyOn(registers, 'update')
     .mockImplementation((request) =>
-      request.name === `${BUCKET}/a` && request.isHighYield !== true
+      request.name === `${BUCKET}/a` && request.hasPriority !== true
         ? Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_DISK_FULL', detail: 'exhausted' })
         : update(request),
     );
@@ -47,4 +47,14 @@ test('a large version behind a delete marker is deleted', async () => {
   exhaustVolume(fixture);
   await fixture.deleteVersion(versionId);
   expect(await fixture.listVersionBodies()).toEqual(['marker']);
+});
+
+test('a deletion that has been admitted writes its rows with priority', async () => {
+  const fixture = await StoreFixture.create({ versioning: 'enabled' });
+  const versionId = await fixture.put('older');
+  await fixture.put('newer');
+  const update = jest.spyOn(fixture.registers, 'update');
+  await fixture.deleteVersion(versionId);
+  const rowWrites = update.mock.calls.flatMap(([request]) => (request.name === `${BUCKET}/a` ? [] : request));
+  expect(new Set(rowWrites.map(({ hasPriority }) => hasPriority))).toEqual(new Set([true]));
 });

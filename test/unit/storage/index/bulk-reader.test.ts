@@ -6,7 +6,7 @@ import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/loca
 import { LogCache } from '../../../../src/storage/log/log-cache.ts';
 import { LogSegments } from '../../../../src/storage/log/log-segments.ts';
 import type { NamedEntry } from '../../../../src/storage/io/store.ts';
-import { SpaceGuard } from '../../../../src/storage/space/space-guard.ts';
+import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import { ballot, bodyId, buildLiveRecord, createSmallLogOptions, openStoreOrThrow } from '../store-fixture.ts';
 import { createTestDisk, tick } from '../test-disk.ts';
 
@@ -62,11 +62,9 @@ async function countPasses(store: LocalStore): Promise<number> {
   return reads.mock.calls.filter(([position], i, calls) => position < (calls[i - 1]?.[0] ?? Infinity)).length;
 }
 
-function setFreeReserve(fraction: number): void {
-  jest.spyOn(SpaceGuard.prototype, 'level', 'get').mockReturnValue('full');
-  jest.spyOn(SpaceGuard.prototype, 'measureFreeBytes').mockImplementation(function (this: SpaceGuard) {
-    return Promise.resolve(fraction * this.view().reserveBytes);
-  });
+function setFreeReserve(store: LocalStore, disk: SimDisk, fraction: number): void {
+  const space = { ...disk.space(), freeBytes: fraction * store.space.view().reserveBytes };
+  jest.spyOn(disk, 'space').mockReturnValue(space);
 }
 
 test('returns hashed names in order from one ascending pass, without index lookups', async () => {
@@ -129,8 +127,8 @@ test('omits only a corrupt record', async () => {
 });
 
 test('needs one pass on a volume that rejects uploads', async () => {
-  const { store } = await createStore();
-  setFreeReserve(0.9);
+  const { disk, store } = await createStore();
+  setFreeReserve(store, disk, 0.9);
   expect(await countPasses(store)).toBe(1);
 });
 
@@ -141,14 +139,14 @@ test("needs one pass after a read that failed with its caller's error", async ()
 });
 
 test('gives up its files if other writers take the space that it planned with', async () => {
-  const { store, listSpools } = await createStore();
-  await expect(readValues(store, () => setFreeReserve(0.5))).rejects.toThrow('Out of space');
+  const { disk, store, listSpools } = await createStore();
+  await expect(readValues(store, () => setFreeReserve(store, disk, 0.5))).rejects.toThrow('Out of space');
   expect(listSpools()).toEqual([]);
 });
 
 test('creates no files in the last half of the reserve', async () => {
   const { disk, store } = await createStore();
-  setFreeReserve(0.5);
+  setFreeReserve(store, disk, 0.5);
   disk.failNext('write', 'ENOSPC', 0, 'spool-');
   expect(await readValues(store)).toEqual(SORTED);
 });

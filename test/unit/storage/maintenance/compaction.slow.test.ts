@@ -5,7 +5,7 @@
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
-import { compactSegments, type CompactionResult } from '../../../../src/storage/maintenance/log-compaction.ts';
+import { compactSegments } from '../../../../src/storage/maintenance/log-compaction.ts';
 import { WriteAheadLog } from '../../../../src/storage/log/write-ahead-log.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../../src/storage/log/log-format.ts';
@@ -216,17 +216,18 @@ describe('compaction of one segment of a large index', () => {
     const throttle = jest.fn((_bytes: number) => tick());
     const deps = { log, state, now: createTestClock().monotonicNow, throttle, isBehind: () => false };
     let version = 10;
-    const compact = async (index: number): Promise<CompactionResult & { walks: number; bodies: unknown[] }> => {
+    const compact = async (index: number) => {
       log.requestRotation();
       await put(store, makeKey(1), version++);
       append.mockClear();
       walk.mockClear();
-      const result = await compactSegments(
-        { ...deps, onCorruption: jest.fn() },
+      let copiedBytes = 0;
+      const corruptSegments = await compactSegments(
+        { ...deps, onCorruption: jest.fn(), onCopy: (bytes) => void (copiedBytes += bytes) },
         log.segments.all().slice(index, index + 1),
       );
       const bodies = append.mock.calls.flatMap(([, body]) => body?.[0] ?? []).sort((a, b) => a - b);
-      return { ...result, walks: walk.mock.calls.length, bodies };
+      return { copiedBytes, corruptSegments, walks: walk.mock.calls.length, bodies };
     };
     const acceptStaged = (key: ObjectKey): Promise<void> =>
       store.registers.accept(key, 'late', ballot(3), buildLiveRecord(ballot(3), bodyId(3), BODY_BYTES));

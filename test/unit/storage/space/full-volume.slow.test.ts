@@ -10,7 +10,7 @@ import type { DhtError } from '../../../../src/common/domain/errors/error-catalo
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { SimDisk, type SimDiskOperation } from '../../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
-import { SpaceGuard, type SpaceTuning } from '../../../../src/storage/space/space-guard.ts';
+import type { SpaceTuning } from '../../../../src/storage/space/space-guard.ts';
 import {
   ballot,
   bodyId,
@@ -194,7 +194,7 @@ describe('a shared volume', () => {
         await store.registers.accept(buildKeyAt(n), `${n}`, ballot(hlc), tombstone(ballot(hlc)));
       await passTime(clock);
       // The second checkpoint makes a merge due, but the last sample has found too little space.
-      const freeBytes = jest.spyOn(SpaceGuard.prototype, 'freeBytes', 'get');
+      const freeBytes = jest.spyOn(store.space.ledger, 'getSpareBytes');
       if (hlc === 2) freeBytes.mockReturnValue(0);
       store.maintenance.requestCheckpoint();
       await new Promise(setImmediate);
@@ -210,7 +210,7 @@ describe('a shared volume', () => {
   });
 
   test('does not give the space of the next checkpoint to a merge', async () => {
-    const { store } = await openShared(14_000);
+    const { store, space } = await openShared(14_000);
     const { tables } = store.state.index;
     const write = (n: number, hlc: number): Promise<void> =>
       store.registers.accept(buildKeyAt(n), `${n}`.repeat(100), ballot(hlc), tombstone(ballot(hlc)));
@@ -222,10 +222,10 @@ describe('a shared volume', () => {
     await Promise.all(Array.from({ length: 2000 }, (_, n) => write(n + 3, 3)));
     const mergeWith = async (freeBytes: number): Promise<number> => {
       const { merges } = tables.stats();
-      const sample = jest.spyOn(SpaceGuard.prototype, 'freeBytes', 'get').mockReturnValue(freeBytes);
+      space.freeBytes = freeBytes;
+      await store.space.measure();
       tables.requestFullMerge([0, 0, 0]);
       await tables.whenIdle();
-      sample.mockRestore();
       return tables.stats().merges - merges;
     };
     expect(await mergeWith(tables.estimateFlushBytes())).toBe(0);

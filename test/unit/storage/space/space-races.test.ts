@@ -2,7 +2,6 @@
 import { expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import { deriveLinkId } from '../../../../src/common/domain/ids.ts';
-import { MIN_RESERVE_BYTES } from '../../../../src/common/domain/drives/space-level.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { BodyFiles } from '../../../../src/storage/bodies/body-files.ts';
 import { getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
@@ -28,9 +27,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
   const link = deriveLinkId(source, '1'.repeat(16));
   const paths = new Set<string>();
   const mounted = createTestDisk('1').boot();
-  const space = { ...(await mounted.getSpace('/')), freeBytes: 0 };
   const disk = override<Disk>(mounted, {
-    getSpace: () => Promise.resolve(space),
     removeDirectory: succeed,
     syncDirectory: succeed,
     link: (_, path) => Promise.resolve(void paths.add(path)),
@@ -39,14 +36,19 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
       paths.delete(path);
     },
   });
+  const store = await openStoreOrThrow(createTestDisk('2').boot());
   const files = new BodyFiles(
     {
       disk,
       clock: createTestClock(),
       log: silentLog,
       onFailure: ignore,
-      onOutOfSpace: ignore,
-      state: (await openStoreOrThrow(createTestDisk('2').boot())).state,
+      space: {
+        ledger: store.space.ledger,
+        describeShortfall: () => Promise.resolve('the volume is full'),
+        recordRejection: ignore,
+      },
+      state: store.state,
       dropExpired: () => [],
       mayHaveShards: () => false,
       mayBeUnknownOrphan: () => false,
@@ -57,7 +59,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
   files.addOrphan(orphan);
   const linking = files.link(source, link, { key: null, shard: undefined }, succeed);
   const opening = files.openWriter(upload, {
-    minFreeBytes: MIN_RESERVE_BYTES,
+    origin: 'client',
     key: buildKeyAt(1, 1),
     check: 'size',
     onCommit: succeed,
