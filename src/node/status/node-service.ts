@@ -97,6 +97,7 @@ export interface DriveServiceRequest {
 export interface MemberCapacity {
   /** Size of the data volume. */
   readonly totalBytes: number;
+  /** Includes what compaction would free for incoming data. */
   readonly freeBytes: number;
   /** @see VolumeSpace.reserveBytes */
   readonly reserveBytes?: number | undefined;

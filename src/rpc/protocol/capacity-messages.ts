@@ -25,6 +25,7 @@ export const CAPACITY_MESSAGES = defineMessages({
     fields: {
       /** Size of the data volume. */
       totalBytes: field.u64,
+      /** Includes what compaction would free for incoming data. */
       freeBytes: field.u64,
       /** Total size of the stored objects. */
       bodyBytes: field.u64,

@@ -73,6 +73,14 @@ export function planPass<T extends PassCost>(candidates: readonly T[], limits: P
   return { segments, isLast: segments.length === selected.length };
 }
 
+/**
+ * Returns the garbage that a shortfall would free in any case. It omits what stays in the densest segments, and what
+ * moving the live records costs.
+ */
+export function estimateUsableGarbage(garbageBytes: number, logBytes: number, moveBytes: number): number {
+  return Math.max(0, Math.floor(garbageBytes - (1 - MAX_LIVE_FRACTION) * logBytes - moveBytes));
+}
+
 /** Returns the deleted bytes that justify a round, which reads an index of the given size. */
 export function computeShrinkThreshold(segmentBytes: number, indexBytes: number): number {
   return MIN_DELETED_FRACTION * Math.max(segmentBytes, indexBytes);

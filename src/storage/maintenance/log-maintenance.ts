@@ -16,6 +16,7 @@
  *
  * Source: protocol#checkpoints.
  */
+import { isAtLeast } from '../../common/domain/drives/space-level.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -33,7 +34,7 @@ import {
 } from './log-cleaner.ts';
 import { trackUsage } from './store-usage.ts';
 import { SegmentUsage } from './segment-usage.ts';
-import { computeShrinkThreshold, haveDeletesSettled } from './compaction-policy.ts';
+import { computeShrinkThreshold, estimateUsableGarbage, haveDeletesSettled } from './compaction-policy.ts';
 import { MAX_SPACE_FRACTION } from '../tables/table-directory.ts';
 import type { DeletePurpose } from '../space/floors.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
@@ -145,6 +146,13 @@ export class LogMaintenance {
   /** Log bytes that no accepted record references, which is the most that compaction could free. */
   get garbageBytes(): number {
     return Math.max(0, this.#cleaner.garbageBytes);
+  }
+
+  /** The part of the garbage that a plan may count as free space. None while the volume is full despite it. */
+  get usableGarbageBytes(): number {
+    const { log, space } = this.#deps;
+    if (isAtLeast(space.level, 'full')) return 0;
+    return estimateUsableGarbage(this.garbageBytes, log.bytes, this.#cleaner.collectionBytes);
   }
 
   /** Starts a round or a checkpoint if one is due. Called after each durable batch. */

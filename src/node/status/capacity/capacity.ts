@@ -37,7 +37,8 @@ export async function buildCapacityReply(
   return {
     kind: 'capacity-reply',
     totalBytes,
-    freeBytes,
+    // The log keeps scattered garbage until it is needed, which must not block a join or a drain.
+    freeBytes: Math.min(totalBytes, freeBytes + store.maintenance.usableGarbageBytes),
     bodyBytes: store.totals().bodyBytes,
     rangesLeft: incoming?.rangesLeft ?? 0,
     bytesLeft: (incoming?.bytesLeft ?? 0) + (cleanup.progress()?.bytesLeft ?? 0),

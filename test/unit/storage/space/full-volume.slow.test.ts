@@ -8,6 +8,8 @@ import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
+import type { CapacityHistory } from '../../../../src/node/status/capacity/capacity-history.ts';
+import { buildCapacityReply } from '../../../../src/node/status/capacity/capacity.ts';
 import { SimDisk, type SimDiskOperation } from '../../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
 import type { SpaceTuning } from '../../../../src/storage/space/space-guard.ts';
@@ -171,6 +173,24 @@ describe('a shared volume', () => {
       await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
     for (let i = 0; i < 3; i++) await passTime(clock);
     expect(store.maintenance.report().copiedBytes - copiedBytes > 200_000).toBe(isCompacted);
+  });
+
+  test('offers its scattered garbage to a rebalance, unless it is full despite that', async () => {
+    const { store, space, clock } = await openShared(8192);
+    const idle = { throughput: null, progress: () => null };
+    const history = { getSamples: () => Promise.resolve([]) } as unknown as CapacityHistory;
+    const measureOffer = async (): Promise<number> =>
+      (await buildCapacityReply(store, { catchUp: idle, cleanup: idle }, history, null)).freeBytes - space.freeBytes;
+    for (let n = 1; n <= 200; n++) await put(store, n, 4000);
+    for (let n = 4; n <= 200; n += 4)
+      await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+    await passTime(clock);
+    const [offeredBytes, { logBytes }] = [await measureOffer(), store.totals()];
+    expect(offeredBytes).toBeGreaterThan(0.75 * 50 * 4000);
+    space.freeBytes = 500 * MIB;
+    await passTime(clock);
+    expect(await measureOffer()).toBe(0);
+    expect(logBytes - store.totals().logBytes).toBeGreaterThan(offeredBytes);
   });
 
   test('that has no space for the lock gives up a part of the ballast to start', async () => {
