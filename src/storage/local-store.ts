@@ -4,7 +4,7 @@
  * in-memory state in one synchronous step, and resolves when that batch is durable. A read costs at most one positioned
  * disk read.
  *
- * This file opens, connects and closes the parts, which are in `store/`.
+ * This file opens, connects and closes the parts, which are in `store/`. See docs/internals/storage.md.
  *
  * Corrupt data is never returned. A corrupt body is marked as not stored, a corrupt record fails the read, and both are
  * reported to `onCorruption`.
