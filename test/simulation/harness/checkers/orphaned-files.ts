@@ -14,7 +14,7 @@ export function findGarbage(nodes: readonly SimNode[]): readonly string[] {
     const store = node.instance()?.store;
     if (store === undefined) return [];
     const paths = node.disk.files().map(([path]) => path);
-    const staged = (store as Partial<LocalStore>).unreferenced?.listUnreferenced(0) ?? [];
+    const staged = (store as Partial<LocalStore>).unreferenced?.listUnreferenced?.(0) ?? [];
     return [
       ...checkOrphanedFiles(node.name, paths, store),
       ...Array.from(store.pins.listPins(), ({ bodyId }) => `${node.name} has pinned shard ${bodyId}`),
