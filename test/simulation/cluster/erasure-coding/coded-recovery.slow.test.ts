@@ -207,7 +207,7 @@ async function returnTogether(
   const { promise: bothFinishing, resolve } = Promise.withResolvers<undefined>();
   let finishingCount = 0;
   for (const { store } of returning.map((node) => scenario.getInstance(node))) {
-    const openBody = store.bodies.openBody.bind(store);
+    const openBody = store.bodies.openBody.bind(store.bodies);
     store.bodies.openBody = async (...args) => {
       const writer = await openBody(...args);
       if (writer === 'busy') return writer;
