@@ -24,6 +24,11 @@ export interface ClusterView {
   readonly overload: Overload;
 }
 
+/** Whether the node is not known to be down or full. */
+export function isWritable(view: ClusterView, id: NodeId): boolean {
+  return !view.unreachable.has(id) && !view.overload.full.has(id);
+}
+
 /** Provides the current view and accepts newer layouts. */
 export interface ViewSource {
   /** Returns null until there is a layout. Do not keep the result across an await. */

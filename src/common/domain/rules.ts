@@ -98,6 +98,10 @@ export interface Rules {
   readonly emptyDiskGetsNewId: boolean;
   /** R18: a listing uses a reply that omits deleted keys only if a quorum has omitted the same records. */
   readonly listSkipsOnlyChosen: boolean;
+  /** R19: a chosen record that a replica lacks is marked as chosen on the others. */
+  readonly marksChosen: boolean;
+  /** R19: a write-back proposes a marked ballot only if the record that it found has one. */
+  readonly marksOnlyChosen: boolean;
   /** A new cluster on one machine rejects writes if another cluster expects a member at its address. */
   readonly fenceSecondCluster: boolean;
   /** R12: if a promise or watermark blocks a repair, the write-back uses a ballot above both. */
@@ -212,6 +216,8 @@ export const ALL_RULES: Rules = {
   amnesiaCheck: true,
   emptyDiskGetsNewId: true,
   listSkipsOnlyChosen: true,
+  marksChosen: true,
+  marksOnlyChosen: true,
   fenceSecondCluster: true,
   antiEntropyRaisesBallot: true,
   purgeRequiresAllReplicas: true,

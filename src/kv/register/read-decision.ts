@@ -2,14 +2,15 @@
  * Decides whether a Paxos read can complete in one round. That is safe if a quorum reports the same accepted ballot and
  * no replica reports a higher one, because the value is then chosen. Equal object versions under different ballots are
  * not enough: the later ballot may belong to an incomplete write-back, so a competing write with a ballot between the
- * two can still be chosen.
+ * two can still be chosen. If the highest ballot among a quorum is marked as chosen, the others need not match it.
  *
- * Cost: O(n) per reply. Source: [CASPaxos] "Optimizations" (one-round reads); protocol R8.
+ * Cost: O(n) per reply. Source: [CASPaxos] "Optimizations" (one-round reads); protocol R8, R19.
  */
 import { compareBallots, equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
+import { isMarked } from './chosen-mark.ts';
 import { JointQuorum, getVotingSets, type VotingSets } from './joint-quorum.ts';
 
 export interface AcceptedValue {
@@ -18,8 +19,8 @@ export interface AcceptedValue {
 }
 
 /**
- * `agreed`: a quorum reports the same ballot. `split`: a quorum replied but disagrees, so the highest value must be
- * written back first. `impossible`: too many replicas failed to form a quorum.
+ * `agreed`: a quorum replied, and the highest value is chosen. `split`: a quorum replied but disagrees, so the highest
+ * value must be written back first. `impossible`: too many replicas failed to form a quorum.
  */
 export type ReadDecision = 'wait' | 'agreed' | 'split' | 'impossible';
 
@@ -70,8 +71,8 @@ export class ReadTally {
 
   get decision(): ReadDecision {
     if (this.#highestValueQuorum.isReached) return 'agreed';
-    if (this.#responders.isReached) return this.#rules.readWriteBack ? 'split' : 'agreed';
-    return this.#responders.isImpossible() ? 'impossible' : 'wait';
+    if (!this.#responders.isReached) return this.#responders.isImpossible() ? 'impossible' : 'wait';
+    return isMarked(this.#highest?.ballot ?? ZERO_BALLOT) || !this.#rules.readWriteBack ? 'agreed' : 'split';
   }
 }
 

@@ -15,7 +15,7 @@
  * a quorum, so the proposal may have to wait for further replies. Likewise, an update that is chosen within one host or
  * zone finishes only once a replica outside has accepted it too, or none of them can.
  *
- * Source: [CASPaxos] "The protocol"; protocol#writes, R4 to R9.
+ * Source: [CASPaxos] "The protocol"; protocol#writes, R4 to R9, R19.
  */
 import {
   compareBallots,
@@ -30,6 +30,7 @@ import { isLostRecord, RECORD_LOST } from '../../common/domain/registers/lost-re
 import { KEEP, type NotApplied, type RegisterState } from '../../common/domain/registers/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/registers/stored-object.ts';
+import { isMarked, toMarkedBallot } from './chosen-mark.ts';
 import { decideDomainWait, listExposedDomains, type DomainWaitInput } from './domain-wait.ts';
 import { JointQuorum, getVotingSets, type VotingSets } from './joint-quorum.ts';
 import {
@@ -129,6 +130,7 @@ export class WriteOperation {
   readonly #rules: Rules;
   #phase: 'idle' | 'preparing' | 'fetching-history' | 'counting-shards' | 'accepting' | 'finished' = 'idle';
   #ballot: Ballot = ZERO_BALLOT;
+  #acceptBallot: Ballot = ZERO_BALLOT;
   #suspected = NO_NODES;
   #protection = NO_PROTECTION;
   /** The replicas that rejected this round's ACCEPT. */
@@ -179,6 +181,17 @@ export class WriteOperation {
     return this.#proposedBody;
   }
 
+  /** The ballot for this round's ACCEPT. It is marked if the round writes back a record that was marked. */
+  get acceptBallot(): Ballot {
+    return this.#acceptBallot;
+  }
+
+  /** The ballot that marks this round's ACCEPT as chosen. Null if it is not chosen, or was marked already. */
+  get chosenMark(): Ballot | null {
+    const isMarkable = this.#rules.marksChosen && this.#accepts.isReached && !isMarked(this.#acceptBallot);
+    return isMarkable ? toMarkedBallot(this.#acceptBallot) : null;
+  }
+
   /** Replicas known so far to hold the value that this round chose. */
   get chosenBy(): readonly NodeId[] {
     return this.#resultWhenChosen === null ? this.#highestValueQuorum.voters : this.#accepts.voters;
@@ -201,6 +214,7 @@ export class WriteOperation {
   ): void {
     this.#phase = 'preparing';
     this.#ballot = ballot;
+    this.#acceptBallot = ballot;
     this.#suspected = suspected;
     this.#firstSent = firstSent;
     this.#histories = null;
@@ -478,7 +492,9 @@ export class WriteOperation {
       bodyId === null
         ? []
         : this.#replicaReports.filter((h) => getBodyId(h.accepted?.record) === bodyId).map((h) => h.nodeId);
-    const chosen = { ballot: this.#ballot, record: highest.record };
+    // A write-back that reaches only a minority must not erase the mark there.
+    if (isMarked(highest.ballot) || !this.#rules.marksOnlyChosen) this.#acceptBallot = toMarkedBallot(this.#ballot);
+    const chosen = { ballot: this.#acceptBallot, record: highest.record };
     return this.#propose(
       highest.record,
       holders,

@@ -126,6 +126,13 @@ export class AntiEntropy {
     this.#startPass(true);
   }
 
+  /** Starts the next periodic pass now, unless one is unfinished. */
+  startEarly(): void {
+    if (this.#isStopped || this.#pendingPeers.size > 0 || !this.#hasQuorum) return;
+    this.#cancel();
+    this.#startPass(false);
+  }
+
   stop(): void {
     this.#isStopped = true;
     this.#cancel();

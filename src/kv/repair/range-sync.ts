@@ -7,7 +7,8 @@
  *
  * Up-to-date keys are only compared, so an interrupted sync resumes cheaply without a stored cursor. A key that cannot
  * be copied is skipped, and the sync is reported as partial. A full volume
- * still takes the records that replace a larger body, because nothing else would free its space.
+ * still takes the records that replace a larger body, because nothing else would free its space. The records that it
+ * skips are marked as chosen on the other replicas, so that reads need not write them back to this one (R19).
  *
  * A crash can lose recent promises. `store.recoveredPromiseCeiling` is an upper bound on the lost ballots, so it is
  * treated as a promise for every key. A record stored on a majority is copied despite that bound, because any later
@@ -36,9 +37,10 @@ import type { ObjectRecord } from '../../common/domain/registers/stored-object.t
 import type { Rules } from '../../common/domain/rules.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PageReply, RecordsReply, TransferredRecord } from '../../rpc/protocol/message.ts';
+import { isMarked } from '../register/chosen-mark.ts';
 import { decideCatchUp, decideRepair, type CatchUpDecision } from '../register/copy-decision.ts';
-import { majoritySize } from '../../common/domain/cluster/quorum.ts';
-import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { hasQuorum, majoritySize } from '../../common/domain/cluster/quorum.ts';
+import { isWritable, type ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
 import { isBodyStored, type Store } from '../../storage/io/store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
@@ -54,6 +56,8 @@ export interface RangeSyncDeps {
    */
   readonly writeBack: (name: string, above: Ballot) => Promise<boolean>;
   readonly lostBodies: LostBodies;
+  /** Whether a record that is skipped now may have been too large for the volume. */
+  readonly isShortOfSpace?: () => boolean;
   /** Reports the size of a downloaded body, for progress. */
   readonly onDownloaded?: (bytes: number) => void;
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
@@ -119,6 +123,7 @@ export interface MergedEntry {
 /** Approximate wire sizes of a record (excluding its body) and of a page entry. */
 const RECORD_BYTES = 500;
 const PAGE_ENTRY_BYTES = 92;
+const MARK_CONCURRENCY = 16;
 
 export class RangeSync {
   readonly #deps: RangeSyncDeps;
@@ -163,6 +168,7 @@ export class RangeSync {
       const entries = this.#mergePages(merged, end);
       const outcome = await this.#copyAll(entries);
       if (outcome !== 'done') return outcome;
+      if (this.#isPartial && this.#deps.isShortOfSpace?.() === true) await this.#markSkipped(entries);
       // A partial sync is repeated anyway, and the keys that it skipped would each cost a Paxos round.
       const sources = pages.flatMap(({ source }) => source ?? []);
       if (this.#task.confirm !== undefined) this.#isPartial ||= !(await this.#task.confirm(entries, sources));
@@ -348,6 +354,38 @@ export class RangeSync {
       }
     }
     return pendingWrite;
+  }
+
+  /** Writes back the unmarked records that this replica still lacks. A round that it misses ends with the mark. */
+  async #markSkipped(entries: readonly MergedEntry[]): Promise<void> {
+    const { store, caller, rules, throttle, writeBack } = this.#deps;
+    if (!rules.marksChosen) return;
+    const skipped: MergedEntry[] = [];
+    for (const entry of entries) {
+      if (isMarked(entry.accepted) || !this.#canOthersChoose(entry.key)) continue;
+      const summary = await store.registers.readSummary(entry.key).catch(ignoreDhtError);
+      if (compareBallots(summary?.accepted ?? ZERO_BALLOT, entry.accepted) < 0) skipped.push(entry);
+    }
+    for (const [source, group] of Map.groupBy(skipped, (entry) => entry.source)) {
+      while (source !== null && group.length > 0 && this.#isEpochCurrent()) {
+        const keys = group.splice(0, MARK_CONCURRENCY).map(({ key }) => key);
+        const outcome = await caller.call<'key-names'>(
+          source,
+          { kind: 'key-names', keys },
+          this.#options.callTimeoutMs,
+        );
+        const names = getReply(outcome, 'key-names-reply')?.names.filter((name) => name !== null) ?? [];
+        const results = await Promise.all(names.map((name) => writeBack(name, ZERO_BALLOT)));
+        await throttle(keys.length * RECORD_BYTES);
+        if (!results.includes(true)) return;
+      }
+    }
+  }
+
+  #canOthersChoose(key: ObjectKey): boolean {
+    const view = this.#deps.views.current();
+    if (view === null) return false;
+    return hasQuorum(findReplicasOf(view.layout, key), (id) => id !== view.self && isWritable(view, id));
   }
 
   /** Whether the key has a body on the source but none here, so that copying it can only take space. */

@@ -50,7 +50,7 @@ import { TombstoneGc, type TombstoneGcOptions } from './tombstone-gc.ts';
 
 /** The store, plus the operations needed to handle corruption and full disks. */
 export interface RepairStore extends Store {
-  readonly space: { view(): { readonly level: SpaceLevel } };
+  readonly space: { view(): { readonly level: SpaceLevel; readonly lastRejection?: string | null } };
   readonly registers: RegisterStore & {
     /** Verifies the register's record and body on disk. */
     verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;
@@ -139,6 +139,7 @@ export class Repair {
   readonly recordHandover: RecordHandover;
   readonly #scope: TaskScope;
   readonly #lostItems: LostItems;
+  readonly #hasSpaceForRepair: () => boolean;
   readonly #keys: KeyRepair;
   readonly #corruptions: CorruptionRepair;
   readonly #metrics: RepairMetrics;
@@ -161,7 +162,7 @@ export class Repair {
     } = options;
     const pageOptions = { pageEntriesMax, recordKeysMax, callTimeoutMs };
     const syncDeps = buildSyncDeps(deps);
-    const hasSpaceForRepair = (): boolean => acceptsRepairs(store.space.view().level);
+    this.#hasSpaceForRepair = () => acceptsRepairs(store.space.view().level);
     const scope = new TaskScope(clock, log);
     const { lostItems } = deps;
     this.#scope = scope;
@@ -180,7 +181,7 @@ export class Repair {
         ...syncDeps,
         scope,
         lostItems,
-        hasSpaceForRepair,
+        hasSpaceForRepair: this.#hasSpaceForRepair,
         standby: deps.standby,
         random: random.fork('key repair'),
         onAttempt: metrics.recordKeyRepair,
@@ -344,7 +345,10 @@ export class Repair {
   }
 
   handle(from: NodeId, request: RepairRequest): PeerReply | Promise<PeerReply> {
-    return request.kind === 'missed' ? this.#keys.handleHints(request) : this.#source.handle(from, request);
+    if (request.kind !== 'missed') return this.#source.handle(from, request);
+    // Key repair waits for space, whereas anti-entropy has the missed records marked as chosen (R19).
+    if (!this.#hasSpaceForRepair()) this.antiEntropy.startEarly();
+    return this.#keys.handleHints(request);
   }
 
   /** Stops scheduling work. Tombstone GC stops separately, when `transfers.sleeper` is stopped. */
@@ -374,6 +378,10 @@ function buildSyncDeps({
     views,
     rules,
     lostBodies: transfers.lostBodies,
+    isShortOfSpace: () => {
+      const { level, lastRejection = null } = store.space.view();
+      return level !== 'ample' || lastRejection !== null;
+    },
     sleeper: transfers.sleeper,
     throttle: transfers.rate.throttleReceive,
     onBytes: transfers.recordReceived,

@@ -4,7 +4,7 @@
  * one partition, the listing is a range read, which involves only the token range of that partition.
  *
  * For each key, the record with the highest Paxos ballot wins, so no acknowledged write is missed. If no quorum holds
- * that record, the key is marked as unresolved, because the write may still fail.
+ * that record and it is not marked as chosen (R19), the key is unresolved, because the write may still fail.
  *
  * Once a node reports many deleted keys, the streams are filled from windows, which omit them (list-window.ts).
  */
@@ -15,6 +15,7 @@ import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { SkippedRange } from '../../common/domain/registers/object-operation.ts';
 import { isVisibleEntry } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
+import { isMarked } from '../register/chosen-mark.ts';
 import { JointQuorum, getVotingSets, listAllReplicas, type VotingSets } from '../register/joint-quorum.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { computeNamePosition, findPartitionPosition } from '../../common/domain/cluster/hasher.ts';
@@ -246,6 +247,7 @@ export class KeyMerger {
    * majority of the old replica set, because the new replicas copy the record before they take over (R10).
    */
   #isResolved(replicaSets: VotingSets, acceptedBallot: Ballot, holders: readonly NodeId[]): boolean {
+    if (isMarked(acceptedBallot)) return true;
     const { layout } = this.#view;
     const { old: oldReplicas, new: newReplicas, isMoving } = getVotingSets(replicaSets, this.#context.rules);
     return (

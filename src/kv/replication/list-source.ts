@@ -1,6 +1,7 @@
 /**
  * Replica side of a listing: returns this replica's keys in order. The coordinator counts each reply toward a quorum,
  * so a replica replies only if the request has its layout epoch, and only after all earlier writes are durable.
+ * If the log is stalled, it instead replaces the ballots that are not durable (R19).
  *
  * Tombstones and hidden records do not count against the limit, so a short page skips them as fast as a full one. They
  * are returned or covered by a digest, because only the coordinator can tell whether they are chosen.
@@ -21,12 +22,14 @@ import type {
   PeerListRequest,
   StaleEpochReply,
 } from '../../rpc/protocol/message.ts';
-import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import { runInSlice, yieldIfDue } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { NamedEntry, Store } from '../../storage/io/store.ts';
 import type { StoreOperationMetrics } from '../../storage/io/store-operations.ts';
+import { toUnsyncedBallot } from '../register/chosen-mark.ts';
 import { ListCollector, type ListSourceOptions } from './list-collector.ts';
 
 export interface ListSourceDeps {
@@ -66,13 +69,27 @@ export class ListSource {
       const reply = await new ListCollector(this.#deps, view, this.#options, request).collect();
       // A layout that was adopted during the scan may have discarded keys ahead of it.
       const isCurrent = views.layoutBarrier() === null && views.current()?.layout.epoch === request.epoch;
-      await store.registers.waitForFlush();
+      const { isLogStalled } = store.registers;
+      const unsynced = isLogStalled && reply.kind === 'list-reply' ? this.#replaceUnsynced(view, reply) : null;
+      if (unsynced === null) await store.registers.waitForFlush();
       isOk = true;
-      if (isCurrent) return reply;
+      if (isCurrent) return unsynced ?? reply;
     } finally {
       operations.end('list', startedAt, isOk);
     }
     return await this.list(request);
+  }
+
+  /** Returns null if this replica alone would be a quorum for a record that is not durable. */
+  #replaceUnsynced({ layout, self }: ClusterView, reply: ListReply): ListReply | null {
+    const entries = [...reply.entries];
+    for (const [i, entry] of entries.entries()) {
+      const key = entry.location?.key;
+      if (key === undefined || this.#deps.store.registers.isKeyDurable(key)) continue;
+      if (findReplicasOf(layout, key).old.length === 1) return null;
+      entries[i] = { ...entry, accepted: toUnsyncedBallot(entry.accepted, self) };
+    }
+    return { ...reply, entries };
   }
 
   /**

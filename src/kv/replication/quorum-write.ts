@@ -10,7 +10,9 @@
  * progress. The write aborts if no replica has the body, or if the client disconnects before anything is proposed.
  *
  * If the rounds find too few shards of a coded body (C1), the body is restaged, and the same operation continues.
- * Source: protocol#writes, R2, R3, R9.
+ *
+ * If a replica misses the chosen record, the others get a second ACCEPT that marks it as chosen. The client does not
+ * wait for that. Source: protocol#writes, R2, R3, R9, R19.
  */
 import { assertNever } from '../../common/domain/errors/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
@@ -20,10 +22,11 @@ import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant
 import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
 import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/registers/stored-object.ts';
+import { hasQuorum } from '../../common/domain/cluster/quorum.ts';
 import { getNamePosition } from '../../common/domain/cluster/hasher.ts';
-import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { isWritable, NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { AcceptRequest, PrepareRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
+import type { AcceptRequest, PrepareRequest, ReplyOf, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { WriteOrigin } from '../../storage/io/store.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
@@ -116,6 +119,12 @@ interface Round {
   unreachableReplicas: NodeId[] | null;
   /** Replicas whose ACCEPT failed. Hints are stored for them once the value is chosen. */
   missed: NodeId[] | null;
+  /** Replicas whose ACCEPT waits until another replica has accepted. */
+  deferred: readonly NodeId[];
+  /** The round's ACCEPT, and the replicas that store its record, or soon will, but have not been sent the mark. */
+  unmarked: { readonly request: AcceptRequest; readonly replicas: NodeId[] } | null;
+  /** Whether a replica lacks the record, and may be unable to accept a write-back of it. */
+  needsMark: boolean;
   /** Whether a replica has promised a higher ballot. */
   isPreempted: boolean;
   /** Whether a PREPARE that carried the shard of a large body timed out. */
@@ -133,6 +142,7 @@ const REDIAL_WAIT_MS = 450;
 const MAX_BACKLOG_WAIT_MS = 250;
 /** A PREPARE with a large shard gets more time instead of a second attempt, which would queue behind the first. */
 const STRIPE_TIMEOUT_FACTOR = 2;
+const NO_REPLICAS: readonly NodeId[] = [];
 
 export class QuorumWrite {
   readonly #context: OperationContext;
@@ -202,6 +212,9 @@ export class QuorumWrite {
       unreachableReplicas: null,
       outOfSpaceReplicas: null,
       missed: null,
+      deferred: NO_REPLICAS,
+      unmarked: null,
+      needsMark: false,
       isPreempted: false,
       hasLateShard: false,
       isChosen: false,
@@ -335,11 +348,15 @@ export class QuorumWrite {
       if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onBodyMissing(round, id);
       const willStoreValue =
         reply?.kind === 'accept-reply' && (reply.state === 'accepted' || reply.state === 'body-downloading');
+      if (willStoreValue) round.unmarked?.replicas.push(id);
+      round.needsMark ||= this.#mayStayBehind(round, id, request.record, reply);
+      this.#markIfNeeded(round);
       // A replica in a different epoch may still be retried in this round, so it gets no hint yet.
       if (!willStoreValue && (reply?.kind !== 'stale-epoch' || round !== this.#round)) this.#hintMissedWrite(round, id);
       if (round !== this.#round) return;
       if (reply?.kind === 'accept-reply') {
         round.isPreempted ||= reply.state === 'rejected';
+        if (reply.state === 'accepted') this.#sendDeferred(round, request);
         if (reply.state === 'body-downloading')
           this.#onDownloading(
             round,
@@ -368,6 +385,32 @@ export class QuorumWrite {
     });
   }
 
+  #sendDeferred(round: Round, request: AcceptRequest): void {
+    const { deferred } = round;
+    round.deferred = NO_REPLICAS;
+    for (const id of deferred) this.#accept(round, id, request);
+  }
+
+  /** Whether the reply to an ACCEPT leaves the replica without a record that it may have no space for later. */
+  #mayStayBehind({ view }: Round, id: NodeId, record: ObjectRecord, reply: ReplyOf<'accept'> | null): boolean {
+    const state = reply?.kind === 'accept-reply' ? reply.state : null;
+    if (state === 'accepted') return false;
+    if (view.overload.full.has(id) || parseOutOfSpace(reply) !== null) return true;
+    // Contention and a lagging upload are normal in a healthy cluster. If the download fails, repair writes it back.
+    if (state === 'rejected' || reply?.kind === 'stale-epoch') return false;
+    if (state === 'body-downloading') return this.#operation.intent.kind === 'identity';
+    return record.kind === 'object' && record.body.size > 0;
+  }
+
+  /** A mark that is lost or rejected is not repeated, because the repair of the replica that is behind sets it too. */
+  #markIfNeeded({ view, isChosen, needsMark, unmarked }: Round): void {
+    const ballot = isChosen && needsMark ? this.#operation.chosenMark : null;
+    if (ballot === null || unmarked === null) return;
+    const { caller, options } = this.#context;
+    for (const id of new Set(unmarked.replicas.splice(0)))
+      void caller.call<'accept'>(toTarget(view.layout, id), { ...unmarked.request, ballot }, options.callTimeoutMs);
+  }
+
   /** An unanswered or unsent ACCEPT is repeated if a host or zone depends on it (C1), until the replica is given up. */
   #shouldResendAccept(round: Round, id: NodeId, attempt: number): boolean {
     const { views, stalledReplicas } = this.#context;
@@ -390,12 +433,15 @@ export class QuorumWrite {
           kind: 'accept',
           epoch,
           name: this.#name,
-          ballot: round.ballot,
+          ballot: this.#operation.acceptBallot,
           record: step.record,
           holders: this.#listHolders(step.record, step.holders),
           freesSpace: this.#task.origin === 'frees-space',
         };
-        for (const id of rankReplicas(round.view, round.sets)) this.#accept(round, id, request);
+        round.unmarked = { request, replicas: [] };
+        round.deferred = listDeferredReplicas(round);
+        for (const id of rankReplicas(round.view, round.sets))
+          if (!round.deferred.includes(id)) this.#accept(round, id, request);
         return;
       }
       case 'fetch-history':
@@ -420,6 +466,7 @@ export class QuorumWrite {
         this.#isApplied = intent.kind === 'update' && intent.opId !== null && step.result.kind === 'applied';
         this.#context.retries.recordSuccess();
         this.#recordWriteMetric(round);
+        this.#markIfNeeded(round);
         for (const id of round.missed ?? []) this.#hintMissedWrite(round, id);
         if (step.result.kind === 'applied') this.#reportIfUnprotected(round);
         this.#finish({
@@ -524,7 +571,8 @@ export class QuorumWrite {
 
   /** Stores a hint that the replica missed this write, or defers that until the value is chosen. */
   #hintMissedWrite(round: Round, id: NodeId): void {
-    if (round.isChosen) this.#context.repair.onMissedWrite(id, this.#name, round.ballot, 'write');
+    const ballot = (round.needsMark ? this.#operation.chosenMark : null) ?? this.#operation.acceptBallot;
+    if (round.isChosen) this.#context.repair.onMissedWrite(id, this.#name, ballot, 'write');
     else round.missed = [...(round.missed ?? []), id];
   }
 
@@ -615,6 +663,18 @@ export class QuorumWrite {
     const timeoutMs = factor * this.#context.options.callTimeoutMs;
     return Math.max(1, Math.min(timeoutMs, getRemainingMs(this.#context, this.#deadline)));
   }
+}
+
+/**
+ * Returns the replicas that accept only after another one has, because a full replica leaves no vote to spare. No read
+ * could choose or ignore a record that they had accepted in vain (R19). These are all replicas with space if the quorum
+ * needs a full one, and otherwise this node, in case a peer crashes during the round.
+ */
+function listDeferredReplicas({ view, sets, unreachableReplicas }: Round): readonly NodeId[] {
+  if (!sets.all.some((id) => view.overload.full.has(id))) return NO_REPLICAS;
+  const isHealthy = (id: NodeId): boolean => isWritable(view, id) && unreachableReplicas?.includes(id) !== true;
+  if (!hasQuorum(sets, isHealthy)) return sets.all.filter(isHealthy);
+  return hasQuorum(sets, (id) => id !== view.self && isHealthy(id)) ? NO_REPLICAS : [view.self];
 }
 
 /** Returns a rejection if so many replicas are out of space that retrying cannot help. */

@@ -49,6 +49,7 @@ import {
   type TurnRequest,
 } from '../../rpc/protocol/message.ts';
 import { getBallotToExceed, decideAccept, decidePrepare, type AcceptorState } from '../register/acceptor.ts';
+import { toUnsyncedBallot } from '../register/chosen-mark.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/cluster/hasher.ts';
@@ -123,6 +124,7 @@ interface HeldKey {
 interface LocalRegister {
   readonly kind: 'admitted';
   readonly layout: Layout;
+  readonly self: NodeId;
   readonly key: ObjectKey;
   readonly summary: RegisterSummary | null;
   readonly state: AcceptorState;
@@ -356,12 +358,15 @@ export class Replica {
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, held);
     if (register.kind !== 'admitted') return register;
-    const { key, summary, state } = register;
+    const { layout, self, key, summary, state } = register;
     const startedAt = operations.begin();
     const wantsBody = request.wantBody && this.#hasSmallBody(summary) && summary.dataShards === 1;
     const { bodyId = null, size = 0 } = wantsBody ? summary : {};
     const body = bodyId === null ? null : this.#readInline(key, bodyId, size, remainingMs).catch(() => null);
-    const accepted = await this.#loadAccepted(key, request.name, summary, store.registers.whenDurable(key));
+    const isStuck = store.registers.isLogStalled && !store.registers.isKeyDurable(key);
+    const isUnsynced = isStuck && findReplicasOf(layout, key).old.length > 1;
+    const durable = isUnsynced ? Promise.resolve() : store.registers.whenDurable(key);
+    const accepted = await this.#loadAccepted(key, request.name, summary, durable);
     if (typeof accepted === 'string') {
       operations.end('read', startedAt, false);
       return buildReadFault(accepted);
@@ -373,7 +378,7 @@ export class Replica {
       kind: 'read-reply',
       epoch: request.epoch,
       promised: state.promised,
-      accepted,
+      accepted: isUnsynced && accepted ? { ...accepted, ballot: toUnsyncedBallot(accepted.ballot, self) } : accepted,
       watermark: state.watermark,
       body: isInline ? (bytes?.bytes ?? null) : null,
     };
@@ -567,8 +572,8 @@ export class Replica {
 
   #resolveRegister(epoch: Epoch, { key, skipsFence }: HeldKey): LocalRegister | StaleEpochReply | FaultReply {
     const { store, views, rules } = this.#deps;
-    const layout = views.current()?.layout;
-    if (layout === undefined) return NO_LAYOUT_REPLY;
+    const view = views.current();
+    if (view === null) return NO_LAYOUT_REPLY;
     const admission = skipsFence ? ADMITTED : this.#checkEpochAndOwnership(epoch, key);
     if (admission.kind !== 'admitted') return admission;
     const summary = store.registers.getSummary(key);
@@ -580,7 +585,7 @@ export class Replica {
       accepted: summary?.accepted ?? ZERO_BALLOT,
       watermark: store.registers.watermark(key),
     };
-    return { kind: 'admitted', layout, key, summary, state };
+    return { kind: 'admitted', layout: view.layout, self: view.self, key, summary, state };
   }
 
   /** Loads the accepted record, or describes a corrupt one, and waits for the given log write to become durable. */

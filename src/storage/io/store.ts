@@ -318,6 +318,8 @@ export interface RegisterStore {
    */
   whenDurable(key: ObjectKey): Promise<void>;
   isKeyDurable(key: ObjectKey): boolean;
+  /** Whether the log is blocked on disk space, so that pending changes may never become durable. */
+  readonly isLogStalled: boolean;
   /** Resolves when all changes so far are durable. For replies that cover many registers. */
   waitForFlush(): Promise<void>;
 

@@ -33,6 +33,7 @@ export interface LocalRegistersDeps {
   readonly log: WriteAheadLog;
   readonly state: StoreState;
   readonly changes: ChangeWriter;
+  readonly space: { readonly isStalled: boolean };
   readonly bodies: LocalBodies;
   readonly recordCache: LogCache;
   readonly promiseCeiling: PromiseCeiling;
@@ -185,6 +186,10 @@ export class LocalRegisters implements RegisterStore {
 
   isKeyDurable(key: ObjectKey): boolean {
     return this.#deps.options.resolveBeforeSync || this.#deps.log.isKeyDurable(key);
+  }
+
+  get isLogStalled(): boolean {
+    return this.#deps.space.isStalled;
   }
 
   waitForFlush(): Promise<void> {

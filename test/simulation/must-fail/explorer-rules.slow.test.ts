@@ -13,7 +13,7 @@ import type { LayoutPaxosScope } from '../harness/explorer/layout-paxos-scope.ts
 import { SMALL_LAYOUT_PAXOS_SCOPES } from '../harness/explorer/layout-paxos-scopes.ts';
 import { LayoutPaxosSpace } from '../harness/explorer/layout-paxos-space.ts';
 import { toNodeId, type RegisterScope } from '../harness/explorer/register-scope.ts';
-import { get, MOVEMENT_SCOPE, BASE_SCOPE, put, remove } from '../harness/explorer/register-scopes.ts';
+import { get, MARK_SCOPE, MOVEMENT_SCOPE, BASE_SCOPE, put, remove } from '../harness/explorer/register-scopes.ts';
 import { RegisterSpace } from '../harness/explorer/register-space.ts';
 import { replayTrace, startAfter, search } from '../harness/explorer/search.ts';
 import { LayoutSkipSpace } from '../harness/explorer/layout-skip-space.ts';
@@ -75,6 +75,11 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: Regist
     { ...BASE_SCOPE, hasTombstoneGc: true, actors: [remove('none', 11), put('none', 12)] },
   ],
   ['R13, a replica does not record the ballot of a purged tombstone', 'purgeRaisesWatermark', PURGE_SCOPE],
+  [
+    'R19, a write-back marks a record that is not chosen',
+    'marksOnlyChosen',
+    { ...MARK_SCOPE, actors: [put('none', 10), get(11), get()] },
+  ],
   [
     'L7, a write during a rebalance needs only a quorum of the new replicas',
     'jointQuorum',

@@ -11,6 +11,7 @@ import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../..
 import type { Epoch } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { decideAccept, decidePrepare, type AcceptorState } from '../../../../src/kv/register/acceptor.ts';
+import { isMarked } from '../../../../src/kv/register/chosen-mark.ts';
 import { decidePurge } from '../../../../src/kv/register/tombstone-purge.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import { decideCatchUp, decideRepair } from '../../../../src/kv/register/copy-decision.ts';
@@ -159,7 +160,11 @@ function assertMonotonic(before: AcceptorSnapshot, after: AcceptorSnapshot): Acc
 
 /** Formats a ballot compactly. The result is unique within one model-checking run. */
 export function formatBallotLabel(ballot: Ballot): string {
-  return compareBallots(ballot, ZERO_BALLOT) === 0 ? '-' : `${ballot.epoch}.${ballot.hlc}${ballot.nodeId.charAt(0)}`;
+  if (compareBallots(ballot, ZERO_BALLOT) === 0) return '-';
+  const { epoch, hlc, nodeId } = ballot;
+  const node = nodeId.charAt(0);
+  const suffix = isMarked(ballot) ? '+' : nodeId === node.repeat(nodeId.length) ? '' : `~${nodeId.slice(-1)}`;
+  return `${epoch}.${hlc}${node}${suffix}`;
 }
 
 /** Formats every field that distinguishes records within one model-checking run. */

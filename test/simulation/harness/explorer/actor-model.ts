@@ -135,7 +135,7 @@ export class ActorModel {
 
   onPromise(snapshot: ActorSnapshot, replica: number, observed: AcceptorSnapshot): ActorStep {
     const updatedSnapshot = this.#withInput(snapshot, { kind: 'promise', replica, observed });
-    const step = this.#replay(updatedSnapshot).last;
+    const { machine, last: step } = this.#replay(updatedSnapshot);
     if (step.kind === 'wait') return { snapshot: updatedSnapshot, result: null };
     if (step.kind === 'finished') return this.#finish(updatedSnapshot, step.result);
     // The ballot is below that of a purged tombstone. The model has no higher ballot to retry with, so the actor stops.
@@ -146,7 +146,7 @@ export class ActorModel {
       };
     assert(step.kind === 'accept', 'rejections are never delivered in a search');
     const { record } = step;
-    const ballot = this.ballotAt(snapshot.actor, snapshot.round - 1, snapshot.layout);
+    const ballot = machine.acceptBallot;
     const sentAccepts = [...snapshot.sentAccepts, { layout: snapshot.layout, value: { ballot, record } }];
     const acceptingSnapshot = { ...updatedSnapshot, phase: 'accepting', sentAccepts } as const;
     // The promises affect later behavior only if the operation can retry.
@@ -172,10 +172,12 @@ export class ActorModel {
 
   onAccepted(snapshot: ActorSnapshot, replica: number): ActorStep {
     const updatedSnapshot = this.#withInput(snapshot, { kind: 'accepted', replica });
-    const step = this.#replay(updatedSnapshot).last;
-    return step.kind === 'finished'
-      ? this.#finish(updatedSnapshot, step.result)
-      : { snapshot: updatedSnapshot, result: null };
+    const { machine, last: step } = this.#replay(updatedSnapshot);
+    const ballot = this.#scope.hasMarks ? machine.chosenMark : null;
+    const { layout, value } = assertDefined(snapshot.sentAccepts.at(-1), 'the ACCEPT');
+    const marks = ballot === null ? [] : [{ layout, value: { ballot, record: value.record } }];
+    const next = { ...updatedSnapshot, sentAccepts: [...snapshot.sentAccepts, ...marks] };
+    return step.kind === 'finished' ? this.#finish(next, step.result) : { snapshot: next, result: null };
   }
 
   /** Handles a reply to a single-round read. */

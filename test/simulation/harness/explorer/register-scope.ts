@@ -57,6 +57,10 @@ export interface RegisterScope {
   readonly hasTombstoneGc: boolean;
   /** Whether a replica may crash and lose a Paxos promise. */
   readonly hasCrashes: boolean;
+  /** Whether every chosen ACCEPT is repeated with its mark (R19), as if a replica had missed it. */
+  readonly hasMarks: boolean;
+  /** Whether a read may also see an ACCEPT that the replica's stalled log never makes durable (R19). */
+  readonly hasStalls: boolean;
 }
 
 /** Write IDs are stored in place of the body's SHA-256. */

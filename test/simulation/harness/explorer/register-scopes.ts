@@ -29,6 +29,8 @@ export const BASE_SCOPE: RegisterScope = {
   maxRepairs: 0,
   hasTombstoneGc: false,
   hasCrashes: false,
+  hasMarks: false,
+  hasStalls: false,
 };
 
 /** Replica D replaces A. */
@@ -37,6 +39,8 @@ export const MOVEMENT_SCOPE: RegisterScope = {
   replicas: 4,
   layouts: createRebalanceLayouts('abc', 'bcd'),
 };
+
+export const MARK_SCOPE: RegisterScope = { ...BASE_SCOPE, hasMarks: true };
 
 export function put(condition: PlannedCondition, ...timestamps: readonly number[]): ActorPlan {
   return { kind: 'put', condition, rounds: timestamps.map((hlc) => ({ hlc, node: 'c' })) };
@@ -122,6 +126,20 @@ export const SMALL_SCOPES: readonly RegisterScope[] = [
     maxRepairs: 1,
     actors: [put('none', 10), remove('none', 11)],
   },
+  {
+    ...MARK_SCOPE,
+    name: 'marks: put, put if unchanged, read with write-back',
+    actors: [put('none', 10), put('first', 11), get(12)],
+  },
+  {
+    ...MARK_SCOPE,
+    name: 'marks: put, delete, tombstone GC, anti-entropy',
+    hasTombstoneGc: true,
+    maxRepairs: 1,
+    actors: [put('none', 10), remove('none', 11)],
+  },
+  { ...MARK_SCOPE, name: 'marks: put, fast read, stalled logs', hasStalls: true, actors: [put('none', 10), get()] },
+  { ...MOVEMENT_SCOPE, name: 'marks: put during a range movement', hasMarks: true, actors: [put('none', 10)] },
   { ...MOVEMENT_SCOPE, name: 'put during a range movement', actors: [put('none', 10)] },
   {
     ...MOVEMENT_SCOPE,
@@ -133,6 +151,47 @@ export const SMALL_SCOPES: readonly RegisterScope[] = [
 ];
 
 export const LARGE_SCOPES: readonly RegisterScope[] = [
+  {
+    ...MARK_SCOPE,
+    name: 'marks: two puts, fast read, stalled logs',
+    hasStalls: true,
+    actors: [put('none', 10), put('none', 11), get()],
+  },
+  {
+    ...MARK_SCOPE,
+    name: 'marks: put, put if unchanged, read with write-back, fast read',
+    actors: [put('none', 10), put('first', 11), get(12), get()],
+  },
+  {
+    ...MARK_SCOPE,
+    name: 'marks: put, put if unchanged, fast read, anti-entropy, lost promises',
+    hasCrashes: true,
+    maxRepairs: 1,
+    actors: [put('none', 10), put('first', 11), get()],
+  },
+  {
+    ...MARK_SCOPE,
+    name: 'marks: put that retries, put, fast read',
+    actors: [put('none', 10, 12), put('none', 11), get()],
+  },
+  {
+    ...MARK_SCOPE,
+    name: 'marks: delete, put if absent, read with write-back, tombstone GC',
+    hasTombstoneGc: true,
+    actors: [remove('none', 10), put('absent', 11), get(12)],
+  },
+  {
+    ...MOVEMENT_SCOPE,
+    name: 'marks: put and fast read during a range movement',
+    hasMarks: true,
+    actors: [put('none', 10), get()],
+  },
+  {
+    ...MOVEMENT_SCOPE,
+    name: 'marks: two puts during a range movement',
+    hasMarks: true,
+    actors: [put('none', 10), put('first', 11)],
+  },
   {
     ...BASE_SCOPE,
     name: 'two conditional puts that retry, fast read',

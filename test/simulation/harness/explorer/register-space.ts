@@ -20,6 +20,7 @@ import {
 } from '../../../../src/common/domain/registers/ballot.ts';
 import { majoritySize } from '../../../../src/common/domain/cluster/quorum.ts';
 import { JointQuorum, listAllReplicas, getVotingSets } from '../../../../src/kv/register/joint-quorum.ts';
+import { toUnsyncedBallot } from '../../../../src/kv/register/chosen-mark.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import type { ModelOp } from '../checkers/object-model.ts';
 import {
@@ -239,13 +240,29 @@ export class RegisterSpace implements StateSpace {
     const snapshot = this.#actors.snapshots.lookup(id);
     this.#forEachReachable(state, snapshot.layout, (replica, acceptor) => {
       if ((snapshot.repliedMask & (1 << replica)) !== 0) return;
-      const { snapshot: next, step } = this.#step('read', id, replica, acceptor);
-      visit(
-        this.#pack(this.#withActor(state, snapshot.actor, next, step)),
-        () =>
-          `READ of ${this.#formatActor(snapshot.actor)} at ${toLetter(replica)} returns ` +
-          `${this.#formatReply(acceptor)}${this.#formatOutcome(step)}`,
-      );
+      for (const observed of [acceptor, ...(this.#scope.hasStalls ? this.#listStalledReplies(state, replica) : [])]) {
+        const { snapshot: next, step } = this.#step('read', id, replica, observed);
+        visit(
+          this.#pack(this.#withActor(state, snapshot.actor, next, step)),
+          () =>
+            `READ of ${this.#formatActor(snapshot.actor)} at ${toLetter(replica)} returns ` +
+            `${this.#formatReply(observed)}${this.#formatOutcome(step)}`,
+        );
+      }
+    });
+  }
+
+  /** Returns what the replica would report with each ACCEPT in flight, or another change, stuck in its log. */
+  #listStalledReplies(state: StateVector, replica: number): number[] {
+    const durable = this.#acceptors.snapshots.lookup(state[replica] as number);
+    const pending = state
+      .slice(this.#offsets.actor, this.#offsets.catchUp)
+      .flatMap((id) => this.#actors.snapshots.lookup(id).sentAccepts)
+      .flatMap(({ value }) => this.#acceptors.accept(durable, value) ?? []);
+    return [durable, ...pending].flatMap(({ accepted }) => {
+      if (accepted === null) return [];
+      const ballot = toUnsyncedBallot(accepted.ballot, replicaId(replica));
+      return this.#acceptors.snapshots.intern({ ...durable, accepted: { ...accepted, ballot } });
     });
   }
 

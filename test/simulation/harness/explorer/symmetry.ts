@@ -8,6 +8,8 @@ import { replicaId, type RegisterScope } from './register-scope.ts';
 export function findSymmetries(scope: RegisterScope): readonly (readonly number[])[] {
   const getRole = (replica: number): string => {
     const id = replicaId(replica);
+    // A stalled replica's reply contains its ID.
+    if (scope.hasStalls) return id;
     const sets = scope.layouts.map((layout) => `${String(layout.old.includes(id))} ${String(layout.new.includes(id))}`);
     return `${sets.join(',')} ${String(scope.staleNodes.includes(id))}`;
   };

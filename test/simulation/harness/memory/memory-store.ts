@@ -199,6 +199,8 @@ export class MemoryStore implements RepairStore {
     return this.#isSyncing;
   }
 
+  readonly isLogStalled = false;
+
   isKeyDurable(key: ObjectKey): boolean {
     return Math.max(this.#lastChangeByKey.get(key) ?? 0, this.#lastGlobalChange) <= this.#log.durableCount;
   }
