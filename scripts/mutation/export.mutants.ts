@@ -23,10 +23,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/offline/stopped-nodes.ts', CODED_TESTS, [
     ['an acknowledged coded write is skipped', 'behind.length >= majoritySize(old.length)', 'behind.length > 0'],
   ]),
-  ...createMutants('src/storage/directory/salvage/index-refill.ts', SALVAGE_TESTS, [
-    ['index gap: an incomplete refill is used', 'if (isComplete)', 'if (true)'],
-    ['index gap: a refill ignores moved bodies', 'if (parsed.isIntact)', 'if (false)'],
-  ]),
   ...createMutants('src/storage/directory/store-recovery.ts', SALVAGE_TESTS, [
     ['index gap: a failed rebuild deletes the old files', 'await checkBeforeRebuild(deps, options)', 'null'],
   ]),

@@ -4,6 +4,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 const TESTS = ['test/unit/storage/directory/salvage/salvage.slow.test.ts'];
 const SIMULATION = ['test/simulation/cluster/damage/salvage.slow.test.ts'];
 const ISOLATION = ['test/simulation/cluster/damage/damage-isolation.slow.test.ts'];
+const EVIDENCE = ['test/unit/storage/directory/salvage/index-evidence.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
@@ -37,6 +38,23 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/storage/directory/salvage/segment-scan.ts', TESTS, [
     ['a copy of a batch is replayed', ' && header.position === this.#toPosition(offset)', ''],
+  ]),
+  ...createMutants('src/storage/directory/salvage/index-evidence.ts', EVIDENCE, [
+    ['lost index: a key that is newer than the runs is removed', '&& recordAt < position', ''],
+    ['lost index: a key in a gap is removed', 'found?.value === null', '(found?.value ?? null) === null'],
+    ['lost index: absence from the runs is ignored', 'if (found?.value === null) return true;', ''],
+    ['lost index: removal markers are ignored', 'row.valueBytes === REMOVED', 'false'],
+    ['lost index: newer rows are ignored', 'isNewer && log.isSkipped(row.recordAt)', 'false'],
+    ['lost index: an unsolved bucket counts as proven', 'return dead !== null;', 'return true;'],
+    ['lost index: the checkpoint is not used for the layout', '...checkpoint.state.node.toLogRecords(), ', ''],
+  ]),
+  ...createMutants('src/storage/directory/salvage/dead-registers.ts', EVIDENCE, [
+    ['lost index: a wrong solution is used', 'if (rest !== 0n) return null;', ''],
+  ]),
+  ...createMutants('src/storage/directory/salvage/lossy-replay.ts', EVIDENCE, [
+    ['lost index: a promise before a compacted segment loses its key', 'replay.forgetPromises();', ';'],
+    ['lost index: the move of a staged body is ignored', 'record.key === null &&', 'false &&'],
+    ['lost index: a proof outlasts a later gap', 'this.unprovenBuckets = null;', ''],
   ]),
   ...createMutants('src/storage/directory/salvage/lossy-replay.ts', TESTS, [
     ['an older value passes for the current one', 'if (!isCopy) this.#markLost(key, name);', ''],

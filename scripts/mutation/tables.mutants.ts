@@ -2,6 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const DAMAGE = ['test/unit/storage/tables/damage.test.ts'];
+const DIRECTORIES = ['test/unit/storage/tables/twin-directories.test.ts'];
 const FAULTS = ['test/unit/storage/tables/faults.test.ts'];
 const MODEL = ['test/unit/storage/tables/model.test.ts'];
 
@@ -19,6 +20,16 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['the files of a half-committed flush are deleted', 'this.#areManifestsCurrent = false; for', 'for'],
     ['a stale manifest is kept after a restart', 'found?.areCopiesEqual ?? false', 'found !== null'],
+  ]),
+  ...createMutants('src/storage/tables/twin-directories.ts', DIRECTORIES, [
+    ['twins: a file is removed before its copy is durable', 'others.length > 0 &&', 'false &&'],
+    ['twins: stale copies win after a rollback', '[this.#homes.a, this.#homes.b,', '[this.#homes.b, this.#homes.a,'],
+    ['twins: writing continues without any directory', 'found.length === 0 ||', ''],
+    ['twins: a damaged directory stays in use', 'found.some(({ path }) => path === folder.path)', 'false'],
+  ]),
+  ...createMutants('src/storage/tables/manifest-reader.ts', DIRECTORIES, [
+    ['twins: an unlisted index counts as missing', 'folders.scanErrors.length === 0', 'true'],
+    ['twins: the wrong user loses the index', 'if (isDenied(error)) throw error;', ';'],
   ]),
   ...createMutants('src/storage/tables/lsm-table.ts', MODEL, [
     ['files are deleted while they are read', 'await Promise.allSettled(this.#readsInFlight);', ''],

@@ -29,9 +29,8 @@ import {
   toReadOnlyDisk,
   type Corrections,
 } from './directory/salvage/corrections.ts';
-import { replayLossily, type SalvagedLog } from './directory/salvage/lossy-replay.ts';
+import { readSurvivingBytes, replayLossily, type SalvagedLog } from './directory/salvage/lossy-replay.ts';
 import { reconstructIdentity } from './directory/salvage/lost-identity.ts';
-import { scanForGaps } from './directory/salvage/index-refill.ts';
 import { removeScratch, ScratchFullError, type ScratchSpace } from './directory/salvage/scratch-space.ts';
 import type { TableSet } from './tables/table-set.ts';
 import {
@@ -43,7 +42,7 @@ import {
 } from './directory/store-recovery.ts';
 import { StoreState } from './index/store-state.ts';
 import { SystemCopyFile } from './directory/system-copy-file.ts';
-import { catchDamaged, catchUnreadable, readWithRetry } from './io/unreadable.ts';
+import { catchDamaged, readWithRetry } from './io/unreadable.ts';
 import { hasIdentityFile, readIdentity, type Identity } from './directory/identity-file.ts';
 import { readMinLogEnd } from './directory/log-end-file.ts';
 import { isOlderDirectory } from './directory/older-directory.ts';
@@ -112,6 +111,7 @@ export class ReadOnlyStore {
   readonly #deps: ReadOnlyStoreDeps;
   readonly #segments: LogSegments;
   readonly #scratch: ScratchSpace | null;
+  readonly #isProven: SalvagedLog['isProven'];
   #displacedFiles: ReturnType<typeof openDisplacedFiles> | undefined;
 
   /**
@@ -176,6 +176,7 @@ export class ReadOnlyStore {
     this.isLossy = log.isLossy;
     this.skipped = log.skipped;
     this.overwrittenKeys = log.overwrittenKeys;
+    this.#isProven = log.isProven;
     const gap = log.skipped.findLast(({ isGap }) => isGap);
     this.gapEnd = gap === undefined ? 0 : gap.position + (gap.bytes ?? Infinity);
   }
@@ -197,7 +198,8 @@ export class ReadOnlyStore {
 
   /** Whether a gap in the log may have held a later change of the key. */
   async mayBeOutdated(key: ObjectKey): Promise<boolean> {
-    return this.gapEnd > 0 && ((await catchDamaged(this.readEntry(key)))?.recordAt ?? 0) < this.gapEnd;
+    if (this.gapEnd === 0 || this.#isProven(key)) return false;
+    return ((await catchDamaged(this.readEntry(key)))?.recordAt ?? 0) < this.gapEnd;
   }
 
   /** Returns the body of the key's accepted record, or null unless it is intact and stored in the log. */
@@ -207,13 +209,17 @@ export class ReadOnlyStore {
   }
 
   async readInlineBodyAt(bodyAt: number, size: number): Promise<Buffer | null> {
-    return bodyAt > BODY_IN_FILE ? verifyInlineBody(await this.#readLog(bodyAt, BODY_PREFIX_BYTES + size), size) : null;
+    return bodyAt > BODY_IN_FILE
+      ? verifyInlineBody(await readSurvivingBytes(this.#segments, bodyAt, BODY_PREFIX_BYTES + size), size)
+      : null;
   }
 
   /** Returns null if the record is corrupt or unreadable. */
   async loadAt(recordAt: number, recordBytes: number): Promise<ObjectRecord | null> {
     if (recordBytes === 0) return null;
-    return parseAcceptedRecord(await this.#readLog(recordAt, recordBytes), recordBytes)?.record ?? null;
+    return (
+      parseAcceptedRecord(await readSurvivingBytes(this.#segments, recordAt, recordBytes), recordBytes)?.record ?? null
+    );
   }
 
   /** Returns the accepted record. Rejects if there is none, or if it is corrupt or unreadable. */
@@ -266,12 +272,6 @@ export class ReadOnlyStore {
   async close(): Promise<void> {
     await closeRecovered({ state: this.state, segments: this.#segments });
     if (this.#scratch !== null) await removeScratch(this.#scratch);
-  }
-
-  /** Returns no bytes if the segment is missing or the sector is unreadable. */
-  async #readLog(position: number, length: number): Promise<Buffer> {
-    if (this.#segments.find(position) === null) return Buffer.alloc(0);
-    return (await catchUnreadable(this.#segments.read(position, length))) ?? Buffer.alloc(0);
   }
 
   /** Returns null if there is no file. */
@@ -331,8 +331,8 @@ async function replay(
   if (recovered?.kind === 'unsupported-version') return recovered;
   if (recovered?.kind === 'recovered') {
     const isLogMissing = hasLog && recovered.segments.last() === null;
-    if (!isLogMissing && !(await scanForGaps(recovered.state.index.tables)))
-      return { ...recovered, skipped: [], overwrittenKeys: new Set<ObjectKey>(), isLossy: false };
+    if (!isLogMissing && !(await recovered.state.index.scanForGaps()))
+      return { ...recovered, skipped: [], overwrittenKeys: new Set<ObjectKey>(), isProven: () => true, isLossy: false };
     await closeRecovered(recovered);
   }
   return { kind: 'recovered', ...(await replayLossily(deps, log)), isLossy: true };

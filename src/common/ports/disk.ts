@@ -23,12 +23,14 @@ export interface DiskFile {
   close(): Promise<void>;
 }
 
-/** Affects only speed. */
+/** An implementation may ignore them. */
 export interface OpenHints {
   /** Every write will use `writeDurably`. */
   readonly writesDurably?: boolean;
   /** Reads should not update the access time, which would wake the drive. */
   readonly keepsAccessTime?: boolean;
+  /** A new file's inode should not share a disk block with those of these paths, which need not exist. */
+  readonly apartFrom?: readonly string[];
 }
 
 export interface DiskSpace {
@@ -66,8 +68,8 @@ export interface DiskLock {
 }
 
 export interface Disk {
-  /** Creates the directory and its missing parents, durably. */
-  makeDirectory(path: string): Promise<void>;
+  /** Creates the directory and its missing parents, durably. See `OpenHints` for `apartFrom`. */
+  makeDirectory(path: string, apartFrom?: readonly string[]): Promise<void>;
   /** Returns the sorted entry names, or an empty list if the directory does not exist. */
   list(path: string): Promise<string[]>;
   /** With `create`, the file must not exist. With `read` or `update`, it must exist. */

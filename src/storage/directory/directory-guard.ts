@@ -65,7 +65,7 @@ export class DirectoryGuard {
       getFileId: (path) => disk.getFileId(path),
       getSpace: (path) => disk.getSpace(path),
       syncDirectory: (path) => disk.syncDirectory(path),
-      makeDirectory: (path) => this.#modify(() => disk.makeDirectory(path)),
+      makeDirectory: (path, apartFrom) => this.#modify(() => disk.makeDirectory(path, apartFrom)),
       removeDirectory: (path) => this.#modify(() => disk.removeDirectory(path)),
       rename: (from, to) => this.#modify(() => disk.rename(from, to)),
       link: (from, to) => this.#modify(() => disk.link(from, to)),

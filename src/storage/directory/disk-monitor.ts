@@ -373,8 +373,8 @@ class TimedDisk implements Disk {
     this.#hooks = hooks;
   }
 
-  makeDirectory(path: string): Promise<void> {
-    return this.#hooks.track(path, () => this.#disk.makeDirectory(path));
+  makeDirectory(path: string, apartFrom?: readonly string[]): Promise<void> {
+    return this.#hooks.track(path, () => this.#disk.makeDirectory(path, apartFrom));
   }
   list(path: string): Promise<string[]> {
     return this.#hooks.track(path, () => this.#disk.list(path));

@@ -1,6 +1,6 @@
 /** Predicts the disk space that an index build needs. It reads the log, because bodies make up most of its size. */
 import type { Disk } from '../../common/ports/disk.ts';
-import { getIndexDirectory } from '../index/index-tables.ts';
+import { listIndexDirectories } from '../index/index-tables.ts';
 import { listRecordKeys, type LogRecord } from '../log/log-record.ts';
 import { recoverLog, type LogRecoveryOptions } from './log-recovery.ts';
 import { sumFileSizes } from '../io/file-sizes.ts';
@@ -24,7 +24,7 @@ export async function estimateIndexBytes(disk: Disk, options: LogRecoveryOptions
   let bytes = 0;
   const log = await recoverLog(deps, options, null, (record) => void (bytes += measureRecord(record)));
   if (log.kind === 'recovered') await log.segments.close();
-  const builtBytes = await sumFileSizes(disk, [getIndexDirectory(options.directory)]);
+  const builtBytes = await sumFileSizes(disk, await listIndexDirectories(disk, options.directory));
   return FIXED_BYTES + RESERVE_FACTOR * DISK_BYTES_PER_BYTE * bytes - builtBytes;
 }
 

@@ -6,6 +6,7 @@
  *   node.json        identity (see identity-file.ts)
  *   log/000001.seg   log segments (see log-format.ts)
  *   log/index/       the index tables and the checkpoint (see table-set.ts)
+ *   log/index-b/     their twins (see twin-directories.ts)
  *   durable-position how far the log of a single node has reached (see log-end-file.ts)
  *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
  *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)

@@ -16,7 +16,7 @@ import { isOlderCheckpoint } from '../maintenance/checkpoint-format.ts';
 import { loadCheckpoint, type LoadedCheckpoint } from '../maintenance/checkpoint-reader.ts';
 import type { Checkpoint } from '../maintenance/checkpoint-writer.ts';
 import { IndexBuilder, type IndexBuilderDeps } from './index-builder.ts';
-import { buildTableOptions, getIndexDirectory, getMemtableLimit, type IndexTuning } from '../index/index-tables.ts';
+import { buildTableOptions, getMemtableLimit, listIndexDirectories, type IndexTuning } from '../index/index-tables.ts';
 import type { LogEnd } from '../log/write-ahead-log.ts';
 import { parseSegmentName } from '../log/log-format.ts';
 import { recoverLog, type ApplyRecord, type BatchBytes, type LogCorruption } from './log-recovery.ts';
@@ -114,7 +114,7 @@ async function checkBeforeRebuild(
   { disk, clock }: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
 ): Promise<StoreRecoveryOutcome | null> {
-  if ((await disk.list(getIndexDirectory(options.directory))).length === 0) return null;
+  if ((await listIndexDirectories(disk, options.directory)).length === 0) return null;
   const log = await recoverLog({ disk, retryDelay: createRetryDelay(clock) }, options, null, () => undefined);
   if (log.kind !== 'recovered') return log;
   await log.segments.close();
@@ -160,10 +160,9 @@ export function createTables(
   needsCommit: boolean,
 ): { readonly state: StoreState; readonly builder: IndexBuilder } {
   const { directory, salt, scratch } = options;
-  const tableOptions = buildTableOptions(directory, salt, options);
+  const tableOptions = buildTableOptions(scratch?.directory ?? directory, salt, options);
   const buildDeps = { ...deps, disk: scratch?.disk ?? deps.disk };
-  const location = scratch?.directory ?? tableOptions.directory;
-  const state = deps.newState(TableSet.create(buildDeps, { ...tableOptions, directory: location }));
+  const state = deps.newState(TableSet.create(buildDeps, tableOptions));
   const memtableBytesMax = scratch === null ? Infinity : getMemtableLimit(options);
   const target = scratch ? { volume: scratch.parent, needsCommit: true } : { volume: directory, needsCommit };
   return { state, builder: new IndexBuilder(buildDeps, { ...options, ...target, memtableBytesMax }, state) };

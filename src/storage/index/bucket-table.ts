@@ -43,6 +43,11 @@ export function positionToBucket(position: number): number {
   return Math.floor(position / 2 ** BUCKET_SHIFT);
 }
 
+/** Returns the ring positions of a bucket, scaled to 48 bits. */
+export function toBucketSpan(bucket: number): InclusiveSpan {
+  return { first: bucket * 2 ** BUCKET_SHIFT, last: (bucket + 1) * 2 ** BUCKET_SHIFT - 1 };
+}
+
 export function keyToBucket(key: ObjectKey): number {
   return parseHexDigits(key, 0, 4);
 }

@@ -1,4 +1,5 @@
 /** The location of the index tables, and the division of their memory. */
+import type { Disk } from '../../common/ports/disk.ts';
 import { TABLE_TUNING, type TableSetOptions, type TableTuning } from '../tables/table-set.ts';
 
 export interface IndexTuning {
@@ -10,6 +11,7 @@ export interface IndexTuning {
   readonly tables?: TableTuning | undefined;
 }
 
+const INDEX_NAME = 'index';
 /** Bounds the records that a start replays: about 150,000 new keys. */
 const MAX_MEMTABLE_BYTES = 32 * 1024 * 1024;
 const MEMTABLE_FRACTION = 1 / 8;
@@ -19,14 +21,16 @@ export function getMemtableLimit({ indexBytesMax }: IndexTuning): number {
   return Math.min(MAX_MEMTABLE_BYTES, indexBytesMax * MEMTABLE_FRACTION);
 }
 
-export function getIndexDirectory(logDirectory: string): string {
-  return `${logDirectory}/index`;
+/** Returns the paths of the directories that hold copies of the tables. */
+export async function listIndexDirectories(disk: Disk, parent: string): Promise<string[]> {
+  return (await disk.list(parent)).filter((name) => name.startsWith(INDEX_NAME)).map((name) => `${parent}/${name}`);
 }
 
-export function buildTableOptions(logDirectory: string, salt: Buffer, tuning: IndexTuning): TableSetOptions {
+/** @param parent - The log directory, or scratch space. */
+export function buildTableOptions(parent: string, salt: Buffer, tuning: IndexTuning): TableSetOptions {
   return {
     ...(tuning.tables ?? TABLE_TUNING),
-    directory: getIndexDirectory(logDirectory),
+    directory: `${parent}/${INDEX_NAME}`,
     salt,
     openFilesMax: tuning.openFilesMax,
     cacheBytes: tuning.indexBytesMax - 2 * getMemtableLimit(tuning),

@@ -16,7 +16,9 @@ import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { getKeyPosition, KEY_BYTES, MAX_KEY_BITS, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { getU16, setHex, setU32 } from '../../common/encoding/bytes.ts';
+import { catchDamaged } from '../io/unreadable.ts';
 import type { DamageKind } from '../log/log-record.ts';
+import { NO_BYTES } from '../tables/key-buffer.ts';
 import type { BlockingRead, Row, ScanOptions, Table, TableSet } from '../tables/table-set.ts';
 import type { InclusiveSpan } from './bucket-table.ts';
 import { Discards } from './discards.ts';
@@ -139,6 +141,13 @@ export class KeyIndex {
     this.#movedKeys.clear();
   }
 
+  /** Reads both tables. */
+  async scanForGaps(): Promise<boolean> {
+    for (const table of this.tables.tables)
+      if ((await catchDamaged(table.scan(NO_BYTES, null, () => true, { bypassesCache: true }))) === null) return true;
+    return false;
+  }
+
   /** Rewrites the tables in the background if their obsolete rows exceed this fraction of the live ones. */
   requestMerge(obsoleteFraction: number): void {
     const { registers, emptyRegisters, registersWithWork } = this.totals;
@@ -150,11 +159,7 @@ export class KeyIndex {
   restoreBaseEntry(key: ObjectKey, value: Buffer): void {
     if (this.#byKey.isModified(encodeKey(key), KEY_BYTES)) return;
     // The name table needs it too, because it may include a move that the replay has skipped.
-    this.restoreRows(key, parseStoredEntry(value, this.nodeIds));
-  }
-
-  /** Writes the rows of a register that the totals already include. The key must not be held. */
-  restoreRows(key: ObjectKey, stored: StoredEntry): void {
+    const stored = parseStoredEntry(value, this.nodeIds);
     const { accepted } = stored.entry;
     computeEntryDigest(DIGEST, encodeKey(key), accepted, this.nodeIds.getWords(accepted.nodeId));
     this.#putByKey(stored);
@@ -177,7 +182,7 @@ export class KeyIndex {
     if (entry !== null) this.put(key, { ...entry, bodyAt, shard: shard ?? entry.shard, damage });
   }
 
-  /** Also updates the name table, from which salvage refills the key table. */
+  /** Also updates the name table, which salvage also reads. */
   setDamage(key: ObjectKey, damage: DamageKind | undefined): void {
     const { stored } = this.#held.get(key);
     if (stored !== null) this.put(key, { ...stored.entry, damage }, stored.name);

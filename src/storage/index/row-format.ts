@@ -68,6 +68,12 @@ export function parseStoredEntry(value: Buffer, nodeIds: NodeIdTable): StoredEnt
   };
 }
 
+/** Whether the row has the header and the length of an entry. */
+export function hasEntryValue({ bytes, valueAt, valueBytes }: Row): boolean {
+  const entryBytes = getFormat(bytes, valueAt).bytes;
+  return bytes[valueAt] === entryBytes && valueBytes >= HEADER_BYTES + entryBytes;
+}
+
 function getFormat(bytes: Buffer, valueAt: number): EntryFormat {
   return bytes[valueAt] === COMPACT_FORMAT.bytes ? COMPACT_FORMAT : FULL_FORMAT;
 }

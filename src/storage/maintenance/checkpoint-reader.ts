@@ -18,6 +18,7 @@ import {
 } from './checkpoint-format.ts';
 import type { Checkpoint } from './checkpoint-writer.ts';
 import type { LogBoundary } from '../log/write-ahead-log.ts';
+import { isZeros } from '../log/damaged-batch.ts';
 import { decodeBodyPosition } from '../log/log-format.ts';
 import { readLogRecord } from '../log/log-record.ts';
 import type { StoreState } from '../index/store-state.ts';
@@ -83,10 +84,11 @@ export function loadCheckpoint(
     offset += blockBytes;
     isLast = header.kind === 'end';
   }
-  if (offset !== bytes.length) return toCorruption(offset, 'data follows the last block');
+  // Without a manifest, the length is known only in pages.
+  if (!isZeros(bytes.subarray(offset))) return toCorruption(offset, 'data follows the last block');
   target.state.debt.bytes = debtBytes;
   const { measuredPosition, segments } = loader;
-  return { kind: 'valid', position, sequence, bytes: bytes.length, measuredPosition, segments };
+  return { kind: 'valid', position, sequence, bytes: offset, measuredPosition, segments };
 }
 
 function toCorruption(offset: number, detail: string): CheckpointOutcome {

@@ -27,6 +27,13 @@ function readUint16(bytes: Buffer, at: number): number {
   return (bytes[at] as number) | ((bytes[at + 1] as number) << 8);
 }
 
+/** Returns the length of the block at `start`, or 0 if the bytes there do not have the structure of one. */
+export function measureBlock(bytes: Buffer, start: number): number {
+  const [rowsEnd, restarts] = [readUint16(bytes, start), readUint16(bytes, start + 2)];
+  const isPlausible = restarts > 0 && (restarts - 1) * RESTART_INTERVAL < rowsEnd;
+  return isPlausible && readUint16(bytes, start + rowsEnd) === HEADER_BYTES ? rowsEnd + 2 * restarts : 0;
+}
+
 export class BlockBuilder {
   readonly lastKey = new KeyBuffer();
   rowCount = 0;

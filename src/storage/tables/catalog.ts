@@ -11,13 +11,8 @@ import { type FoundManifest, readManifestCopies } from './manifest-reader.ts';
 import type { Memtable } from './memtable.ts';
 import { type PagedFile, type Run, sumBy } from './run.ts';
 import { SerialQueue } from './serial-queue.ts';
-import {
-  getCopyNames,
-  MANIFEST_NAMES,
-  parseFileNumber,
-  REPLACEMENT_SUFFIX,
-  type TableDirectory,
-} from './table-directory.ts';
+import { getCopyNames, MANIFEST_NAMES, parseFileNumber, type TableDirectory } from './table-directory.ts';
+import { REPLACEMENT_SUFFIX } from './twin-directories.ts';
 import { TwinReader } from './twin-reader.ts';
 
 const MANIFEST_REPLACEMENTS = MANIFEST_NAMES.map((name) => name + REPLACEMENT_SUFFIX);
@@ -116,10 +111,17 @@ export class Catalog {
     return this.queue.run(async () => {
       const expected = this.manifestBytes;
       if (expected === null || !this.#areManifestsCurrent) return;
-      const copies = await readManifestCopies(this.directory.deps.disk, this.directory.options.directory);
+      const copies = await readManifestCopies(this.directory.deps.disk, this.directory.folders);
       if (copies.every((copy) => copy?.equals(expected) === true)) return;
       this.#areManifestsCurrent = false;
       this.#reportManifestDamage();
+    });
+  }
+
+  /** Unlike `cleanUp`, nothing waits for this, because it needs free space. */
+  moveManifests(): Promise<void> {
+    return this.queue.run(async () => {
+      if (this.state !== null) await this.#rewriteManifests(this.state);
     });
   }
 
@@ -142,9 +144,9 @@ export class Catalog {
 
   /** Takes over the directory from the previous process. Needs no free space if the manifests are equal. */
   async #prepare(): Promise<void> {
-    const { deps, options } = this.directory;
-    if (this.state === null) await this.directory.modify(() => deps.disk.makeDirectory(options.directory));
-    const names = new Set(await deps.disk.list(options.directory));
+    const { folders } = this.directory;
+    if (this.state === null) await folders.scan();
+    const names = folders.listNames();
     for (const name of names) this.#nextFileNumber = Math.max(this.#nextFileNumber, parseFileNumber(name) + 1);
     // After a kill, the manifests may be visible without being durable.
     await this.directory.sync();
@@ -159,14 +161,15 @@ export class Catalog {
 
   async #restoreManifests(): Promise<void> {
     if (this.#areManifestsCurrent) return;
-    if (this.state !== null)
-      return this.#writeManifests(
-        this.tables.map(({ runs }) => runs),
-        this.state,
-      );
+    if (this.state !== null) return this.#rewriteManifests(this.state);
     await this.directory.remove(MANIFEST_NAMES);
     await this.directory.sync();
     this.#areManifestsCurrent = true;
+  }
+
+  #rewriteManifests(state: StateFileInfo): Promise<void> {
+    const tables = this.tables.map(({ runs }) => runs);
+    return this.#writeManifests(tables, state);
   }
 
   /** Returns the files that the change has replaced. */

@@ -19,8 +19,9 @@ export async function writeCopies<T>(
   const files: DiskFile[] = [];
   let position = 0;
   let syncedBytes = 0;
-  const create = async (name: string): Promise<void> => {
-    files.push(await directory.deps.disk.open(directory.getPath(name), 'create'));
+  // One after the other, so that the second inode can be placed apart from the first.
+  const create = async (): Promise<void> => {
+    for (const name of names) files.push(await directory.modify(() => directory.folders.create(name)));
   };
   const sync = async (): Promise<void> => {
     await awaitAll(files.map((file) => directory.modify(() => file.sync())));
@@ -28,7 +29,7 @@ export async function writeCopies<T>(
   };
   try {
     const result = await produce(async (bytes) => {
-      if (files.length === 0) await awaitAll(names.map((name) => directory.modify(() => create(name))));
+      if (files.length === 0) await create();
       if (position - syncedBytes >= SYNC_INTERVAL_BYTES) await sync();
       await awaitAll(files.map((file) => directory.modify(() => file.write(position, [bytes]))));
       position += bytes.length;

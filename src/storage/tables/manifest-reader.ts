@@ -1,11 +1,11 @@
 /** Reads both manifests and selects the newest. */
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { withFile } from '../io/disk-errors.ts';
 import { readWithRetry } from '../io/unreadable.ts';
 import { NO_BYTES } from './key-buffer.ts';
 import { decodeTableManifest, type TableManifest } from './manifest-format.ts';
-import { MANIFEST_NAMES } from './table-directory.ts';
+import { MANIFEST_NAMES, readCopy } from './table-directory.ts';
 import type { OpenFailure, TableSetOptions } from './table-types.ts';
+import { isDenied, type TwinDirectories } from './twin-directories.ts';
 
 const SECTOR_BYTES = 4096;
 
@@ -29,23 +29,30 @@ async function readSectors(file: DiskFile): Promise<Buffer> {
 }
 
 /** Returns null for a missing copy. */
-export async function readManifestCopies(disk: Disk, directory: string): Promise<(Buffer | null)[]> {
+export async function readManifestCopies(disk: Disk, folders: TwinDirectories): Promise<(Buffer | null)[]> {
   const copies = [];
   for (const name of MANIFEST_NAMES) {
-    const read = await readWithRetry(async () => ({
-      bytes: await withFile(disk, `${directory}/${name}`, readSectors),
-    }));
-    copies.push(read === null ? NO_BYTES : read.bytes);
+    const bytes = await readCopy(folders, name, async (path) => {
+      const file = await disk.open(path, 'read');
+      return await readSectors(file).finally(() => file.close());
+    });
+    copies.push(bytes === 'absent' ? null : (bytes ?? NO_BYTES));
   }
   return copies;
 }
 
+/** Scans the directories first. */
 export async function findTableManifest(
   disk: Disk,
+  folders: TwinDirectories,
   { directory, salt, tables }: TableSetOptions,
 ): Promise<FoundManifest | OpenFailure> {
-  const copies = await readManifestCopies(disk, directory);
-  if (copies.every((copy) => copy === null)) return { kind: 'missing' };
+  await folders.scan();
+  const copies = await readManifestCopies(disk, folders);
+  if (copies.every((copy) => copy === null)) {
+    if (folders.scanErrors.length === 0) return { kind: 'missing' };
+    for (const error of folders.scanErrors) if (isDenied(error)) throw error;
+  }
   const [a, b] = copies.map((copy) => copy ?? NO_BYTES) as [Buffer, Buffer];
   const areCopiesEqual = a.equals(b);
   let manifest: TableManifest | null = null;

@@ -1,22 +1,22 @@
 /**
- * File names, and what all users of the directory share. Each file has two identical copies, with the suffixes `.a` and
+ * File names, and what all users of a table set share. Each file has two identical copies, with the suffixes `.a` and
  * `.b`. Apart from `manifest`, files are numbered and immutable.
  */
 import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
-import { isTransientDiskError, removeIfExists } from '../io/disk-errors.ts';
+import { isTransientDiskError } from '../io/disk-errors.ts';
 import { readWithRetry } from '../io/unreadable.ts';
 import { NO_BYTES } from './key-buffer.ts';
 import { PageCache } from './page-cache.ts';
 import { PageCodec } from './page-format.ts';
 import { ReadHandles } from './read-handles.ts';
 import type { TableHooks, TableSetDeps, TableSetOptions } from './table-types.ts';
+import { getTwinName, isAbsent, isDenied, TwinDirectories } from './twin-directories.ts';
 
 export const MANIFEST_NAMES = ['manifest.a', 'manifest.b'];
 /** Merges and repairs take at most this fraction of the free space. */
 export const MAX_SPACE_FRACTION = 1 / 2;
-export const REPLACEMENT_SUFFIX = '.tmp';
 /** The unit of sequential reads and writes. */
 export const BATCH_PAGES = 128;
 
@@ -36,9 +36,25 @@ export async function awaitAll(tasks: readonly Promise<unknown>[]): Promise<void
   await Promise.all(tasks);
 }
 
+/** Reads one copy of a file. Returns `absent` if it is missing, and null if it is unreadable. */
+export async function readCopy<T>(
+  folders: TwinDirectories,
+  name: string,
+  read: (path: string) => Promise<T>,
+): Promise<T | 'absent' | null> {
+  try {
+    return await readWithRetry(() => read(folders.getPath(name)));
+  } catch (error) {
+    if (isAbsent(error)) return 'absent';
+    if (isDenied(error) && (await read(folders.getPath(getTwinName(name))).catch(() => null)) !== null) return null;
+    throw error;
+  }
+}
+
 export class TableDirectory {
   readonly deps: TableSetDeps;
   readonly options: TableSetOptions;
+  readonly folders: TwinDirectories;
   readonly cache: PageCache;
   readonly handles: ReadHandles;
   readonly hashSeed: number;
@@ -57,9 +73,15 @@ export class TableDirectory {
   /** The damage that was found before `start`. */
   readonly #pendingReports = new Map<string, boolean>();
 
-  constructor(deps: TableSetDeps, options: TableSetOptions) {
+  constructor(
+    deps: TableSetDeps,
+    options: TableSetOptions,
+    folders = new TwinDirectories(deps.disk, options.directory),
+  ) {
     this.deps = deps;
     this.options = options;
+    this.folders = folders;
+    folders.onDamage = (detail) => this.reportDamage(detail, false);
     this.cache = new PageCache(options.cacheBytes, options.blockBytes);
     this.handles = new ReadHandles(deps.disk, options.openFilesMax);
     this.hashSeed = crc32(options.salt) | 0;
@@ -76,7 +98,7 @@ export class TableDirectory {
   }
 
   getPath(name: string): string {
-    return `${this.options.directory}/${name}`;
+    return this.folders.getPath(name);
   }
 
   createCodec(fileNumber: number): PageCodec {
@@ -104,20 +126,16 @@ export class TableDirectory {
   /** Returns no bytes if the file is missing, and null after two media errors. */
   async read(name: string, firstPage: number, pageCount: number): Promise<Buffer | null> {
     const { blockBytes } = this.options;
-    try {
-      return await readWithRetry(() => {
-        this.assertOpen();
-        this.counters.reads++;
-        this.counters.readBytes += pageCount * blockBytes;
-        return this.handles.read(this.getPath(name), firstPage * blockBytes, pageCount * blockBytes);
-      });
-    } catch (error) {
-      if (getErrnoCode(error) === 'ENOENT') return NO_BYTES;
-      throw error;
-    }
+    const bytes = await readCopy(this.folders, name, (path) => {
+      this.assertOpen();
+      this.counters.reads++;
+      this.counters.readBytes += pageCount * blockBytes;
+      return this.handles.read(path, firstPage * blockBytes, pageCount * blockBytes);
+    });
+    return bytes === 'absent' ? NO_BYTES : bytes;
   }
 
-  /** Runs an operation that changes the disk. Any failure but a lack of resources ends all writing. */
+  /** Runs an operation that changes the disk. Any failure but a lack of resources or damage ends all writing. */
   async modify<T>(operation: () => Promise<T>): Promise<T> {
     this.assertOpen();
     if (this.#failure !== null) throw this.#failure.error;
@@ -125,7 +143,7 @@ export class TableDirectory {
     try {
       return await operation();
     } catch (error) {
-      if (this.isWritable && !isTransientDiskError(error)) {
+      if (this.isWritable && !isTransientDiskError(error) && getErrnoCode(error) !== 'DHT_ERR_DATA_DAMAGED') {
         this.#failure = { error };
         this.#hooks.onFailure(error);
       }
@@ -134,13 +152,14 @@ export class TableDirectory {
   }
 
   sync(): Promise<void> {
-    return this.modify(() => this.deps.disk.syncDirectory(this.options.directory));
+    return this.modify(() => this.folders.sync());
   }
 
   async remove(names: readonly string[]): Promise<void> {
-    for (const path of names.map((name) => this.getPath(name))) {
+    for (const name of names) {
+      const path = this.getPath(name);
       await this.verifyOwnership();
-      await this.modify(() => removeIfExists(this.deps.disk, path));
+      await this.modify(() => this.folders.remove(name));
       await this.handles.evict(path);
     }
   }
@@ -148,7 +167,7 @@ export class TableDirectory {
   /** Renames a file's replacement, which must be durable, over it. */
   async replace(name: string): Promise<void> {
     const path = this.getPath(name);
-    await this.modify(() => this.deps.disk.rename(path + REPLACEMENT_SUFFIX, path));
+    await this.modify(() => this.folders.replace(name));
     await this.handles.evict(path);
   }
 }

@@ -17,9 +17,9 @@ import {
   type Merge,
 } from './merge-policy.ts';
 import { extendRun } from './run-writer.ts';
-import { countRunPages, createEmptyRun, type Run, sumBy } from './run.ts';
+import { countRunPages, createEmptyRun, type PagedFile, type Run, sumBy } from './run.ts';
 import { SerialQueue } from './serial-queue.ts';
-import type { TableDirectory } from './table-directory.ts';
+import { getCopyNames, MANIFEST_NAMES, type TableDirectory } from './table-directory.ts';
 import { repairCopy } from './twin-repair.ts';
 
 const MIN_RETRY_MS = 1000;
@@ -93,12 +93,36 @@ export class TableMaintenance {
     return this.#repairs.run(async () => {
       if (!this.#directory.isWritable) return;
       if (catalog.needsCleanup && !(await this.#attempt(() => catalog.cleanUp()))) return;
-      for (const [name, file] of [...catalog.twins.damagedCopies]) {
-        if (catalog.twins.unrepairableFiles.has(file)) continue;
-        if (file.pageCount > 2 * this.#directory.countSparePages()) this.#needsRetry = true;
-        else await this.#attempt(() => repairCopy(catalog, file, name));
-      }
+      for (const [name, file] of [...catalog.twins.damagedCopies]) await this.#repairCopy(file, name);
+      if (await this.#moveCopy()) this.wake();
     });
+  }
+
+  /** Returns whether it has run without an error. */
+  async #repairCopy(file: PagedFile, name: string): Promise<boolean> {
+    if (this.#catalog.twins.unrepairableFiles.has(file) || !this.#checkRoom(file.pageCount / 2)) return false;
+    return await this.#attempt(() => repairCopy(this.#catalog, file, name));
+  }
+
+  /** Returns whether two copies of this many pages fit. If not, schedules a retry. */
+  #checkRoom(pages: number): boolean {
+    const fits = pages <= this.#directory.countSparePages();
+    if (!fits) this.#needsRetry = true;
+    return fits;
+  }
+
+  /** Rewrites only one misplaced file, so that merges continue after an upgrade. Returns whether it progressed. */
+  async #moveCopy(): Promise<boolean> {
+    const catalog = this.#catalog;
+    const isMisplaced = (name: string): boolean => this.#directory.folders.isMisplaced(name);
+    if (catalog.manifestBytes === null) return false;
+    const manifestPages = Math.ceil(catalog.manifestBytes.length / this.#directory.options.blockBytes);
+    const canMoveManifests = MANIFEST_NAMES.some(isMisplaced) && this.#checkRoom(manifestPages);
+    if (canMoveManifests && (await this.#attempt(() => catalog.moveManifests()))) return true;
+    for (const file of catalog.listFiles())
+      for (const name of getCopyNames(file.number).filter(isMisplaced))
+        if (await this.#repairCopy(file, name)) return true;
+    return false;
   }
 
   async #run(): Promise<void> {

@@ -1,11 +1,12 @@
 /**
- * Log-structured merge trees that share a directory, a cache and a manifest. They have no log of their own: changes are
+ * Log-structured merge trees that share a cache and a manifest. They have no log of their own: changes are
  * durable after a flush, which commits all tables and the owner's state atomically.
  *
- * Every file has a twin. If both copies of a block are bad, its key interval becomes a gap, in which reads fail instead
- * of reporting absence or an older value. Source: O'Neil et al., "The Log-Structured Merge-Tree" (1996).
+ * Every file has a twin in another directory. If both copies of a block are bad, its key interval becomes a gap, in
+ * which reads fail instead of reporting absence or an older value.
+ *
+ * Source: O'Neil et al., "The Log-Structured Merge-Tree" (1996).
  */
-import { removeIfExists } from '../io/disk-errors.ts';
 import { Catalog, type CatalogChange, type NewFile } from './catalog.ts';
 import { NO_BYTES } from './key-buffer.ts';
 import type { LsmTable } from './lsm-table.ts';
@@ -27,6 +28,7 @@ import type {
   TableStats,
   TableTuning,
 } from './table-types.ts';
+import { TwinDirectories } from './twin-directories.ts';
 import { scrubFile } from './twin-repair.ts';
 
 export type * from './table-types.ts';
@@ -57,9 +59,10 @@ export class TableSet {
 
   /** Reads the manifests and the state. Writes nothing, and leaves no file open. */
   static async open(deps: TableSetDeps, options: TableSetOptions): Promise<TableSetOpening> {
-    const found = await findTableManifest(deps.disk, options);
+    const folders = new TwinDirectories(deps.disk, options.directory);
+    const found = await findTableManifest(deps.disk, folders, options);
     if (found.kind !== 'found') return found;
-    const directory = new TableDirectory(deps, { ...options, blockBytes: found.manifest.pageBytes });
+    const directory = new TableDirectory(deps, { ...options, blockBytes: found.manifest.pageBytes }, folders);
     const catalog = new Catalog(directory, found);
     try {
       const state = await readTableState(directory, catalog.twins, found.manifest.state);
@@ -203,16 +206,15 @@ export class TableSet {
     await this.#directory.handles.evictAll();
   }
 
-  /** Closes the set and empties its directory. A crash leaves the set complete or missing. */
+  /** Closes the set and empties its directories. A crash leaves the set complete or missing. */
   async destroy(): Promise<void> {
     await this.close();
-    const { deps, options } = this.#directory;
-    const names = await deps.disk.list(options.directory);
-    if (names.length === 0) return;
-    for (const group of [MANIFEST_NAMES, names]) {
+    const { folders } = this.#directory;
+    await folders.scan();
+    for (const group of [MANIFEST_NAMES, folders.listNames()]) {
       await this.#directory.verifyOwnership();
-      for (const name of group) await removeIfExists(deps.disk, this.#directory.getPath(name));
-      await deps.disk.syncDirectory(options.directory);
+      for (const name of group) await folders.remove(name);
+      await folders.sync();
     }
   }
 

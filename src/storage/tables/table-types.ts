@@ -13,7 +13,7 @@ export interface TableTuning {
 }
 
 export interface TableSetOptions extends TableTuning {
-  /** Must hold nothing else. Created by the first write. */
+  /** The first of the set's directories (twin-directories.ts). They hold nothing else, and are created on demand. */
   readonly directory: string;
   readonly salt: Buffer;
   /** For data, fences and filters. May be 0. */

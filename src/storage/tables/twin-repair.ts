@@ -2,7 +2,8 @@
 import type { Catalog } from './catalog.ts';
 import { type AppendBytes, writeCopies } from './file-writer.ts';
 import type { PagedFile } from './run.ts';
-import { BATCH_PAGES, getCopyNames, REPLACEMENT_SUFFIX } from './table-directory.ts';
+import { BATCH_PAGES, getCopyNames } from './table-directory.ts';
+import { REPLACEMENT_SUFFIX } from './twin-directories.ts';
 
 /** Reads both copies, which marks the damaged ones. Returns false if a page is lost. */
 export async function scrubFile(
@@ -34,10 +35,11 @@ export async function repairCopy(catalog: Catalog, file: PagedFile, name: string
       return;
     }
     await catalog.queue.run(async () => {
-      if (pageCount === 0 || twins.isDeleted(file)) return;
+      if ((pageCount === 0 && !directory.folders.isMisplaced(name)) || twins.isDeleted(file)) return;
       await directory.verifyOwnership();
       await directory.replace(name);
       await directory.sync();
+      if (pageCount === 0) return;
       directory.counters.repairedBlocks += pageCount;
       directory.deps.log.info('Repaired an index file from its twin', { file: name, blocks: pageCount });
     });

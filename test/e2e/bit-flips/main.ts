@@ -98,7 +98,7 @@ async function runRound(round: number, template: Awaited<ReturnType<typeof saveT
   const unserved = await checkServed(node, template.objects);
   await node.stop('SIGKILL');
   const failed = unserved === 0 ? 0 : await checkExport(node, output, template.objects);
-  assert(!file.includes('/index/') || (!isSalvaged && unserved === 0), 'a twin must hide a flipped bit');
+  assert(!file.includes('/index') || (!isSalvaged && unserved === 0), 'a twin must hide a flipped bit');
   assert(!isSalvaged || unserved === 0, 'a salvage must correct one flipped bit');
   return `${isSalvaged ? 'salvaged; ' : ''}${unserved} not served, ${failed} named as damaged by the export`;
 }

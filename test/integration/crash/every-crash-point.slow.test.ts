@@ -19,7 +19,7 @@ function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk:
     list: (path) => disk.list(path),
     open: async (path, mode) => {
       const file = await disk.open(path, mode);
-      if (skippedFsync !== 'checkpoint fsync' || !path.includes('/index/')) return file;
+      if (skippedFsync !== 'checkpoint fsync' || !path.includes('/index')) return file;
       return {
         read: (position, length) => file.read(position, length),
         write: (position, chunks) => file.write(position, chunks),

@@ -40,7 +40,7 @@ export function runMeasured<T>(
 }
 
 function classifyPath(path: string): string {
-  if (/\/index(\/|$)/.test(path)) return 'index';
+  if (/\/index(-b)?(\/|$)/.test(path)) return 'index';
   if (/\/(bodies|staging)(\/|$)/.test(path)) return 'body files';
   return path.endsWith('.seg') ? 'log' : 'other';
 }

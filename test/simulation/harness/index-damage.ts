@@ -5,6 +5,15 @@ import { pick } from './sim-random.ts';
 
 export const INDEX_FAULTS = ['index bit flips', 'index files truncated', 'index files deleted'] as const;
 
+/** Matches the files of both copies. */
+export const INDEX_PATH = /\/index(-[ab]\d*)?\//;
+
+export function getTwinPath(path: string): string {
+  return path.endsWith('.a')
+    ? path.replace(/\/index\/(.*)a$/, '/index-b/$1b')
+    : path.replace(/\/index-b\/(.*)b$/, '/index/$1a');
+}
+
 /**
  * Returns null if the disk has no index files.
  *
@@ -15,13 +24,12 @@ export function damageIndexCopy(
   disk: SimDisk,
   copy: 'a' | 'b',
 ): { readonly fault: string; readonly path: string } | null {
-  const sizes = new Map(disk.files().filter(([path, size]) => path.includes('/index/') && size > 0));
-  const twin = copy === 'a' ? 'b' : 'a';
-  const files = [...sizes].filter(([path]) => path.endsWith(`.${copy}`) && sizes.has(path.slice(0, -1) + twin));
+  const sizes = new Map(disk.files().filter(([path, size]) => INDEX_PATH.test(path) && size > 0));
+  const files = [...sizes].filter(([path]) => path.endsWith(`.${copy}`) && sizes.has(getTwinPath(path)));
   if (files.length === 0) return null;
   const [path, size] = pick(random, files);
   // Otherwise a power failure could take the twin of the first manifest.
-  disk.syncDirectory(path.slice(0, path.lastIndexOf('/')));
+  for (const each of [path, getTwinPath(path)]) disk.syncDirectory(each.slice(0, each.lastIndexOf('/')));
   const fault = pick(random, INDEX_FAULTS);
   if (fault === 'index bit flips') disk.flipBit(path, random.intBelow(size), random.intBelow(8));
   else if (fault === 'index files truncated') disk.truncateFile(path, random.intBelow(size));

@@ -141,7 +141,8 @@ describe('checkpoint format', () => {
       [...disk.snapshot()]
         .filter(([file]) => !file.endsWith('.tmp'))
         .map(([file, bytes]) => [
-          file.slice(DIRECTORY.length + 1),
+          // The golden files are from release 0.6.0, which keeps the twins in one directory.
+          file.slice(DIRECTORY.length + 1).replace('/index-b/', '/index/'),
           file.endsWith('.seg') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );

@@ -179,9 +179,9 @@ export class DriveDisk extends NodeDisk {
     this.#directoryId = directoryId;
   }
 
-  override async makeDirectory(directory: string): Promise<void> {
+  override async makeDirectory(directory: string, apartFrom?: readonly string[]): Promise<void> {
     await rejectIfUnmounted(this.#dataDirectory, this.#directoryId);
-    await super.makeDirectory(directory);
+    await super.makeDirectory(directory, apartFrom);
   }
 }
 
@@ -199,9 +199,9 @@ export class SingleDriveDisk extends NodeDisk {
   }
 
   /** @throws Error with the code ENOENT if the node's directory has disappeared. */
-  override async makeDirectory(directory: string): Promise<void> {
+  override async makeDirectory(directory: string, apartFrom?: readonly string[]): Promise<void> {
     if (this.#isCreated) await retryOnResourceShortage(() => fs.stat(this.#nodeDirectory));
-    await super.makeDirectory(directory);
+    await super.makeDirectory(directory, apartFrom);
     this.#isCreated ||= directory === this.#nodeDirectory;
   }
 }

@@ -15,6 +15,7 @@ import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../../co
 import { lockDirectory } from './directory-lock.ts';
 import { FileDescriptor } from './file-descriptor.ts';
 import { flushVolume } from './flush-volume.ts';
+import { createApart } from './inode-placement.ts';
 import { makeDirectory } from './make-directory.ts';
 import { limitRead } from './read-limit.ts';
 import { retryOnResourceShortage, toShortageError } from './resource-shortage.ts';
@@ -216,8 +217,9 @@ export class NodeDisk implements Disk {
   /** The directory that was synced last. Opening and closing it would triple the trips through the thread pool. */
   #openDirectory: OpenDirectory | null = null;
 
-  async makeDirectory(directory: string): Promise<void> {
-    const firstCreated = await retryOnResourceShortage(() => makeDirectory(directory));
+  async makeDirectory(directory: string, apartFrom: readonly string[] = []): Promise<void> {
+    const create = (): Promise<string | null> => retryOnResourceShortage(() => makeDirectory(directory));
+    const firstCreated = await createApart(directory, apartFrom, create);
     // The open directory may have been deleted from this path.
     this.#closeDirectory();
     if (firstCreated === null) return;
@@ -243,7 +245,8 @@ export class NodeDisk implements Disk {
     const flags = OPEN_FLAGS[mode] | (isDsync ? constants.O_DSYNC : 0);
     const openFile = hints?.keepsAccessTime === true ? openWithoutAccessTime : openDescriptor;
     const open = (): Promise<FileDescriptor> => retryOnResourceShortage(() => openFile(file, flags));
-    return new NodeDiskFile(file, await (mode === 'read' ? limitRead(open) : open()), isDsync);
+    const opening = mode === 'read' ? limitRead(open) : createApart(file, hints?.apartFrom ?? [], open);
+    return new NodeDiskFile(file, await opening, isDsync);
   }
 
   /** Node 26 does this in one round trip to the thread pool. */

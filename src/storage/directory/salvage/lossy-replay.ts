@@ -1,5 +1,6 @@
 /**
- * Rebuilds the state of a store from the newest valid checkpoint and whatever can be verified of the log after it.
+ * Rebuilds the state of a store from the newest valid checkpoint and whatever can be verified of the log after it. If
+ * the index is unusable or has gaps, replays the whole log, and corrects the result (index-evidence.ts).
  *
  * A key whose latest change is known to be damaged becomes a lost record, so that its older value is never served. A
  * *gap* is a part of the log that could have held any change: every key last written before it may be outdated.
@@ -8,7 +9,9 @@
  */
 import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT } from '../../../common/domain/registers/ballot.ts';
 import { computeObjectKey } from '../../../common/domain/cluster/hasher.ts';
+import { assert } from '../../../common/domain/errors/assert.ts';
 import type { BodyId } from '../../../common/domain/ids.ts';
+import type { MonotonicMs } from '../../../common/domain/instant.ts';
 import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import type { LiveRecord } from '../../../common/domain/registers/stored-object.ts';
 import type { SkippedLogRange } from '../../../common/ports/offline-salvage.ts';
@@ -17,9 +20,17 @@ import { BATCH_HEADER_BYTES, BODY_IN_FILE } from '../../log/log-format.ts';
 import { listRecordKeys, type LogRecord } from '../../log/log-record.ts';
 import { LogSegments, type Segment } from '../../log/log-segments.ts';
 import type { RegisterSummary } from '../../io/store.ts';
-import type { ReplayBase, StoreRecoveryDeps, StoreRecoveryOptions } from '../store-recovery.ts';
+import { catchUnreadable } from '../../io/unreadable.ts';
+import {
+  createTables,
+  loadReplayBase,
+  type ReplayBase,
+  type StoreRecoveryDeps,
+  type StoreRecoveryOptions,
+} from '../store-recovery.ts';
+import { keyToBucket } from '../../index/bucket-table.ts';
 import type { StoreState } from '../../index/store-state.ts';
-import { loadGaplessBase } from './index-refill.ts';
+import { IndexEvidence } from './index-evidence.ts';
 import { openSegments, type ScannedBatch } from './segment-scan.ts';
 
 export interface SalvagedLog {
@@ -28,6 +39,8 @@ export interface SalvagedLog {
   readonly skipped: readonly SkippedLogRange[];
   /** The keys that existed before a gap and were overwritten after it. What they were in between is unknown. */
   readonly overwrittenKeys: Pick<ReadonlySet<ObjectKey>, 'has'>;
+  /** Whether a checkpoint shows that the key has lost nothing in the gaps. */
+  readonly isProven: (key: ObjectKey) => boolean;
 }
 
 type PromiseRecord = Extract<LogRecord, { kind: 'promise' }>;
@@ -48,39 +61,80 @@ export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecov
   }
 }
 
+async function loadGaplessBase(deps: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<ReplayBase> {
+  const base = await loadReplayBase(deps, options);
+  assert(base.kind === 'loaded', 'the format must have been checked');
+  if (base.builder !== null || !(await base.state.index.scanForGaps())) return base;
+  await base.state.index.tables.close();
+  deps.log.warn('Part of the index is lost; replaying the whole log', { directory: options.directory });
+  return { kind: 'loaded', ...createTables(deps, options, true), start: null, corruption: null };
+}
+
 async function replayFrom(
-  base: ReplayBase,
+  { state, start, builder }: ReplayBase,
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
 ): Promise<SalvagedLog> {
-  const { state } = base;
-  const position = base.start?.position ?? 0;
-  const replay = new LossyReplay(deps, options.keyBits, state, position);
-  const segments: Segment[] = [];
-  let lastPath = options.directory;
-  let hasDamagedTail = false;
+  const position = start?.position ?? 0;
+  const segments = await locateSegments(deps, options);
+  let evidence = start === null ? await IndexEvidence.open(deps, options) : null;
+  const checkpointAt = evidence?.checkpoint?.position ?? Infinity;
+  const replay = new LossyReplay(deps.clock.monotonicNow(), options.keyBits, state, position, checkpointAt);
+  const pace = (): Promise<void> | null => builder?.pace() ?? null;
+  const read = (at: number, length: number): Promise<Buffer> => readSurvivingBytes(segments, at, length);
+  /** Applies the evidence once: when the replay reaches the checkpoint or, without one, at the end. */
+  const correctIfDue = async (file: string, to: number): Promise<void> => {
+    if (evidence === null || to < checkpointAt) return;
+    if (checkpointAt < Infinity) await replay.skipTo(file, checkpointAt);
+    const isSkipped = (at: number): boolean => replay.isSkipped(at);
+    replay.closeGaps(await evidence.correct({ state, isSkipped, read, pace }));
+    evidence = null;
+  };
+  let last = { path: options.directory, number: 0, hasDamagedTail: false };
   for await (const scan of openSegments(deps.disk, options)) {
-    lastPath = scan.path;
+    // Compaction may have removed the missing segments, so they are no sign of a lost accept.
+    if (start === null && scan.number > last.number + 1) replay.forgetPromises();
     for await (const batch of scan.readBatches(position)) {
+      await correctIfDue(scan.path, batch.position);
       await replay.applyBatch(scan.path, batch);
-      await base.builder?.pace();
+      await pace();
     }
     // A later batch shows by its position whether anything is missing before it.
-    hasDamagedTail = scan.hasDamagedTail;
+    last = scan;
     await scan.file.close();
     if (scan.position === null) continue;
+    await correctIfDue(scan.path, scan.position);
     await replay.skipTo(scan.path, scan.position);
-    const previous = segments.pop();
-    if (previous !== undefined) segments.push({ ...previous, end: Math.min(previous.end ?? Infinity, scan.position) });
-    segments.push({ number: scan.number, position: scan.position, end: scan.position + scan.dataBytes });
   }
-  if (hasDamagedTail || segments.length === 0 || replay.position < options.minEnd) await replay.skipTail(lastPath);
+  if (checkpointAt < Infinity) await correctIfDue(last.path, checkpointAt);
+  if (last.hasDamagedTail || segments.all().length === 0 || replay.position < options.minEnd)
+    await replay.skipTail(last.path);
+  await correctIfDue(last.path, Infinity);
   return {
     state,
-    segments: new LogSegments({ ...options, disk: deps.disk }, segments),
+    segments,
     skipped: replay.skipped,
     overwrittenKeys: replay.overwrittenKeys.size < MAX_OVERWRITTEN_KEYS ? replay.overwrittenKeys : { has: () => true },
+    isProven: (key) => replay.unprovenBuckets?.has(keyToBucket(key)) === false,
   };
+}
+
+async function locateSegments({ disk }: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<LogSegments> {
+  const segments: Segment[] = [];
+  for await (const { file, number, position, dataBytes } of openSegments(disk, options)) {
+    await file.close();
+    if (position === null) continue;
+    const previous = segments.pop();
+    if (previous !== undefined) segments.push({ ...previous, end: Math.min(previous.end ?? Infinity, position) });
+    segments.push({ number, position, end: position + dataBytes });
+  }
+  return new LogSegments({ ...options, disk }, segments);
+}
+
+/** Returns no bytes if the segment is missing or the sector is unreadable. */
+export async function readSurvivingBytes(segments: LogSegments, position: number, length: number): Promise<Buffer> {
+  if (segments.find(position) === null) return Buffer.alloc(0);
+  return (await catchUnreadable(segments.read(position, length))) ?? Buffer.alloc(0);
 }
 
 /** Builds the log record that stands in for a register whose record is unreadable. */
@@ -121,14 +175,21 @@ class LossyReplay {
   #gapAt = 0;
   /** The end of the last batch. */
   position: number;
-  readonly #deps: StoreRecoveryDeps;
+  /** The hash buckets that the gaps may have affected. Null stands for all. */
+  unprovenBuckets: ReadonlySet<number> | null = null;
+  #hasSkipped = false;
+  /** Constant, so that a staged body cannot expire before its moved record is reached. */
+  readonly #now: MonotonicMs;
+  /** Of a checkpoint that will correct the state, or Infinity. */
+  readonly #checkpointAt: number;
   readonly #keyBits: number;
   readonly #state: StoreState;
   /** The promises of the previous and the current batch. A write normally logs its accept right after its promise. */
   #promises: [PromiseRecord[], PromiseRecord[]] = [[], []];
 
-  constructor(deps: StoreRecoveryDeps, keyBits: number, state: StoreState, position: number) {
-    this.#deps = deps;
+  constructor(now: MonotonicMs, keyBits: number, state: StoreState, position: number, checkpointAt: number) {
+    this.#now = now;
+    this.#checkpointAt = checkpointAt;
     this.#keyBits = keyBits;
     this.#state = state;
     this.position = position;
@@ -162,10 +223,30 @@ class LossyReplay {
     await this.#skip({ file, position: this.position, bytes: null, isGap: true });
   }
 
+  isSkipped(at: number): boolean {
+    return this.skipped.some(({ position, bytes }) => at >= position && at < position + (bytes ?? Infinity));
+  }
+
+  forgetPromises(): void {
+    this.#promises = [[], []];
+  }
+
+  /** Forgets the skipped ranges if a checkpoint has proven every hash bucket. */
+  closeGaps(unprovenBuckets: ReadonlySet<number> | null): void {
+    this.unprovenBuckets = unprovenBuckets;
+    if (unprovenBuckets?.size !== 0) return;
+    this.skipped.length = this.#gapAt = 0;
+    this.overwrittenKeys.clear();
+  }
+
   async #skip(range: SkippedLogRange): Promise<void> {
     this.skipped.push(range);
+    this.#hasSkipped = true;
     if (!range.isGap) return;
     this.#gapAt = range.position;
+    this.unprovenBuckets = null;
+    // The checkpoint knows whether an accept has followed a promise.
+    if (this.#checkpointAt < Infinity && range.position < this.#checkpointAt) return;
     for (const { key, name, ballot } of this.#promises.flat())
       await this.#state.index.hold(key, () => {
         const accepted = this.#state.getSummary(key)?.accepted;
@@ -186,8 +267,10 @@ class LossyReplay {
       )
         this.overwrittenKeys.add(record.key);
     }
-    const now = this.#deps.clock.monotonicNow();
-    this.#state.apply(this.skipped.length === 0 ? record : this.#adaptMove(record), at, bodyBytes ?? 0, now);
+    this.#state.apply(this.#hasSkipped ? this.#adaptMove(record) : record, at, bodyBytes ?? 0, this.#now);
+    // The move of a staged body names no key, and the record that staged it may be gone.
+    if (record.kind === 'move-body' && record.key === null && this.#state.staged.peek(record.bodyId) === null)
+      this.#state.loadStaged(record.bodyId, { at: at.bodyAt, size: bodyBytes ?? 0 }, this.#now);
   }
 
   /** Compaction moves only live data, so a move is valid even if the record that it follows was skipped. */
@@ -200,7 +283,7 @@ class LossyReplay {
     if (record.kind !== 'move-record') return record;
     const { key, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
-    const location = body && this.#state.bodies.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
+    const location = body && this.#state.bodies.locateBody(key, body.bodyId, this.#now);
     // Compaction drops the record that announced a file. If the file is missing, the inventory finds out.
     const presumedAt = body?.where === 'file' && body.dataShards === undefined ? BODY_IN_FILE : 0;
     return { ...record, kind: 'accept', bodyAt: location?.at ?? presumedAt, shard: location?.shard };
@@ -229,6 +312,6 @@ class LossyReplay {
     // The version must differ from the previous one, or a copy of that would pass for the lost record.
     const ballot = maxBallot(promised, { ...accepted, hlc: accepted.hlc + 1 });
     const known = { accepted: ballot, version: ballot, bodyId: null, size: 0, isHidden: false };
-    this.#state.apply(buildLostRecord(key, name, known), NOWHERE, 0, this.#deps.clock.monotonicNow());
+    this.#state.apply(buildLostRecord(key, name, known), NOWHERE, 0, this.#now);
   }
 }

@@ -21,8 +21,8 @@ export class ScratchFullError extends DhtError {
 }
 
 /** Never rejects, because the directory may not exist, and a leftover is harmless. */
-export async function removeScratch({ disk, directory }: ScratchSpace): Promise<void> {
-  for (const name of await disk.list(directory).catch(() => []))
-    await disk.remove(`${directory}/${name}`).catch(() => undefined);
+export async function removeScratch({ disk, directory }: Pick<ScratchSpace, 'disk' | 'directory'>): Promise<void> {
+  for (const path of (await disk.list(directory).catch(() => [])).map((name) => `${directory}/${name}`))
+    await disk.remove(path).catch(() => removeScratch({ disk, directory: path }));
   await disk.removeDirectory(directory).catch(() => undefined);
 }

@@ -19,7 +19,7 @@ async function damageIndex(scenario: Scenario, node: SimNode, copies: RegExp): P
   const store = getStore(scenario, node);
   store.maintenance.requestCheckpoint();
   await scenario.sleep(2_000);
-  for (const [path, bytes] of node.disk.snapshot('/index/'))
+  for (const [path, bytes] of node.disk.snapshot('/index'))
     if (copies.test(path) && bytes.includes('first')) node.disk.flipBit(path, bytes.indexOf('first'), 0);
   await store.maintenance.verify(() => Promise.resolve());
 }

@@ -41,10 +41,10 @@ async function runSlowBuild(
     await disk.syncDirectory(`${DIRECTORY}/log/index`);
     const finished = scenario.sleep(BUILD_MS);
     scenario.wrapDisk = (slow) => {
-      const makeDirectory = slow.makeDirectory.bind(slow);
+      const open = slow.open.bind(slow);
       return Object.assign(slow, {
-        makeDirectory: (path: string) =>
-          path.endsWith('/index') ? finished.then(() => makeDirectory(path)) : makeDirectory(path),
+        open: (path: string, mode: 'create' | 'read' | 'update') =>
+          mode === 'create' && path.includes('/index/') ? finished.then(() => open(path, mode)) : open(path, mode),
       });
     };
     node.start();

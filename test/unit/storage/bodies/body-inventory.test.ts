@@ -107,7 +107,7 @@ class Fixture {
 
   /** Damages both twins of the blocks with this body's rows. Returns a function that undoes it. */
   loseIndexBlock(n: number): () => void {
-    const files = [...this.disk.snapshot('/index/')].filter(([, bytes]) => bytes.includes(id(n), 0, 'hex'));
+    const files = [...this.disk.snapshot('/index')].filter(([, bytes]) => bytes.includes(id(n), 0, 'hex'));
     const offsets = files.map(([file, bytes]) => [file, bytes.indexOf(id(n), 0, 'hex')] as const);
     const flipBits = (): void => offsets.forEach(([file, offset]) => this.disk.flipBit(file, offset, 0));
     flipBits();

@@ -215,7 +215,7 @@ test('after index blocks are lost, the log stays bounded and keeps what their ro
     await overwrite(n, 1);
     await checkpoint(store);
     neededSegments.push(...findFiles('.seg', name).map(([path]) => path));
-    for (const [path, bytes] of findFiles('/index/', name)) disk.flipBit(path, bytes.indexOf(name), 0);
+    for (const [path, bytes] of findFiles('/index', name)) disk.flipBit(path, bytes.indexOf(name), 0);
     await store.maintenance.verify(() => Promise.resolve());
     expect(store.hasIndexGap).toBe(true);
     await overwrite(7, 20);

@@ -30,7 +30,7 @@ import { IS_LONG_RUN } from '../../../support/long-run.ts';
 import { peek } from '../../../support/peek.ts';
 
 const LOG_DIRECTORY = `${DIRECTORY}/log`;
-const MANIFESTS = ['a', 'b'].map((copy) => `${LOG_DIRECTORY}/index/manifest.${copy}`);
+const MANIFESTS = ['index/manifest.a', 'index-b/manifest.b'].map((path) => `${LOG_DIRECTORY}/${path}`);
 const NO_CHECKPOINTS = createSmallLogOptions(Infinity);
 const FREQUENT_CHECKPOINTS: Partial<LocalStoreOptions> = createSmallLogOptions(10_000);
 
@@ -244,9 +244,7 @@ describe('checkpoints', () => {
 
   test('fails startup if both manifests are missing and the log is trimmed', async () => {
     const { disk } = await createTrimmedStore('gone');
-    const mountedDisk = disk.boot();
-    for (const path of MANIFESTS) await mountedDisk.remove(path);
-    await mountedDisk.syncDirectory(`${LOG_DIRECTORY}/index`);
+    for (const path of MANIFESTS) disk.loseFile(path);
     expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({
       kind: 'corrupt',
       detail: expect.stringMatching(/^segment \d+ is missing$/),
@@ -342,7 +340,7 @@ describe('checkpoints', () => {
     expect(warnings).toContain('Failed to write a checkpoint; the log keeps growing until a retry succeeds');
     const dump = await dumpStore(store, staged);
     await store.close();
-    expect(listFiles(disk, '.a')).toHaveLength(disk.snapshot('/index/').size / 2);
+    expect(listFiles(disk, '.a')).toHaveLength(disk.snapshot('/index').size / 2);
     expect(store.maintenance.report().checkpoints).toBeGreaterThan(0);
     expect(await dumpStore(await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS), staged)).toEqual(dump);
   });

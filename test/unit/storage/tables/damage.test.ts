@@ -1,6 +1,7 @@
 import { expect, jest, test } from '@jest/globals';
 import { getErrnoCode } from '../../../../src/common/domain/errors/caught-errors.ts';
 import { TableSet, type Row } from '../../../../src/storage/tables/table-set.ts';
+import { getTwinPath } from '../../../simulation/harness/index-damage.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import { decodeRow, formatKey, noThrottle, TableFixture } from './table-fixture.ts';
 
@@ -12,7 +13,7 @@ async function createTwoRuns(): Promise<{ fixture: TableFixture; paths: [string,
   fixture.freeBytes = 1e9;
   await fixture.fill(0, KEYS, 'old');
   await fixture.fill(0, KEYS, 'new', 4);
-  const paths: [string, string] = ['/index/0000000004.a', '/index/0000000004.b'];
+  const paths: [string, string] = ['/index/0000000004.a', '/index-b/0000000004.b'];
   return { fixture, paths, pageCount: fixture.disk.open(paths[0], 'read').size / 256 };
 }
 
@@ -117,7 +118,7 @@ test('random lost blocks never yield a wrong result across merges of small files
     const files = disk.files().filter(([path]) => /\d\.a$/.test(path));
     const [path, size] = files[random.intBelow(files.length)] as [string, number];
     const position = random.intBelow(size);
-    for (const copy of [path, path.replace(/a$/, 'b')]) disk.flipBit(copy, position, 0);
+    for (const copy of [path, getTwinPath(path)]) disk.flipBit(copy, position, 0);
     await listLostKeys(fixture);
     const gaps: string[][] = [];
     const rows = new Map(await fixture.scan(fixture.table, { onGap: (...gap) => gaps.push(gap.map(String)) }));
@@ -170,7 +171,7 @@ test.each([true, false])(
 test.each(['manifest', '0000000006'])('a set is corrupt, not missing, without a usable %s', async (stem) => {
   const { disk, deps, options } = (await createTwoRuns()).fixture;
   disk.loseFile(`/index/${stem}.a`);
-  disk.addBadSector(`/index/${stem}.b`, 0);
+  disk.addBadSector(`/index-b/${stem}.b`, 0);
   expect(await TableSet.open(deps, options)).toMatchObject({ kind: 'corrupt', file: `/index/${stem}.a` });
 });
 

@@ -48,7 +48,7 @@ async function expectRecovery(fixture: TableFixture): Promise<void> {
 }
 
 function loseOneManifest({ disk, random }: TableFixture): void {
-  const paths = ['/index/manifest.a', '/index/manifest.b'];
+  const paths = ['/index/manifest.a', '/index-b/manifest.b'];
   if (paths.every((path) => disk.isIntact(path))) disk.loseFile(paths[random.intBelow(2)] as string);
 }
 
@@ -112,7 +112,7 @@ test('a power cut at any write of a repair keeps the intact pages of both copies
     const fixture = new TableFixture(`repair ${point}`);
     await fixture.fill(0, 15, 'value');
     fixture.disk.flipBit('/index/0000000001.a', 10, 0);
-    fixture.disk.truncateFile('/index/0000000001.b', 300);
+    fixture.disk.truncateFile('/index-b/0000000001.b', 300);
     hasInjected = injectAt(fixture, point, () => fixture.disk.crash());
     await Promise.race([fixture.set.verify(noThrottle), tick()]);
     fixture.onOperation = null;

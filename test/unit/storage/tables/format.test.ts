@@ -36,6 +36,6 @@ test('another salt and a later version are refused', async () => {
   expect(await TableSet.open(deps, { ...options, salt: toBytes('other') })).toMatchObject({ kind: 'corrupt' });
   const state = { number: 1, pageCount: 0, filterPage: 0, stateBytes: 0 };
   const manifest = { generation: 9, pageBytes: 256, nextFileNumber: 2, state, tables: [] };
-  disk.open('/index/manifest.b', 'read').write(0, encodeTableManifest(manifest, options.salt, 2));
+  disk.open('/index-b/manifest.b', 'read').write(0, encodeTableManifest(manifest, options.salt, 2));
   expect(await TableSet.open(deps, options)).toEqual({ kind: 'unsupported-version', version: 2 });
 });

@@ -1,22 +1,18 @@
 /** Damages a small store in every place, and checks what `dht salvage` makes of it. */
-import { hash } from 'node:crypto';
 import { beforeAll, describe, expect, test } from '@jest/globals';
-import { objectKey } from '../../../../../src/common/domain/cluster/hasher.ts';
 import type { ClusterId } from '../../../../../src/common/domain/ids.ts';
+import { assertDefined } from '../../../../../src/common/domain/errors/assert.ts';
 import { AUTH_REQUIRED_NAME, SYSTEM_PREFIX } from '../../../../../src/common/domain/registers/partition.ts';
 import { getSlice } from '../../../../../src/common/encoding/system-record-encoding.ts';
-import type { SalvageFinding, SalvageResult } from '../../../../../src/common/ports/offline-salvage.ts';
-import { salvageNode, type SalvageDeps } from '../../../../../src/kv/offline/salvage.ts';
-import type { LocalStore, LocalStoreOptions } from '../../../../../src/storage/local-store.ts';
+import type { LocalStore } from '../../../../../src/storage/local-store.ts';
 import { BATCH_HEADER_BYTES, SEGMENT_HEADER_BYTES } from '../../../../../src/storage/log/log-format.ts';
 import { SystemCopyFile } from '../../../../../src/storage/directory/system-copy-file.ts';
+import { getTwinPath } from '../../../../simulation/harness/index-damage.ts';
 import type { SimDisk } from '../../../../simulation/harness/sim-disk.ts';
-import { buildLayout, buildMember } from '../../../../support/builders.ts';
 import { silentLog } from '../../../../support/silent-log.ts';
 import {
   ballot,
   bodyId,
-  buildLiveRecord,
   DIRECTORY,
   node,
   openStore,
@@ -25,71 +21,18 @@ import {
   tokenRange,
   tombstone,
 } from '../../store-fixture.ts';
-import { createTestClock, createTestDisk, createTestRandom, tick } from '../../test-disk.ts';
+import { createTestDisk, tick } from '../../test-disk.ts';
 import { IS_LONG_RUN } from '../../../../support/long-run.ts';
-import { peek } from '../../../../support/peek.ts';
-import { assertDefined } from '../../../../../src/common/domain/errors/assert.ts';
-
-type Files = ReadonlyMap<string, Buffer>;
+import { createFiles, LARGE, mount, put, readValues, salvage, toKey, type Files } from './salvage-fixture.ts';
 
 const LOG = `${DIRECTORY}/log/000001.seg`;
 const IDENTITY = `${DIRECTORY}/node.json`;
 const POSITION = `${DIRECTORY}/durable-position`;
 /** The short form samples the damaged positions and the interrupted steps. */
 const STRIDE = IS_LONG_RUN ? 1 : 3;
-const LARGE = Buffer.alloc(3000, 'large');
 const EXPECTED = { kept: 'first', replaced: 'new value', deleted: null, last: 'last value' };
 
-const toKey = (name: string) => objectKey(name, 48);
-
-async function put(
-  store: LocalStore,
-  hlc: number,
-  name: string,
-  value: string | Buffer,
-  beforeAccept?: () => Promise<void>,
-): Promise<void> {
-  const [key, bytes, version] = [toKey(name), Buffer.from(value), { ...ballot(hlc), nodeId: store.node.nodeId }];
-  const record = buildLiveRecord(version, bodyId(hlc), bytes.length);
-  const where = value === LARGE ? 'file' : 'inline';
-  const body = { ...record.body, digest: hash('sha256', bytes, 'hex'), where } as const;
-  const writer = where === 'file' ? await store.bodies.openBody(key, body.bodyId, 'size') : 'busy';
-  if (writer !== 'busy') await writer.append(bytes).then(() => writer.finish(body));
-  const promised = store.registers.promise(
-    key,
-    name,
-    version,
-    where === 'file' ? null : { bodyId: body.bodyId, bytes },
-  );
-  if (beforeAccept !== undefined) await promised.then(beforeAccept);
-  await Promise.all([
-    promised,
-    store.registers.accept(key, name, version, { ...record, body, meta: [['note', `record ${hlc}`]] }),
-  ]);
-}
-
-/** Returns the files after a power failure, or after a clean shutdown if `write` closes the store. */
-async function createFiles(
-  write: (store: LocalStore) => Promise<void>,
-  hasPeer = false,
-  options: Partial<LocalStoreOptions> = {},
-): Promise<Files> {
-  const disk = createTestDisk('salvage');
-  const store = await openStoreOrThrow(disk.boot(), { segmentBytes: 4096, ...options });
-  const members = [
-    buildMember(store.node.nodeId, '127.0.0.1:7001', [1]),
-    ...(hasPeer ? [buildMember(node(2), 'b:1', [2])] : []),
-  ];
-  members.sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
-  const ids = members.map(({ nodeId }) => nodeId);
-  const range = { end: members[0]?.tokens[0] as never, old: ids, new: ids, replicaStartEpochs: new Map() };
-  await store.node.adoptLayout(
-    buildLayout(members, ids, [range], { clusterId: node(1) as string as ClusterId, epoch: 1 }),
-    [],
-  );
-  await write(store);
-  return disk.snapshot();
-}
+const readAll = (disk: SimDisk, names = Object.keys(EXPECTED)) => readValues(disk, names);
 
 async function writeHistory(store: LocalStore): Promise<void> {
   await put(store, 1, 'kept', 'first');
@@ -98,18 +41,6 @@ async function writeHistory(store: LocalStore): Promise<void> {
   await put(store, 4, 'replaced', 'new value');
   await store.registers.accept(toKey('deleted'), 'deleted', ballot(5), tombstone(ballot(5)));
   await put(store, 6, 'last', 'last value');
-}
-
-/** Loads the files onto a new disk. `damage` may modify or delete them. */
-function mount(files: Files, damage: (copies: Map<string, Buffer>) => unknown, onOperation?: () => void): SimDisk {
-  const copies = new Map([...files].map(([path, bytes]) => [path, Buffer.from(bytes)]));
-  damage(copies);
-  const directories = [...files.keys()].flatMap((path) =>
-    [...path.matchAll(/(?<=.)\//g)].map(({ index }) => path.slice(0, index)),
-  );
-  const disk = createTestDisk('damaged', onOperation);
-  disk.restore({ directories: ['/', ...new Set(directories)], files: [...copies] });
-  return disk;
 }
 
 /** Overwrites the text, which no checksum can undo. */
@@ -127,41 +58,6 @@ function eraseBatch(text: string): (copies: Map<string, Buffer>) => void {
     const start = bytes.lastIndexOf('d417ba7c', bytes.indexOf(text), 'hex');
     bytes.fill(0, start, start + BATCH_HEADER_BYTES + bytes.readUInt32BE(start + 40));
   };
-}
-
-let runs = 0;
-
-async function salvage(disk: SimDisk, isDryRun = false, extraDeps: Partial<SalvageDeps> = {}) {
-  const findings: SalvageFinding[] = [];
-  const clock = createTestClock();
-  // A failed read is retried after a delay.
-  const after: typeof clock.after = (delayMs, callback) => {
-    void tick().then(() => clock.advance(delayMs));
-    return clock.after(delayMs, callback);
-  };
-  const eagerClock = { wallNow: () => clock.wallNow(), monotonicNow: () => clock.monotonicNow(), after };
-  const deps = { disk: disk.boot(), clock: eagerClock, log: silentLog, random: createTestRandom(`${runs++}`) };
-  const result: SalvageResult = await salvageNode({ ...deps, ...extraDeps }, DIRECTORY, {
-    isDryRun,
-    onFinding: (f) => findings.push(f),
-  });
-  const list = (status: string): string[] =>
-    findings.flatMap((f) => (f.status === status && 'name' in f ? f.name : []));
-  return { ...result, findings, list };
-}
-
-/** Returns the value of each name: null if it is absent, and "lost" if reading it fails. */
-async function readAll(disk: SimDisk, names = Object.keys(EXPECTED)): Promise<Record<string, string | null>> {
-  const store = await openStoreOrThrow(disk.boot());
-  const values: Record<string, string | null> = {};
-  for (const name of names) {
-    const summary = peek(store).getSummary(toKey(name));
-    if (summary?.kind !== 'object' || summary.bodyId === null) values[name] = null;
-    else if ((await store.registers.load(toKey(name), summary).catch(() => null)) === null) values[name] = 'lost';
-    else values[name] = (await store.bodies.readBody(toKey(name), summary.bodyId, 0, 1e6))?.bytes.toString() ?? 'lost';
-  }
-  await store.close();
-  return values;
 }
 
 describe('a flipped bit', () => {
@@ -502,14 +398,15 @@ describe('the end of the log of a single node that was killed', () => {
 describe('the index of a compacted log', () => {
   const BLOCK_BYTES = 512;
   const expected: Record<string, string | null> = {};
-  const isIndexFile = (path: string): boolean => path.includes('/index/');
+  const isIndexFile = (path: string): boolean => path.includes('/index');
   const deleteManifests = (copies: Map<string, Buffer>): void => {
-    for (const copy of 'ab') copies.delete(`${DIRECTORY}/log/index/manifest.${copy}`);
+    for (const path of files.keys()) if (path.includes('manifest')) copies.delete(path);
   };
   const eraseBlock = (copies: Map<string, Buffer>, path: string, at: number): void => {
-    for (const copy of 'ab') copies.get(path.slice(0, -1) + copy)?.fill(0, at, at + BLOCK_BYTES);
+    for (const copy of [path, getTwinPath(path)]) copies.get(copy)?.fill(0, at, at + BLOCK_BYTES);
   };
   const readExpected = (disk: SimDisk) => readAll(disk, Object.keys(expected));
+  const isRunFile = (path: string): boolean => runFiles.includes(path) || runFiles.includes(getTwinPath(path));
   let files: Files;
   let runFiles: string[];
 
@@ -569,8 +466,8 @@ describe('the index of a compacted log', () => {
 
   test.each([
     ['both manifests', (path: string) => path.includes('manifest')],
-    ['both checkpoints', (path: string) => /\d\.[ab]$/.test(path) && !runFiles.includes(`${path.slice(0, -1)}a`)],
-    ['both tables', (path: string) => runFiles.includes(`${path.slice(0, -1)}a`)],
+    ['both checkpoints', (path: string) => /\d\.[ab]$/.test(path) && !isRunFile(path)],
+    ['both tables', isRunFile],
   ])('keeps every object without %s, and names the deleted ones that return', async (_, isLost) => {
     const disk = mount(files, (copies) => [...files.keys()].filter(isLost).map((path) => copies.delete(path)));
     const outdated = (await salvage(disk)).list('may-be-outdated');
