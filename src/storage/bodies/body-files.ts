@@ -185,7 +185,7 @@ export class BodyFiles {
     let wasOrphan = false;
     try {
       const isUpload = check === 'size' || check === 'upload' || check === 'single-chunk';
-      await this.#ensureSpace(origin, 0);
+      await this.#ensureSpace(origin, 0, isUpload);
       // An orphan may have a staged file to resume.
       const isOrphan = hasLeftover || this.#orphans.has(bodyId);
       const mayWriteInPlace = (isUpload || check === 'shard') && !isOrphan && !mayBeLogged();
@@ -630,8 +630,8 @@ export class BodyFiles {
    *
    * @throws DHT_ERR_DISK_FULL otherwise.
    */
-  async #ensureSpace(origin: WriteOrigin, bytes: number): Promise<void> {
-    if ((await this.#deps.space.describeShortfall(origin, bytes)) === null) return;
+  async #ensureSpace(origin: WriteOrigin, bytes: number, isUpload = false): Promise<void> {
+    if ((await this.#deps.space.describeShortfall(origin, bytes, isUpload)) === null) return;
     const removable = [...this.#orphans.keys()].filter((bodyId) => !this.#keptUnderPressure.has(bodyId));
     await this.#removeOrphans(0, removable);
     const shortfall = await this.#deps.space.describeShortfall(origin, bytes);

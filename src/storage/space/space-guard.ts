@@ -105,7 +105,7 @@ const FULL_HOLD_MS = 20_000;
 const REJECTION_REPORT_TTL_MS = 600_000;
 /** After this many intervals without a write, an ample volume is sampled only once in as many. */
 const IDLE_INTERVALS = 5;
-/** How long, and for how many written bytes, body files rely on one sample. Others may use the volume too. */
+/** How long, and for how many written bytes, uploads rely on one sample. Others may use the volume too. */
 const FILE_SAMPLE = { maxAgeMs: 1000, maxBytes: 16 * MIB };
 /** Inodes that body files leave for log segments, checkpoints and the files that a start creates. */
 const RESERVE_INODES = 16;
@@ -227,11 +227,16 @@ export class SpaceGuard {
     return this.ledger.getSpareBytes('scan');
   }
 
-  /** Returns null if there is room for a body file to grow by `bytes`, or else what is missing. */
-  async describeShortfall(origin: WriteOrigin, bytes: number): Promise<string | null> {
+  /**
+   * Returns null if there is room for a body file to grow by `bytes`, or else what is missing.
+   *
+   * @param isUpload - Saves the `statfs` if a recent sample leaves room.
+   */
+  async describeShortfall(origin: WriteOrigin, bytes: number, isUpload = false): Promise<string | null> {
     const purpose = origin === 'frees-space' ? 'file-copy' : 'transfer';
     const now = this.#deps.clock.monotonicNow();
     const isCurrent =
+      isUpload &&
       this.#fileCheckedAt !== null &&
       elapsedMs(this.#fileCheckedAt, now) < FILE_SAMPLE.maxAgeMs &&
       this.ledger.unsampledBytes + bytes < FILE_SAMPLE.maxBytes &&

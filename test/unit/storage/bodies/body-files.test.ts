@@ -789,6 +789,7 @@ describe('orphaned and missing body files', () => {
         disk.setUsedFraction(1);
         await expect(openWriter(store, 9)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
         disk.setUsedFraction(0);
+        await store.space.measure();
       }
       await waitForBackgroundWork();
     };

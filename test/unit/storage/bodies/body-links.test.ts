@@ -488,7 +488,7 @@ describe('writes that free space', () => {
   test('are accepted on a full volume', async () => {
     const disk = createTestDisk('1');
     await createStore(disk);
-    disk.write(disk.open('/data/other', 'create'), 0, Buffer.alloc(2 ** 20));
+    disk.write(disk.open('/data/other', 'create'), 0, Buffer.alloc(2 ** 24));
     disk.setUsedFraction(0.98);
     disk.kill();
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
