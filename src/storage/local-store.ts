@@ -278,6 +278,7 @@ export class LocalStore implements Store {
         onCorruption: deps.onCorruption,
         onBodyDamaged: (bodyId) => deps.onBodyDamaged?.(bodyId),
         onInventoryComplete: () => deps.onInventoryComplete?.(),
+        paceUpload: () => this.maintenance.paceUpload('file'),
         checkBacklog: () => this.maintenance.checkpointer.checkBacklog('replica'),
         clearTornWrite: () => this.identity.update({ hasTornWrite: undefined }),
         mayHaveShards: () => this.identity.current.isCoded === true && (options.rules?.keepPrevious ?? true),

@@ -60,6 +60,8 @@ export interface BodyFilesDeps {
   /** Called when an fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
   readonly space: Pick<SpaceGuard, 'ledger' | 'describeShortfall' | 'recordRejection'>;
+  /** See `LogMaintenance.paceUpload`. */
+  readonly paceUpload: () => Promise<unknown> | null;
   /** Expires staged bodies that were never committed. Returns the IDs of those whose files must be unlinked. */
   readonly dropExpired: () => readonly BodyId[];
   /** If so, the files that the log does not explain never expire, because each may be one of the last k (C8). */
@@ -196,7 +198,10 @@ export class BodyFiles {
           directories: this.#directories,
           onFailure: this.#deps.onFailure,
           ensureSpace: (bytes) => this.#ensureSpace(origin, bytes),
-          onWrite: (bytes) => this.#deps.space.ledger.recordFileWrite(bytes),
+          onWrite: (bytes) => {
+            this.#deps.space.ledger.recordFileWrite(bytes);
+            return this.#deps.paceUpload();
+          },
           onOutOfSpace: (detail) => this.#deps.space.recordRejection(detail),
           beforeReplace: (shard) => this.#deps.beforeReplace(key, bodyId, shard),
           onCommit: async (content) => {

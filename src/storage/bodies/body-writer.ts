@@ -56,8 +56,8 @@ export interface BodyFileWriterDeps {
   readonly onFailure: (error: unknown) => void;
   /** Rejects if the volume has no space for `bytes` more. */
   readonly ensureSpace: (bytes: number) => Promise<void>;
-  /** Called with the size of each appended chunk. */
-  readonly onWrite: (bytes: number) => void;
+  /** Called with the size of each appended chunk. Returns what the append must wait for, if anything. */
+  readonly onWrite: (bytes: number) => Promise<unknown> | null;
   /** Called when the volume is out of space. */
   readonly onOutOfSpace: (detail: string) => void;
   /** Awaited before a shard replaces whatever is at the final path. */
@@ -176,9 +176,10 @@ export class BodyFileWriter implements BodyWriter {
     this.#assertOpen();
     const done = this.#write(bytes);
     this.#trackChunk(bytes, damage);
-    this.#deps.onWrite(bytes.length);
+    const pause = this.#deps.onWrite(bytes.length);
     try {
       await done;
+      if (pause !== null) await pause;
       this.#throwIfFailed();
       const isSyncDue = this.#length - this.#syncedOffset >= SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes;
       // `finish` has already awaited earlier fsyncs and performs the last one itself.

@@ -50,7 +50,10 @@ import { listBodyFiles, StoredFileReader, type BodyFilesQuery, type StoredFile }
 import type { StoreState } from '../index/store-state.ts';
 import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../io/unreadable.ts';
 
-export interface LocalBodiesDeps extends Pick<BodyInventoryDeps, 'random' | 'onInventoryComplete' | 'clearTornWrite'> {
+export interface LocalBodiesDeps
+  extends
+    Pick<BodyFilesDeps, 'space' | 'paceUpload'>,
+    Pick<BodyInventoryDeps, 'random' | 'onInventoryComplete' | 'clearTornWrite'> {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly log: Log;
@@ -58,7 +61,6 @@ export interface LocalBodiesDeps extends Pick<BodyInventoryDeps, 'random' | 'onI
   readonly self: NodeId;
   /** Called when an fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
-  readonly space: BodyFilesDeps['space'];
   readonly onCorruption: (detail: string, key: ObjectKey | null, cause?: 'body') => void;
   /** See `LocalStoreDeps`. */
   readonly onBodyDamaged: (bodyId: BodyId) => void;

@@ -10,6 +10,7 @@
  *
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
+import { isAtLeast } from '../../common/domain/drives/space-level.ts';
 import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
@@ -60,8 +61,8 @@ const COPY_FRACTION = 1 / 2;
 const RECLAIM_COPY_FACTOR = 4;
 /** A round ends after this many passes in a row that remove nothing. The active segment needs two. */
 const MAX_PASSES_WITHOUT_REMOVAL = 3;
-/** After deletes and under pressure, the index is merged if this fraction of it is obsolete. */
-export const OBSOLETE_ROW_FRACTION = 1 / 32;
+/** The index is merged if its obsolete rows exceed this fraction of the live ones. */
+export const OBSOLETE_ROW_FRACTION = { afterDeletes: 1 / 2, underPressure: 1 / 32 };
 
 const NO_OP = { kind: 'drop-registers', keys: [] } as const;
 
@@ -125,7 +126,7 @@ export class LogCleaner {
       if (!(await this.#collectSegments())) return false;
       passesWithoutRemoval = this.counters.removedSegments > removedSegments ? 0 : passesWithoutRemoval + 1;
       if (passesWithoutRemoval > MAX_PASSES_WITHOUT_REMOVAL) return true;
-      await space.makeRoom((bytes) => space.shortfallBytes === 0 || plan(bytes).segments.length > 0);
+      await space.makeRoom((bytes) => !this.#isShortUnderPressure || plan(bytes).segments.length > 0);
       const { segments, isLast } = plan(0);
       if (segments.length === 0) return true;
       const freedBytes = await this.#compact(segments);
@@ -175,7 +176,7 @@ export class LogCleaner {
     if (usage.lostRowsEnd > 0) usage.lostRowsEnd = this.#findLostRowsEnd();
     const obsoleteSegments = usage.listUnreferenced();
     if (!(await checkpointer.write({ obsoleteSegments, measuredPosition: usage.position }))) return false;
-    if (space.shortfallBytes > 0) state.index.requestMerge(OBSOLETE_ROW_FRACTION);
+    if (this.#isShortUnderPressure) state.index.requestMerge(OBSOLETE_ROW_FRACTION.underPressure);
     this.counters.removedSegments += obsoleteSegments.length;
     const durationMs = elapsedMs(start, clock.monotonicNow());
     this.lastPass = { usage, durationMs, garbageBytes: garbageBytes - sumSegmentBytes(obsoleteSegments) };
@@ -191,7 +192,7 @@ export class LogCleaner {
   }
 
   #planPass(releasedBytes: number, endPosition: number, includesActive: boolean): Pass<Candidate> {
-    const { ledger, shortfallBytes } = this.#deps.space;
+    const { ledger, level, shortfallBytes } = this.#deps.space;
     const { minLiveFraction, checkpointBytes } = this.#options;
     const { usage } = this.lastPass;
     const candidates = this.#listCandidates(({ number, position, end }) => {
@@ -200,7 +201,7 @@ export class LogCleaner {
     });
     const maxBytes = ledger.getSpareBytes('reclaim', releasedBytes);
     // Copies that reach into the reserve make uploads fail.
-    const spareBytes = shortfallBytes > 0 ? maxBytes : ledger.getSpareBytes('upload');
+    const spareBytes = isAtLeast(level, 'full') ? maxBytes : ledger.getSpareBytes('upload');
     const passBytes = Math.max(checkpointBytes, RECLAIM_COPY_FACTOR * this.collectionBytes);
     return planPass(candidates, {
       minLiveFraction,
@@ -261,7 +262,7 @@ export class LogCleaner {
       await this.#throttle(bytes);
       if (checkpointer.checkBacklog('replica') !== null) throw new AbortedError();
       // Other nodes on this volume plan with the same free space. A log that runs out of it cannot free any.
-      if (space.isUnderPressure) await space.measure();
+      if (space.isUnderPressure || space.hasDemand) await space.measure();
       if (!grant.isCovered()) throw new OutOfHeadroomError();
     };
     const isBehind = (): boolean => this.#isOversized();
@@ -273,6 +274,11 @@ export class LogCleaner {
     for (const number of corrupt) this.#corruptSegments.add(number);
     const copiedBytes = this.counters.copiedBytes - startBytes;
     return sumSegmentBytes(segments.filter(({ number }) => !corrupt.has(number))) - copiedBytes;
+  }
+
+  /** Only this justifies using the ballast, and merges that free little. */
+  get #isShortUnderPressure(): boolean {
+    return this.#deps.space.isUnderPressure && this.#deps.space.shortfallBytes > 0;
   }
 
   #isOversized(): boolean {

@@ -6,7 +6,7 @@
  * - Deletes. They barely grow the log, so a *shrink round* starts once they have subsided (compaction-debt.ts). No
  *   timer runs while there are none.
  * - Shortage. A nearly full volume rejects client writes, so its log would never grow by `checkpointBytes`. While
- *   uploads lack space, rounds start after any growth. Deletes that outpace them must wait (space-ledger.ts).
+ *   uploads lack space, rounds start after any growth. Uploads and deletes that outpace them must wait.
  *
  * A round that runs out of space or fails to read is aborted and retried later. Any other failed write is fatal.
  *
@@ -19,6 +19,7 @@
 import { isAtLeast } from '../../common/domain/drives/space-level.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import { Checkpointer, type CheckpointerDeps, type CheckpointerOptions } from './checkpointer.ts';
@@ -108,6 +109,8 @@ export class LogMaintenance {
   /** The segments that the last shrink round had to keep for their pins (C9). */
   #pinnedSegments: readonly Segment[] = [];
   #isStopping = false;
+  /** The garbage that the last round has kept despite a shortfall. */
+  #stuckGarbageBytes = 0;
   /** The count of compacted segments when a merge was last offered the ballast. */
   #compactedAtMerge = 0;
 
@@ -115,7 +118,7 @@ export class LogMaintenance {
     this.#deps = deps;
     this.#options = options;
     this.checkpointer = new Checkpointer(deps, options, checkpoint);
-    const isAwaited = (): boolean => this.#catchUpTask !== null;
+    const isAwaited = (): boolean => this.#catchUpTask !== null || deps.space.hasDemand;
     this.#cleaner = new LogCleaner({ ...deps, checkpointer: this.checkpointer, isAwaited }, options);
     this.#sleeper = new Sleeper(deps.clock);
     deps.space.connect(trackUsage(deps.log, deps.state.index, this.checkpointer), () => this.#onSpaceSample());
@@ -123,7 +126,7 @@ export class LogMaintenance {
     deps.state.debt.recentBytes = deps.state.debt.bytes;
     // The last process may have ended between a shrink round and its merge.
     if (checkpoint !== null && checkpoint.measuredPosition === checkpoint.position)
-      deps.state.index.requestMerge(OBSOLETE_ROW_FRACTION);
+      deps.state.index.requestMerge(OBSOLETE_ROW_FRACTION.afterDeletes);
     this.#scheduleShrink();
   }
 
@@ -188,6 +191,19 @@ export class LogMaintenance {
     return catchUp.then(() => this.checkpointer.getBackpressure() ?? undefined);
   }
 
+  /**
+   * Returns what an upload or repair must wait for after a write, or null. Near the reserve, it thus keeps the pace of
+   * compaction instead of being rejected, as long as there is garbage to free. Never rejects.
+   */
+  paceUpload(where: RecordBody['where']): Promise<unknown> | null {
+    const { log, space } = this.#deps;
+    const garbageBytes = this.garbageBytes - this.#stuckGarbageBytes;
+    if (estimateUsableGarbage(garbageBytes, log.bytes, this.#cleaner.collectionBytes) < log.segmentBytes) return null;
+    if (!space.requestRoom(where)) return null;
+    this.#startReclaim();
+    return this.#task && this.#sleeper.withTimeout(this.#task, MAX_CATCH_UP_WAIT_MS);
+  }
+
   #startCatchUp(): Promise<void> {
     return (this.#catchUpTask ??= this.#catchUp().finally(() => (this.#catchUpTask = null)));
   }
@@ -248,7 +264,7 @@ export class LogMaintenance {
     await space.makeRoom(
       (bytes) => MAX_SPACE_FRACTION * ledger.getSpareBytes('reclaim', bytes) >= ledger.usage.mergeBytes,
     );
-    state.index.requestMerge(OBSOLETE_ROW_FRACTION);
+    state.index.requestMerge(OBSOLETE_ROW_FRACTION.underPressure);
   }
 
   /** Requests a checkpoint as soon as possible, so that recovery will not need to replay the current log. */
@@ -344,7 +360,7 @@ export class LogMaintenance {
     if (!(await this.#cleaner.runRound('deletes'))) return;
     this.#pinnedSegments = this.#cleaner.listPinnedSegments();
     this.#isShrinkUnfinished = false;
-    state.index.requestMerge(OBSOLETE_ROW_FRACTION);
+    state.index.requestMerge(OBSOLETE_ROW_FRACTION.afterDeletes);
     if (this.#pinnedSegments.length > 0) return;
     // Otherwise the next start would repeat the round.
     state.debt.bytes = state.debt.recentBytes;
@@ -372,6 +388,7 @@ export class LogMaintenance {
 
   #startReclaim(): void {
     const { log, clock, space } = this.#deps;
+    const { removedSegments } = this.#cleaner.counters;
     const reclaim = async (): Promise<void> => {
       await space.makeRoom((bytes) => this.#canCheckpoint(bytes));
       // On a small volume, the garbage in the active segment alone could use up the free space.
@@ -379,8 +396,11 @@ export class LogMaintenance {
         this.#cleaner.rotate();
       await this.#cleaner.runRound('shortage');
     };
-    this.#startRound(() =>
-      reclaim().finally(() => (this.#lastReclaim = { bytes: space.ledger.usage.usedBytes, at: clock.monotonicNow() })),
-    );
+    const recordEnd = (): void => {
+      this.#lastReclaim = { bytes: space.ledger.usage.usedBytes, at: clock.monotonicNow() };
+      const isStuck = space.shortfallBytes > 0 && this.#cleaner.counters.removedSegments === removedSegments;
+      this.#stuckGarbageBytes = isStuck ? this.garbageBytes : 0;
+    };
+    this.#startRound(() => reclaim().finally(recordEnd));
   }
 }

@@ -26,6 +26,9 @@ export function trackUsage(log: WriteAheadLog, { tables, totals }: KeyIndex, che
     get usedBytes() {
       return log.bytes + getIndexBytes();
     },
+    get indexBytes() {
+      return getIndexBytes();
+    },
     get storedBytes() {
       return totals.bodyBytes;
     },

@@ -27,6 +27,7 @@ import {
   type VolumeResource,
   type VolumeSpace,
 } from '../../common/domain/drives/space-level.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import { alignDelay, type Clock, type Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskSpace } from '../../common/ports/disk.ts';
@@ -56,7 +57,7 @@ export interface SpaceTuning {
   /** Size of each ballast write, and the delay between writes. */
   readonly ballastChunkBytes: number;
   readonly ballastPauseMs: number;
-  /** Delay before the ballast grows beyond what the stored keys need. */
+  /** Delay after a start before the ballast grows beyond what the stored keys need. */
   readonly ballastDelayMs: number;
   /** Retry interval for a log write that is out of space. */
   readonly retryMs: number;
@@ -90,11 +91,14 @@ export interface SpaceView extends DiskSpace {
 const MIB = 2 ** 20;
 /** On tmpfs, the ballast takes memory, so an empty store has only this much. It grows in steps of the same size. */
 const BALLAST_STEP_BYTES = 4 * MIB;
+/** Deleting a key rewrites its rows in flushes and merges, while another program takes part of each release. */
+const BALLAST_PER_INDEX_BYTE = 16;
 /**
- * The free space that compaction restores under pressure, in multiples of the reserve. It is higher after a rejected
- * write, whose size is unknown.
+ * In multiples of the reserve: the free space below which uploads wait for compaction, and what that restores. It
+ * restores more after a rejected write, whose size is unknown.
  */
-const FREE_SPACE_GOAL = { usual: 5 / 4, afterRejection: 2 };
+const FREE_SPACE_GOAL = { trigger: 9 / 8, usual: 5 / 4, afterRejection: 2 };
+const DEMAND_TTL_MS = 10_000;
 /** How many of each the ballast must hold. Compaction needs room for one segment, also once most of it is gone. */
 const UNITS_PER_BALLAST = { segment: 8, memtable: 4 };
 const MIN_UNIT_BYTES = 256 * 1024;
@@ -146,8 +150,10 @@ export class SpaceGuard {
   #onSample: (() => void) | null = null;
   /** The last time at which space was short since the volume was too full for a write, or null without pressure. */
   #pressureAt: MonotonicMs | null = null;
+  /** The free space that waiting uploads have last asked for. */
+  #demand: { readonly bytes: number; readonly at: MonotonicMs } | null = null;
   readonly #timers = new Set<Timer>();
-  #ballastTimer: Timer | null = null;
+  #isStarting = true;
   /** Stopped when the store closes. */
   readonly #sleeper: Sleeper;
 
@@ -159,6 +165,7 @@ export class SpaceGuard {
     await guard.#sample();
     guard.#scheduleSample();
     guard.#startBallastWrite(options.ballastChunkBytes);
+    guard.#schedule(options.ballastDelayMs, () => (guard.#isStarting = false));
     return guard;
   }
 
@@ -185,10 +192,35 @@ export class SpaceGuard {
 
   /** The bytes that compaction should free for uploads, however much it must copy. */
   get shortfallBytes(): number {
+    return Math.max(0, Math.max(this.#pressureGoalBytes, this.#demandGoalBytes) - this.#freeBytes);
+  }
+
+  /** Whether uploads have recently asked for room. */
+  get hasDemand(): boolean {
+    return this.#demandGoalBytes > 0;
+  }
+
+  get #pressureGoalBytes(): number {
     if (!this.isUnderPressure) return 0;
     const factor = this.#findRejection(PRESSURE_LINGER_MS) === null ? 'usual' : 'afterRejection';
-    const goalBytes = FREE_SPACE_GOAL[factor] * Math.max(this.#reserveBytes, MIN_RESERVE_BYTES);
-    return Math.max(0, goalBytes + this.ledger.committedBytes - this.#freeBytes);
+    return FREE_SPACE_GOAL[factor] * Math.max(this.#reserveBytes, MIN_RESERVE_BYTES) + this.ledger.committedBytes;
+  }
+
+  get #demandGoalBytes(): number {
+    const demand = this.#demand;
+    return demand !== null && elapsedMs(demand.at, this.#deps.clock.monotonicNow()) < DEMAND_TTL_MS ? demand.bytes : 0;
+  }
+
+  /** Returns whether uploads of this kind are about to be rejected. If so, that becomes a shortfall. */
+  requestRoom(where: RecordBody['where']): boolean {
+    const { ledger } = this;
+    const fileFloorBytes = where === 'file' ? ledger.getFloor('transfer') + FILE_SAMPLE.maxBytes : 0;
+    const floorBytes = Math.max(ledger.getFloor('upload'), fileFloorBytes);
+    // The other nodes of the volume receive about as much.
+    const freeBytes = this.#freeBytes - (this.#options.directoryCount ?? 1) * ledger.unsampledBytes;
+    if (freeBytes >= FREE_SPACE_GOAL.trigger * floorBytes) return false;
+    this.#demand = { bytes: FREE_SPACE_GOAL.usual * floorBytes, at: this.#deps.clock.monotonicNow() };
+    return true;
   }
 
   get ballastBytes(): number {
@@ -432,7 +464,7 @@ export class SpaceGuard {
     this.#updatePressure(level);
     this.#onSample?.();
     this.#startBallastWrite(Math.floor(this.ledger.neededBallastBytes / MIB) * MIB, 0);
-    if (this.ballastBytes < this.#getWantedBallastBytes()) this.#scheduleBallastWrite();
+    if (!this.#isStarting) this.#startBallastWrite();
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
@@ -476,7 +508,8 @@ export class SpaceGuard {
   }
 
   #getWantedBallastBytes(): number {
-    const bytes = Math.max(this.ledger.neededBallastBytes, this.ledger.usage.storedBytes, 1);
+    const { deletionBytes, indexBytes, storedBytes } = this.ledger.usage;
+    const bytes = Math.max(deletionBytes + BALLAST_PER_INDEX_BYTE * indexBytes, storedBytes, 1);
     return Math.min(this.#getBallastTarget(), Math.ceil(bytes / BALLAST_STEP_BYTES) * BALLAST_STEP_BYTES);
   }
 
@@ -486,13 +519,6 @@ export class SpaceGuard {
     if (!isAtLeast(this.level, 'full')) return Infinity;
     const shareBytes = (this.#freeBytes - this.#getBallastTarget() / 2) / (this.#options.directoryCount ?? 1);
     return Math.floor(shareBytes - this.ledger.usage.headroomBytes);
-  }
-
-  #scheduleBallastWrite(): void {
-    this.#ballastTimer ??= this.#schedule(this.#options.ballastDelayMs, () => {
-      this.#ballastTimer = null;
-      this.#startBallastWrite();
-    });
   }
 
   #startBallastWrite(maxBytes = Infinity, pauseMs = this.#options.ballastPauseMs): void {

@@ -14,8 +14,9 @@ import { computeFloor, type DeletePurpose, type FloorInputs, type Purpose } from
 export interface StoreUsage {
   readonly appendedPosition: number;
   readonly durablePosition: number;
-  /** The size of the log and the index, after the next checkpoint. */
+  /** The size of the log and the index, and of the index alone, after the next checkpoint. */
   readonly usedBytes: number;
+  readonly indexBytes: number;
   /** The size of the stored objects. */
   readonly storedBytes: number;
   /** What the next checkpoint writes. */
@@ -68,6 +69,7 @@ const NO_USAGE: StoreUsage = {
   appendedPosition: 0,
   durablePosition: 0,
   usedBytes: 0,
+  indexBytes: 0,
   storedBytes: 0,
   checkpointBytes: 0,
   headroomBytes: 0,

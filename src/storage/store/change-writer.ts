@@ -14,6 +14,7 @@ import {
 } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
+import { BODY_IN_FILE } from '../log/log-format.ts';
 import type { LogCache } from '../log/log-cache.ts';
 import type { LocalBodies } from '../bodies/local-bodies.ts';
 import type { WriteAheadLog } from '../log/write-ahead-log.ts';
@@ -72,8 +73,15 @@ export class ChangeWriter {
     this.#deps.bodies.unlinkUnreferenced(this.#deps.options.unlinkBeforeSync ? Promise.resolve() : commitPromise);
     if (record.kind === 'adopt-layout') this.#deps.onLayoutAdopted();
     if (this.#deps.options.resolveBeforeSync) return Promise.resolve();
-    const backpressure = listRecordKeys(record).length > 0 ? this.#deps.maintenance.getBackpressure() : null;
-    return backpressure === null ? commitPromise : commitPromise.then(() => backpressure);
+    const backpressure = this.#getBackpressure(record, origin);
+    return backpressure === null ? commitPromise : commitPromise.then(async () => void (await backpressure));
+  }
+
+  #getBackpressure(record: LogRecord, origin: WriteOrigin): Promise<unknown> | null {
+    const { maintenance } = this.#deps;
+    if (listRecordKeys(record).length === 0) return null;
+    const isUpload = record.kind === 'accept' && record.bodyAt > BODY_IN_FILE && origin !== 'frees-space';
+    return maintenance.getBackpressure() ?? (isUpload ? maintenance.paceUpload('inline') : null);
   }
 
   /** Resolves when the open batch, which must not be empty, is durable. Starts its commit only after a delay. */

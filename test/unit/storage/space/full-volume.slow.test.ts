@@ -157,6 +157,19 @@ describe('a shared volume', () => {
     expect(store.space.view().ballastBytes).toBe(8 * MIB);
   });
 
+  test('gets a ballast that grows with the index of tiny objects', async () => {
+    const { store, clock } = await openShared(100_000, { ballastBytes: 12 * MIB, ballastChunkBytes: MIB });
+    for (let n = 1; n <= 200; n++)
+      await store.registers.accept(
+        buildKeyAt(n),
+        `${n}`.padEnd(1000),
+        ballot(n),
+        buildLiveRecord(ballot(n), bodyId(n), 0),
+      );
+    await passTime(clock);
+    expect(store.space.view().ballastBytes).toBe(12 * MIB);
+  });
+
   test.each([
     ['room to spare', 8192, false],
     ['enough for uploads', 1500, false],
@@ -515,6 +528,12 @@ describe('a full volume', () => {
 describe('a volume that is full of small objects', () => {
   const BODY_BYTES = 16_000;
 
+  /** Lets time pass while an upload waits for compaction. */
+  async function complete(upload: Promise<void>, clock: ReturnType<typeof createTestClock>): Promise<void> {
+    const done = upload.then(() => true);
+    while (!(await Promise.race([done, new Promise(setImmediate)]))) clock.advance(10);
+  }
+
   /** Fills a volume. `pass` lets some seconds go by. */
   async function createFullStore(
     segmentBytes = 64 * 1024,
@@ -539,7 +558,7 @@ describe('a volume that is full of small objects', () => {
     };
     let count = 0;
     while (store.space.view().level !== 'full') {
-      for (let bytes = 0; bytes < BODY_BYTES; bytes += bodyBytes) await put(store, ++count, bodyBytes);
+      for (let bytes = 0; bytes < BODY_BYTES; bytes += bodyBytes) await complete(put(store, ++count, bodyBytes), clock);
       await pass(1);
     }
     return { store, disk, count, pass };
@@ -580,7 +599,7 @@ describe('a volume that is full of small objects', () => {
     };
     let count = 0;
     while (store.space.view().level !== 'full') {
-      await put(store, ++count, 20_000);
+      await complete(put(store, ++count, 20_000), clock);
       if (count % 20 === 0) await pass(1);
     }
     if (isExhausted) disk.setUsedFraction(1);
@@ -597,6 +616,41 @@ describe('a volume that is full of small objects', () => {
     expect(store.space.view().isStalled).toBe(false);
     for (let n = 1; n <= count; n++) expect(isStored(store, n)).toBe(n % 10 !== 0);
     await store.close();
+  });
+
+  test.each(['inline', 'file'])('rejects no %s upload while scattered garbage can make room', async (where) => {
+    const clock = createTestClock();
+    const disk = createDisk(160 * MIB);
+    const maintenance = { ...storeOptions.maintenance, checkpointBytes: 256 * MIB, bytesPerSecond: MIB };
+    const tables = { blockBytes: 4096, fileBytes: 64 * MIB, mergeWidth: 8 };
+    const options = { segmentBytes: 64 * MIB, indexBytesMax: 64 * MIB, maintenance, tables };
+    const store = await openStoreOrThrow(disk.boot(), options, { clock });
+    const [count, bytes] = [640, 100_000];
+    for (let n = 1; n <= count; n++) await put(store, n, bytes);
+    for (let n = 1; n <= count; n++)
+      if (n % 5 < 2)
+        await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
+    const floorBytes = where === 'file' ? 80 * MIB : store.space.view().reserveBytes;
+    // Takes the free space, and half of the garbage.
+    const uploads = (disk.space().freeBytes - floorBytes + 0.2 * count * bytes) / bytes;
+    const errors: unknown[] = [];
+    let isDone = false;
+    const upload = async (): Promise<void> => {
+      for (let n = count + 1; n <= count + uploads; n++) {
+        errors.push(...[store.admission.checkCapacity('client') ?? []].flat());
+        await (where === 'file' ? putFile : put)(store, n, bytes);
+        await new Promise<void>((resolve) => void clock.after(10, resolve));
+      }
+    };
+    void upload()
+      .catch((error: unknown) => errors.push(error))
+      .finally(() => (isDone = true));
+    for (let ms = 0; ms < 120_000 && !isDone; ms += 10) {
+      clock.advance(10);
+      await new Promise(setImmediate);
+    }
+    expect({ isDone, errors }).toEqual({ isDone: true, errors: [] });
+    expect(disk.space().freeBytes).toBeGreaterThan(floorBytes);
   });
 
   test('keeps room for the checkpoints of tiny objects', async () => {
@@ -636,15 +690,11 @@ describe('a volume that is full of small objects', () => {
         bodyId: bodyId(n),
         bytes: Buffer.alloc(bodyBytes),
       });
-      await store.registers.accept(
-        buildKeyAt(n * 1000),
-        name,
-        ballot(n),
-        buildLiveRecord(ballot(n), bodyId(n), bodyBytes),
-      );
+      const record = buildLiveRecord(ballot(n), bodyId(n), bodyBytes);
+      await complete(store.registers.accept(buildKeyAt(n * 1000), name, ballot(n), record), clock);
       if (n % 10 === 0) await pass(1000);
     }
-    if (isExhausted) disk.setCapacity(disk.usedBytes());
+    if (isExhausted) disk.foreignBytes = disk.space().freeBytes;
     let hlc = 1e6;
     const remove = async (key: ObjectKey, name: string): Promise<void> => {
       const version = ballot(++hlc);

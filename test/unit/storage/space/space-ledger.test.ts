@@ -10,6 +10,7 @@ function createLedger(freeBytes: number, nodeCount = 1) {
     appendedPosition: 0,
     durablePosition: 0,
     usedBytes: 0,
+    indexBytes: 0,
     storedBytes: 0,
     checkpointBytes: 0,
     headroomBytes: 0,

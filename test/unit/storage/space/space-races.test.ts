@@ -49,6 +49,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
         recordRejection: ignore,
       },
       state: store.state,
+      paceUpload: () => null,
       dropExpired: () => [],
       mayHaveShards: () => false,
       mayBeUnknownOrphan: () => false,
