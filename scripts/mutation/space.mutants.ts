@@ -122,6 +122,9 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants('src/storage/space/space-guard.ts', FULL_VOLUME, [
     ['a past shortage compacts dense segments', ' - this.#freeBytes);', ');'],
+    ['uploads do not wait for compaction', 'trigger: 9 / 8', 'trigger: -Infinity'],
+    ['tiny objects get no ballast', 'BALLAST_PER_INDEX_BYTE = 16', 'BALLAST_PER_INDEX_BYTE = 0'],
+    ['garbage gives uploads no credit', " + this.ledger.getCredit('upload')", ''],
     ['an empty store gets the whole ballast', 'BALLAST_STEP_BYTES = 4', 'BALLAST_STEP_BYTES = 256'],
     ['an upload may use up the reserve', "'file-copy' : 'transfer'", "'file-copy' : 'file-copy'"],
   ]),

@@ -74,11 +74,11 @@ export function planPass<T extends PassCost>(candidates: readonly T[], limits: P
 }
 
 /**
- * Returns the garbage that a shortfall would free in any case. It omits what stays in the densest segments, and what
- * moving the live records costs.
+ * Returns the garbage that a shortfall would free in any case. It omits what stays in the densest segments, and the
+ * index rows that moving the live records adds until a merge.
  */
-export function estimateUsableGarbage(garbageBytes: number, logBytes: number, moveBytes: number): number {
-  return Math.max(0, Math.floor(garbageBytes - (1 - MAX_LIVE_FRACTION) * logBytes - moveBytes));
+export function estimateUsableGarbage(garbageBytes: number, logBytes: number, indexBytes: number): number {
+  return Math.max(0, Math.floor(garbageBytes - (1 - MAX_LIVE_FRACTION) * logBytes - indexBytes));
 }
 
 /** Returns the deleted bytes that justify a round, which reads an index of the given size. */

@@ -200,8 +200,10 @@ export class LogCleaner {
       return position < endPosition && !holdsOnlyPins && (includesActive || (end ?? Infinity) <= usage.position);
     });
     const maxBytes = ledger.getSpareBytes('reclaim', releasedBytes);
-    // Copies that reach into the reserve make uploads fail.
-    const spareBytes = isAtLeast(level, 'full') ? maxBytes : ledger.getSpareBytes('upload');
+    // Copies that go beyond the credit of uploads make them fail. Half of it is left to those in flight.
+    const spareBytes = isAtLeast(level, 'full')
+      ? maxBytes
+      : ledger.getSpareBytes('upload') + ledger.getCredit('upload');
     const passBytes = Math.max(checkpointBytes, RECLAIM_COPY_FACTOR * this.collectionBytes);
     return planPass(candidates, {
       minLiveFraction,

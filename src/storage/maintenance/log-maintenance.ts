@@ -16,7 +16,6 @@
  *
  * Source: protocol#checkpoints.
  */
-import { isAtLeast } from '../../common/domain/drives/space-level.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
@@ -121,7 +120,8 @@ export class LogMaintenance {
     const isAwaited = (): boolean => this.#catchUpTask !== null || deps.space.hasDemand;
     this.#cleaner = new LogCleaner({ ...deps, checkpointer: this.checkpointer, isAwaited }, options);
     this.#sleeper = new Sleeper(deps.clock);
-    deps.space.connect(trackUsage(deps.log, deps.state.index, this.checkpointer), () => this.#onSpaceSample());
+    const usage = trackUsage(deps.log, deps.state.index, this.checkpointer, () => this.usableGarbageBytes);
+    deps.space.connect(usage, () => this.#onSpaceSample());
     this.#nextRoundPosition = (checkpoint?.measuredPosition ?? 0) + this.#cleaner.intervalBytes;
     deps.state.debt.recentBytes = deps.state.debt.bytes;
     // The last process may have ended between a shrink round and its merge.
@@ -151,11 +151,12 @@ export class LogMaintenance {
     return Math.max(0, this.#cleaner.garbageBytes);
   }
 
-  /** The part of the garbage that a plan may count as free space. None while the volume is full despite it. */
+  /** The part of the garbage that may count as free space. Less than a segment does not justify a round. */
   get usableGarbageBytes(): number {
     const { log, space } = this.#deps;
-    if (isAtLeast(space.level, 'full')) return 0;
-    return estimateUsableGarbage(this.garbageBytes, log.bytes, this.#cleaner.collectionBytes);
+    const garbageBytes = this.garbageBytes - this.#stuckGarbageBytes;
+    const bytes = estimateUsableGarbage(garbageBytes, log.bytes, space.ledger.usage.indexBytes);
+    return bytes < log.segmentBytes ? 0 : bytes;
   }
 
   /** Starts a round or a checkpoint if one is due. Called after each durable batch. */
@@ -196,10 +197,7 @@ export class LogMaintenance {
    * compaction instead of being rejected, as long as there is garbage to free. Never rejects.
    */
   paceUpload(where: RecordBody['where']): Promise<unknown> | null {
-    const { log, space } = this.#deps;
-    const garbageBytes = this.garbageBytes - this.#stuckGarbageBytes;
-    if (estimateUsableGarbage(garbageBytes, log.bytes, this.#cleaner.collectionBytes) < log.segmentBytes) return null;
-    if (!space.requestRoom(where)) return null;
+    if (this.usableGarbageBytes === 0 || !this.#deps.space.requestRoom(where)) return null;
     this.#startReclaim();
     return this.#task && this.#sleeper.withTimeout(this.#task, MAX_CATCH_UP_WAIT_MS);
   }

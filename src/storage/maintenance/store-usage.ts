@@ -14,7 +14,12 @@ const BACKLOG_FRACTION = 1 / 2;
 const TOMBSTONE_GROWTH_FACTOR = 3 / 2;
 
 /** The result follows the store. */
-export function trackUsage(log: WriteAheadLog, { tables, totals }: KeyIndex, checkpointer: Checkpointer): StoreUsage {
+export function trackUsage(
+  log: WriteAheadLog,
+  { tables, totals }: KeyIndex,
+  checkpointer: Checkpointer,
+  estimateReclaimableBytes: () => number,
+): StoreUsage {
   const getIndexBytes = (): number => tables.diskBytes + tables.estimateFlushBytes();
   return {
     get appendedPosition() {
@@ -31,6 +36,9 @@ export function trackUsage(log: WriteAheadLog, { tables, totals }: KeyIndex, che
     },
     get storedBytes() {
       return totals.bodyBytes;
+    },
+    get reclaimableBytes() {
+      return estimateReclaimableBytes();
     },
     get checkpointBytes() {
       return checkpointer.estimateBytes();

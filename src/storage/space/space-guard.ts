@@ -273,13 +273,14 @@ export class SpaceGuard {
       elapsedMs(this.#fileCheckedAt, now) < FILE_SAMPLE.maxAgeMs &&
       this.ledger.unsampledBytes + bytes < FILE_SAMPLE.maxBytes &&
       this.#levels.inodes === 'ample';
-    if (!isCurrent || this.ledger.getSpareBytes(purpose) < bytes) {
+    const fits = (): boolean =>
+      this.ledger.getSpareBytes(purpose) + (purpose === 'transfer' ? this.ledger.getCredit(purpose) : 0) >= bytes;
+    if (!isCurrent || !fits()) {
       await this.measure();
       this.#fileCheckedAt = now;
     }
     const { freeBytes, totalInodes, freeInodes } = this.#space;
-    if (this.ledger.getSpareBytes(purpose) < bytes)
-      return `the remaining ${Math.floor(freeBytes / MIB)} MiB on the volume are reserved for deletes`;
+    if (!fits()) return `the remaining ${Math.floor(freeBytes / MIB)} MiB on the volume are reserved for deletes`;
     if (totalInodes > 0 && freeInodes < RESERVE_INODES)
       return `the remaining ${freeInodes} of ${totalInodes} inodes on the volume are reserved for deletes`;
     return null;
@@ -455,13 +456,16 @@ export class SpaceGuard {
     const space = this.#space;
     const reserveBytes = this.#reserveBytes;
     const freeBytes = Math.max(0, space.freeBytes - this.ledger.committedBytes);
+    const volume = { totalBytes: space.totalBytes, freeBytes, reserveBytes };
+    const actual = computeByteLevel(volume);
+    const credited = this.#computeByteLevel({ ...volume, freeBytes: freeBytes + this.ledger.getCredit('upload') });
     this.#levels = {
-      bytes: this.#computeByteLevel({ totalBytes: space.totalBytes, freeBytes, reserveBytes }),
+      bytes: maxSpaceLevel([credited, actual === 'full' ? 'low' : actual]),
       inodes: computeInodeLevel(space.totalInodes, space.freeInodes, this.#levels.inodes),
     };
     this.#isLogOutOfSpace = this.isStalled;
     const { level } = this;
-    this.#updatePressure(level);
+    this.#updatePressure(maxSpaceLevel([level, actual]));
     this.#onSample?.();
     this.#startBallastWrite(Math.floor(this.ledger.neededBallastBytes / MIB) * MIB, 0);
     if (!this.#isStarting) this.#startBallastWrite();

@@ -19,6 +19,8 @@ export interface StoreUsage {
   readonly indexBytes: number;
   /** The size of the stored objects. */
   readonly storedBytes: number;
+  /** The garbage that compaction is expected to free on demand. */
+  readonly reclaimableBytes: number;
   /** What the next checkpoint writes. */
   readonly checkpointBytes: number;
   /** What the index needs before compaction can free anything. */
@@ -65,12 +67,16 @@ const STEP_FRACTION = 1 / 4;
 /** Deletes need no steps above this multiple of the space for a checkpoint and a merge. */
 const MARGIN_FACTOR = 3;
 
+/** The part of their floors that uploads may borrow against garbage. */
+const CREDIT_FRACTION = 1 / 2;
+
 const NO_USAGE: StoreUsage = {
   appendedPosition: 0,
   durablePosition: 0,
   usedBytes: 0,
   indexBytes: 0,
   storedBytes: 0,
+  reclaimableBytes: 0,
   checkpointBytes: 0,
   headroomBytes: 0,
   mergeBytes: 0,
@@ -161,6 +167,11 @@ export class SpaceLedger {
 
   getFloor(purpose: Purpose): number {
     return this.#getFloor(purpose);
+  }
+
+  /** Returns how far uploads may go below a floor, because they are waiting for compaction to restore it. */
+  getCredit(purpose: 'upload' | 'transfer'): number {
+    return Math.min(this.#usage.reclaimableBytes, CREDIT_FRACTION * this.#getFloor(purpose));
   }
 
   /**

@@ -188,18 +188,35 @@ describe('a shared volume', () => {
     expect(store.maintenance.report().copiedBytes - copiedBytes > 200_000).toBe(isCompacted);
   });
 
-  test('offers its scattered garbage to a rebalance, unless it is full despite that', async () => {
+  test.each([
+    [100, 'low'],
+    [10, 'full'],
+  ])('that lacks 200 kB after the deletion of %i objects of 20 kB is %s', async (count, level) => {
+    const { store, space, clock } = await openShared(8192);
+    for (let n = 1; n <= 400; n++) await put(store, n, 20_000);
+    for (let n = 1; n <= count; n++)
+      await store.registers.accept(buildKeyAt(4 * n * 1000), `file ${4 * n}`, ballot(1000), tombstone(ballot(1000)));
+    space.freeBytes = store.space.view().reserveBytes - 200_000;
+    clock.advance(storeOptions.space.sampleMs);
+    await flushMicrotasks();
+    expect(store.space.level).toBe(level);
+    // The reported space does not change, so the credit ends with the garbage.
+    for (let i = 0; i < 3; i++) await passTime(clock);
+    expect(store.space.level).toBe('full');
+  });
+
+  test('offers its scattered garbage to a rebalance, and can free as much', async () => {
     const { store, space, clock } = await openShared(8192);
     const idle = { throughput: null, progress: () => null };
     const history = { getSamples: () => Promise.resolve([]) } as unknown as CapacityHistory;
     const measureOffer = async (): Promise<number> =>
       (await buildCapacityReply(store, { catchUp: idle, cleanup: idle }, history, null)).freeBytes - space.freeBytes;
-    for (let n = 1; n <= 200; n++) await put(store, n, 4000);
+    for (let n = 1; n <= 200; n++) await put(store, n, 20_000);
     for (let n = 4; n <= 200; n += 4)
       await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
     await passTime(clock);
     const [offeredBytes, { logBytes }] = [await measureOffer(), store.totals()];
-    expect(offeredBytes).toBeGreaterThan(0.75 * 50 * 4000);
+    expect(offeredBytes).toBeGreaterThan(0.5 * 50 * 20_000);
     space.freeBytes = 500 * MIB;
     await passTime(clock);
     expect(await measureOffer()).toBe(0);

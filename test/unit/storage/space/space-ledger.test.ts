@@ -12,6 +12,7 @@ function createLedger(freeBytes: number, nodeCount = 1) {
     usedBytes: 0,
     indexBytes: 0,
     storedBytes: 0,
+    reclaimableBytes: 0,
     checkpointBytes: 0,
     headroomBytes: 0,
     mergeBytes: 0,
