@@ -6,12 +6,18 @@ const TESTS = ['test/simulation/cluster/environment/full-replica.slow.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/register/chosen-mark.ts', TESTS, [['two stalled logs agree', 'self.slice(0, 12)', "''"]]),
   ...createMutants('src/kv/register/write-operation.ts', TESTS, [
-    ['a failed write-back erases the mark', 'isMarked(highest.ballot) || ', ''],
+    ['a failed write-back erases the mark', 'this.hasFoundMark || ', ''],
   ]),
   ...createMutants('src/kv/replication/quorum-write.ts', TESTS, [
-    ['a refused update stays on the replicas with space', 'sets.all.filter(isHealthy)', '[]'],
+    ['a refused update stays on the replicas with space', 'sets.all.filter(isReady)', '[]'],
+    ['a silent replica counts as ready', '(id === view.self || promisedBy.includes(id))', 'true'],
+    ['a replica without the body counts as ready', 'write.hasFoundMark &&', 'false &&'],
     ['the coordinator accepts before its peer', 'NO_REPLICAS : [view.self]', 'NO_REPLICAS : []'],
-    ['a write is not marked if a replica is down', "record.kind === 'object' && record.body.size > 0", 'false'],
+    ['a write is not marked if a low replica is down', 'low.has(id) ? 1', 'false ? 1'],
+    ['a huge write is not marked if a replica is down', 'HUGE_BODY_CHUNKS * options.bodies.chunkBytes', 'Infinity'],
+  ]),
+  ...createMutants('src/cluster/membership/peer-overload.ts', TESTS, [
+    ['a replica stays low permanently', 'this.#low.delete(nodeId);', ';'],
   ]),
   ...createMutants('src/kv/replication/replica.ts', TESTS, [
     ['a read counts a ballot that is not durable', 'isUnsynced && accepted ?', 'false ?'],

@@ -26,7 +26,7 @@ import type {
   PingRequest,
   ProbeRequest,
 } from '../../rpc/protocol/message.ts';
-import { NO_OVERLOAD, type Overload } from '../ring/cluster-view.ts';
+import type { Overload } from '../ring/cluster-view.ts';
 import { computeNeighbors } from '../ring/neighbors.ts';
 import { ContactTracker } from './contact-tracker.ts';
 import type { RequestResult, EffectTracker } from './effect-tracker.ts';
@@ -198,7 +198,8 @@ export class FailureDetector {
   isQuiet(logPosition: number): boolean {
     if (this.#heartbeatNames.size === 0 || this.#lastPings?.logPosition !== logPosition) return false;
     const { layout } = this.#deps.layoutState;
-    if (layout?.phase !== 'stable' || this.#isBusy || this.overload !== NO_OVERLOAD) return false;
+    const { slow, full } = this.overload;
+    if (layout?.phase !== 'stable' || this.#isBusy || slow.size + full.size > 0) return false;
     return layout.members.every(({ name }) => this.#heartbeatNames.has(name)) && this.isIdle;
   }
 

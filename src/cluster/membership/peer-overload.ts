@@ -1,8 +1,8 @@
 /**
  * Tracks the nodes that recently reported a slow or nearly full disk. Reports arrive with pings, so in a large cluster
- * they cover only ring neighbors. They affect the order in which replicas are queried and whether uploads are admitted,
- * but never quorum rules.
- * Source: protocol#liveness, protocol#overload.
+ * they cover only ring neighbors. They affect the order in which replicas are queried, whether uploads are admitted and
+ * which writes are marked as chosen, but never quorum rules.
+ * Source: protocol#liveness, protocol#overload, R19.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -21,6 +21,8 @@ export class PeerOverload {
     NodeId,
     { readonly isSlow: boolean; readonly isFull: boolean; readonly at: MonotonicMs }
   >();
+  /** Never expires, because a node that is down keeps its data. */
+  readonly #low = new Set<NodeId>();
   #overload: Overload = NO_OVERLOAD;
 
   /** Returns the same object until the set of overloaded nodes changes. */
@@ -31,6 +33,10 @@ export class PeerOverload {
   record(nodeId: NodeId, { space, isDiskSlow }: DiskHealth, now: MonotonicMs): void {
     const report = { isSlow: isDiskSlow, isFull: isAtLeast(space, 'full'), at: now };
     const previous = this.#reports.get(nodeId);
+    const lowCount = this.#low.size;
+    if (space === 'ample') this.#low.delete(nodeId);
+    else if (lowCount < MAX_REPORTS) this.#low.add(nodeId);
+    if (this.#low.size !== lowCount) this.#refresh();
     if (previous === undefined && !report.isSlow && !report.isFull) return;
     this.#reports.delete(nodeId);
     if ((report.isSlow || report.isFull) && this.#reports.size < MAX_REPORTS) this.#reports.set(nodeId, report);
@@ -52,9 +58,10 @@ export class PeerOverload {
     const selectNodes = (
       predicate: (report: { readonly isSlow: boolean; readonly isFull: boolean }) => boolean,
     ): ReadonlySet<NodeId> => new Set(reports.filter(([, report]) => predicate(report)).map(([nodeId]) => nodeId));
-    this.#overload =
-      reports.length === 0
-        ? NO_OVERLOAD
-        : { slow: selectNodes(({ isSlow }) => isSlow), full: selectNodes(({ isFull }) => isFull) };
+    this.#overload = {
+      slow: selectNodes(({ isSlow }) => isSlow),
+      full: selectNodes(({ isFull }) => isFull),
+      low: new Set(this.#low),
+    };
   }
 }

@@ -12,9 +12,11 @@ export interface Overload {
   readonly slow: ReadonlySet<NodeId>;
   /** Nodes with full disks, which reject client uploads. */
   readonly full: ReadonlySet<NodeId>;
+  /** Nodes whose last report, however old, was of less than ample space. Includes the full ones. */
+  readonly low: ReadonlySet<NodeId>;
 }
 
-export const NO_OVERLOAD: Overload = { slow: new Set(), full: new Set() };
+export const NO_OVERLOAD: Overload = { slow: new Set(), full: new Set(), low: new Set() };
 
 export interface ClusterView {
   readonly self: NodeId;

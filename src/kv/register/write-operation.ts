@@ -192,6 +192,16 @@ export class WriteOperation {
     return isMarkable ? toMarkedBallot(this.#acceptBallot) : null;
   }
 
+  /** The quorum whose promises this round's proposal is based on. */
+  get promisedBy(): readonly NodeId[] {
+    return this.#promises.voters;
+  }
+
+  /** Whether the record that this round found is marked, which suggests that a replica had no space for it. */
+  get hasFoundMark(): boolean {
+    return isMarked(this.#highestAccepted?.ballot ?? ZERO_BALLOT);
+  }
+
   /** Replicas known so far to hold the value that this round chose. */
   get chosenBy(): readonly NodeId[] {
     return this.#resultWhenChosen === null ? this.#highestValueQuorum.voters : this.#accepts.voters;
@@ -493,7 +503,7 @@ export class WriteOperation {
         ? []
         : this.#replicaReports.filter((h) => getBodyId(h.accepted?.record) === bodyId).map((h) => h.nodeId);
     // A write-back that reaches only a minority must not erase the mark there.
-    if (isMarked(highest.ballot) || !this.#rules.marksOnlyChosen) this.#acceptBallot = toMarkedBallot(this.#ballot);
+    if (this.hasFoundMark || !this.#rules.marksOnlyChosen) this.#acceptBallot = toMarkedBallot(this.#ballot);
     const chosen = { ballot: this.#acceptBallot, record: highest.record };
     return this.#propose(
       highest.record,

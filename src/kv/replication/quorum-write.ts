@@ -11,8 +11,8 @@
  *
  * If the rounds find too few shards of a coded body (C1), the body is restaged, and the same operation continues.
  *
- * If a replica misses the chosen record, the others get a second ACCEPT that marks it as chosen. The client does not
- * wait for that. Source: protocol#writes, R2, R3, R9, R19.
+ * If a replica that may lack space misses the chosen record, the others get a second ACCEPT that marks it as chosen.
+ * The client does not wait for that. Source: protocol#writes, R2, R3, R9, R19.
  */
 import { assertNever } from '../../common/domain/errors/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
@@ -29,6 +29,7 @@ import { findMember, findReplicaSets, isRemoved, toTarget, type ReplicaSets } fr
 import type { AcceptRequest, PrepareRequest, ReplyOf, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { WriteOrigin } from '../../storage/io/store.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
+import { isMarked } from '../register/chosen-mark.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { WriteIntent } from '../register/proposal.ts';
 import {
@@ -142,6 +143,8 @@ const REDIAL_WAIT_MS = 450;
 const MAX_BACKLOG_WAIT_MS = 250;
 /** A PREPARE with a large shard gets more time instead of a second attempt, which would queue behind the first. */
 const STRIPE_TIMEOUT_FACTOR = 2;
+/** A body of this many chunks may not fit on an ample volume, and its mark costs little by comparison. */
+const HUGE_BODY_CHUNKS = 16;
 const NO_REPLICAS: readonly NodeId[] = [];
 
 export class QuorumWrite {
@@ -392,14 +395,16 @@ export class QuorumWrite {
   }
 
   /** Whether the reply to an ACCEPT leaves the replica without a record that it may have no space for later. */
-  #mayStayBehind({ view }: Round, id: NodeId, record: ObjectRecord, reply: ReplyOf<'accept'> | null): boolean {
+  #mayStayBehind(round: Round, id: NodeId, record: ObjectRecord, reply: ReplyOf<'accept'> | null): boolean {
     const state = reply?.kind === 'accept-reply' ? reply.state : null;
     if (state === 'accepted') return false;
-    if (view.overload.full.has(id) || parseOutOfSpace(reply) !== null) return true;
+    const { views, options } = this.#context;
+    const { full, low } = (views.current() ?? round.view).overload;
+    if (full.has(id) || state === 'body-missing' || parseOutOfSpace(reply) !== null) return true;
     // Contention and a lagging upload are normal in a healthy cluster. If the download fails, repair writes it back.
     if (state === 'rejected' || reply?.kind === 'stale-epoch') return false;
     if (state === 'body-downloading') return this.#operation.intent.kind === 'identity';
-    return record.kind === 'object' && record.body.size > 0;
+    return getBodySize(record) >= (low.has(id) ? 1 : HUGE_BODY_CHUNKS * options.bodies.chunkBytes);
   }
 
   /** A mark that is lost or rejected is not repeated, because the repair of the replica that is behind sets it too. */
@@ -439,7 +444,7 @@ export class QuorumWrite {
           freesSpace: this.#task.origin === 'frees-space',
         };
         round.unmarked = { request, replicas: [] };
-        round.deferred = listDeferredReplicas(round);
+        round.deferred = listDeferredReplicas(round, request, this.#operation);
         for (const id of rankReplicas(round.view, round.sets))
           if (!round.deferred.includes(id)) this.#accept(round, id, request);
         return;
@@ -666,15 +671,25 @@ export class QuorumWrite {
 }
 
 /**
- * Returns the replicas that accept only after another one has, because a full replica leaves no vote to spare. No read
- * could choose or ignore a record that they had accepted in vain (R19). These are all replicas with space if the quorum
- * needs a full one, and otherwise this node, in case a peer crashes during the round.
+ * Returns the replicas that accept only after another one has, because a replica without space leaves no vote to spare.
+ * No read could choose or ignore a record that they had accepted in vain (R19). These are all replicas that are ready
+ * to accept if they are no quorum, and otherwise this node, in case a peer crashes during the round.
  */
-function listDeferredReplicas({ view, sets, unreachableReplicas }: Round): readonly NodeId[] {
-  if (!sets.all.some((id) => view.overload.full.has(id))) return NO_REPLICAS;
-  const isHealthy = (id: NodeId): boolean => isWritable(view, id) && unreachableReplicas?.includes(id) !== true;
-  if (!hasQuorum(sets, isHealthy)) return sets.all.filter(isHealthy);
+function listDeferredReplicas({ view, sets }: Round, request: AcceptRequest, write: WriteOperation): readonly NodeId[] {
+  const { promisedBy } = write;
+  // Without a mark, a replica that lacks the body is merely lagging.
+  const lacksBody = (id: NodeId): boolean =>
+    write.hasFoundMark && getBodySize(request.record) > 0 && promisedBy.includes(id) && !request.holders.includes(id);
+  if (isMarked(request.ballot) || !sets.all.some((id) => view.overload.full.has(id) || lacksBody(id)))
+    return NO_REPLICAS;
+  const isHealthy = (id: NodeId): boolean => isWritable(view, id) && !lacksBody(id);
+  const isReady = (id: NodeId): boolean => isHealthy(id) && (id === view.self || promisedBy.includes(id));
+  if (!hasQuorum(sets, isReady)) return sets.all.filter(isReady);
   return hasQuorum(sets, (id) => id !== view.self && isHealthy(id)) ? NO_REPLICAS : [view.self];
+}
+
+function getBodySize(record: ObjectRecord): number {
+  return record.kind === 'object' ? record.body.size : 0;
 }
 
 /** Returns a rejection if so many replicas are out of space that retrying cannot help. */

@@ -49,7 +49,7 @@ import {
   type TurnRequest,
 } from '../../rpc/protocol/message.ts';
 import { getBallotToExceed, decideAccept, decidePrepare, type AcceptorState } from '../register/acceptor.ts';
-import { toUnsyncedBallot } from '../register/chosen-mark.ts';
+import { toMarkedBallot, toUnsyncedBallot } from '../register/chosen-mark.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/cluster/hasher.ts';
@@ -270,7 +270,7 @@ export class Replica {
           );
           return buildAcceptReply(request.epoch, 'accepted', state.promised);
         case 'accept':
-          await this.#storeAccepted(key, request);
+          await this.#storeAccepted(register, request);
           return buildAcceptReply(request.epoch, 'accepted', request.ballot);
         case 'fetch-body': {
           const rejection = store.admission.checkCapacity(origin) ?? this.#checkSlowDisk(key, request);
@@ -613,13 +613,14 @@ export class Replica {
     return { ballot: summary.accepted, record: loaded.record };
   }
 
-  async #storeAccepted(key: ObjectKey, request: AcceptRequest): Promise<void> {
+  async #storeAccepted({ key, state }: LocalRegister, request: AcceptRequest): Promise<void> {
     const { name, ballot, record } = request;
     const { store, operations, uploadSessions } = this.#deps;
     const startedAt = operations.begin();
-    // Coded writes share one log write per batch of shards. Other writes never wait for files.
+    // Coded writes share one log write per batch of shards, and no client waits for a mark. Other writes never wait.
     const isCoded = record.kind === 'object' && record.body.dataShards !== undefined;
-    const joinsNextCommit = isCoded && uploadSessions.expectsCommit;
+    const isMark = equalBallots(ballot, toMarkedBallot(state.accepted));
+    const joinsNextCommit = isMark || (isCoded && uploadSessions.expectsCommit);
     let isOk = false;
     try {
       await this.#waitDurable(

@@ -70,14 +70,8 @@ const status: Script = async (scenario, [a, b]) => {
   return listFiles(b).length > 0;
 };
 
-async function holds(script: Script, hasRule: boolean): Promise<boolean | undefined> {
-  // With a mark, a read would not write the record back.
-  const options = {
-    rules: { confirmBodies: hasRule, marksChosen: false },
-    tuning: TUNING,
-    nodeCount: 4,
-    isReplicated: true,
-  };
+async function holds(script: Script, confirmBodies: boolean): Promise<boolean | undefined> {
+  const options = { rules: { confirmBodies }, tuning: TUNING, nodeCount: 4, isReplicated: true };
   const scenario = new CodedScenario('2+1', options);
   let result: boolean | undefined;
   const violations = await scenario.runOnCluster(async () => {
@@ -86,7 +80,7 @@ async function holds(script: Script, hasRule: boolean): Promise<boolean | undefi
     for (let i = 0; i < 20; i++) await scenario.put(replicas[0], `small ${i}`, 'small');
     result = await script(scenario, replicas);
   });
-  if (hasRule) expect(violations).toEqual([]);
+  if (confirmBodies) expect(violations).toEqual([]);
   return result;
 }
 

@@ -6,12 +6,15 @@ import { CodedScenario, generateText } from '../../../support/coded-scenario.ts'
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, PLAIN_OBJECT } from '../../../support/store-fixture.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
+import { SIM_BODIES } from '../../harness/sim-tuning.ts';
 import { Fixture } from '../model-fixture.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
 
 /** Time for a node to measure its disk usage and report it to its peers. */
 const PROPAGATION_MS = 6_000;
 const LARGE = generateText('large');
+/** Time for a mark to be sent and committed. */
+const MARK_MS = 100;
 const PAGE = { prefix: '', delimiter: null, limit: 100, after: null };
 const USED_FRACTIONS = { low: 0.87, full: 0.93, 'read-only': 0.99 };
 
@@ -29,9 +32,18 @@ function blockLog(node: SimNode): void {
   for (let i = 0; i < 2_000; i++) node.disk.failNext('write', 'ENOSPC', 0, '/log/');
 }
 
+/** Leaves no space for body files, although the level stays ample. */
+function blockBodies(node: SimNode): void {
+  for (let i = 0; i < 2_000; i++) node.disk.failNext('write', 'ENOSPC', 0, /\/(bodies|staging)\//);
+}
+
+function hasMark(scenario: CodedScenario, node: SimNode, name: string): boolean {
+  return isMarked(assertDefined(scenario.getSummary(node, name), 'a record').accepted);
+}
+
 /** Leaves `stopped` down, and `restarted` without anything that it had only in memory. */
 async function restartAndStop(scenario: CodedScenario, restarted: SimNode, stopped: SimNode): Promise<void> {
-  await scenario.sleep(50);
+  await scenario.sleep(MARK_MS);
   restarted.crash();
   stopped.crash();
   restarted.start();
@@ -123,7 +135,7 @@ describe('with one replica full and another down', () => {
       c.crash();
       await scenario.sleep(15_000);
       await scenario.put(b, 'key', 'content');
-      await scenario.sleep(50);
+      await scenario.sleep(MARK_MS);
       b.crash();
       c.start();
       await scenario.sleep(PROPAGATION_MS);
@@ -144,7 +156,7 @@ describe('with one replica full and another down', () => {
       await fill(scenario, c, 'read-only');
       const hold = scenario.hold((request) => request.kind === 'accept' && isMarked(request.ballot));
       await scenario.put(c, 'key', 'content');
-      await scenario.sleep(50);
+      await scenario.sleep(MARK_MS);
       expect(hold.messages).not.toEqual([]);
       hold.drop();
       await scenario.sleep(PROPAGATION_MS);
@@ -156,7 +168,7 @@ describe('with one replica full and another down', () => {
   test('a record is marked if its body does not fit, although the volume is not full', () => {
     const scenario = createScenario();
     return runOnThreeNodes(async (_, [a, b, c]) => {
-      for (let i = 0; i < 2_000; i++) c.disk.failNext('write', 'ENOSPC', 0, /\/(bodies|staging)\//);
+      blockBodies(c);
       // The replica reports that it is downloading the body, and only then runs out of space.
       const hold = scenario.hold((request, from) => request.kind === 'chunk-fetch' && from === c.name);
       await scenario.put(a, 'key', LARGE);
@@ -187,23 +199,34 @@ describe('with one replica full and another down', () => {
     }, scenario);
   });
 
-  test('a refused deletion of a version leaves the key readable', () => {
+  test.each([
+    ['full', 'down', 0],
+    ['full', 'silent', 2],
+    ['short of space', 'down', 0],
+    ['short of space', 'silent', 2],
+  ] as const)('a refused deletion of a version leaves the key readable (%s, %s)', (space, outage, coordinator) => {
     const scenario = createScenario();
-    return runOnThreeNodes(async (_, [a, b, c]) => {
-      const fixture = await new Fixture(scenario, a).createBucket('enabled');
+    return runOnThreeNodes(async (_, nodes) => {
+      const [a, b, c] = nodes;
+      const fixture = await new Fixture(scenario, nodes[coordinator]).createBucket('enabled');
       const first = await fixture.put('key', 'first');
-      c.disk.foreignBytes = 2 ** 28;
-      c.fillVolume(0.99);
+      if (space === 'full') {
+        c.disk.foreignBytes = 2 ** 28;
+        c.fillVolume(0.99);
+      } else blockBodies(c);
       await scenario.sleep(PROPAGATION_MS);
-      await fixture.put('key', LARGE);
-      await scenario.sleep(1_000);
-      b.crash();
-      await scenario.sleep(PROPAGATION_MS);
+      await new Fixture(scenario, a).put('key', LARGE);
+      await scenario.sleep(2 * PROPAGATION_MS);
+      if (outage === 'down') {
+        b.crash();
+        await scenario.sleep(PROPAGATION_MS);
+      } else b.pause();
       const authz = authorizeOwner(BUCKET, 'key');
       await expect(fixture.model.objects.deleteVersion(authz, first, { bypassesGovernance: false })).rejects.toThrow();
       // The coordinator resolves the unknown outcome with write-backs.
       await scenario.sleep(10_000);
       expect(await fixture.read('key')).toBe(LARGE);
+      b.resume();
     }, scenario);
   });
 
@@ -212,7 +235,7 @@ describe('with one replica full and another down', () => {
     return runOnThreeNodes(async (_, [a, b, c]) => {
       await fill(scenario, c, 'read-only');
       await scenario.put(a, 'key', 'old');
-      await scenario.sleep(50);
+      await scenario.sleep(MARK_MS);
       const hold = scenario.hold((request, _from, to) => request.kind === 'accept' && to === b.name);
       const write = scenario.put(a, 'key', 'new');
       await scenario.waitUntil(() => hold.messages.length > 0, 'the write is proposed');
@@ -242,6 +265,43 @@ describe('with one replica full and another down', () => {
   });
 });
 
+describe('a write that misses a stopped replica', () => {
+  test('is marked only if it is huge, or once the replica returns full', () => {
+    const scenario = createScenario();
+    return runOnThreeNodes(async (_, [a, b, c]) => {
+      c.crash();
+      await scenario.put(a, 'key', LARGE);
+      await scenario.put(a, 'huge', generateText('huge', 16 * SIM_BODIES.chunkBytes));
+      await scenario.sleep(15_000);
+      expect(['key', 'huge'].map((name) => hasMark(scenario, b, name))).toEqual([false, true]);
+      c.disk.foreignBytes = 2 ** 32;
+      c.fillVolume(USED_FRACTIONS['read-only']);
+      c.start();
+      await scenario.sleep(PROPAGATION_MS);
+      await restartAndStop(scenario, a, b);
+      expect(await scenario.get(c, 'key')).toBe(LARGE);
+    }, scenario);
+  });
+
+  test('is marked only while the last report of the replica is not ample', () => {
+    const scenario = createScenario();
+    return runOnThreeNodes(async (_, [a, b, c]) => {
+      await fill(scenario, c, 'low');
+      for (const name of ['low', 'ample']) {
+        c.crash();
+        await scenario.sleep(15_000);
+        await scenario.put(a, name, 'content');
+        await scenario.sleep(MARK_MS);
+        expect(hasMark(scenario, b, name)).toBe(name === 'low');
+        c.disk.foreignBytes = 0;
+        c.fillVolume(null);
+        c.start();
+        await scenario.sleep(PROPAGATION_MS);
+      }
+    }, scenario);
+  });
+});
+
 // One durable copy and one in a stalled log are no quorum, and neither are two in stalled logs.
 test.each([
   [1, 1],
@@ -254,7 +314,7 @@ test.each([
     async (_, nodes) => {
       const node = assertDefined(nodes[0], 'a node');
       await scenario.put(node, 'key', 'old');
-      await scenario.sleep(50);
+      await scenario.sleep(MARK_MS);
       nodes[2]?.crash();
       // The promise ceiling of the previous write lets the PREPARE pass without the log.
       for (const stalled of nodes.slice(0, stalledCount)) blockLog(stalled);

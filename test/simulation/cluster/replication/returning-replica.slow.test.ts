@@ -97,8 +97,6 @@ describe('a replica that was unavailable', () => {
       await putAll(scenario, a, 300, 'before');
       c.crash();
       await putAll(scenario, a, 500, 'during outage');
-      // The marks of the last writes follow their acknowledgments.
-      await scenario.sleep(50);
       expect(countDivergentKeys(scenario, a, b)).toBe(0);
       c.start();
       await scenario.waitUntilQuiescent();

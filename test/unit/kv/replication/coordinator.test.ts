@@ -366,7 +366,7 @@ describe('reads', () => {
     await flushMicrotasks();
     cluster.injectFault = () => undefined;
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('new');
-    expect([cluster.countSent('ballots'), cluster.countSent('read')]).toEqual([1, 2]);
+    expect([cluster.countSent('ballots'), cluster.countSent('read')]).toEqual([1, 3]);
   });
   test('fall back to READ if a replica does not support ballot queries', async () => {
     await put(cluster, cluster.node(0), 'x');

@@ -47,7 +47,7 @@ function getStatus(situation: Situation): RingView {
   return buildRingReport({
     ...{ layout, reports, deployment, drives: new Map(drives), self: toHashedNodeId('a:1'), keyBits: 16 },
     ...{ maintenanceReason: null, hasSecretMismatch: false, expectsPeers: true, storageProblem: null, localWarnings },
-    ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set() } },
+    ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set(), low: new Set() } },
     liveness: (nodeId) => (reports.has(nodeId) ? 'alive' : 'down'),
     moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
     repair: { underReplicatedObjects: 0 } as RingView['repair'],

@@ -24,7 +24,7 @@ function buildReport(memberCount: number, replicas: number, downCount = 0, downS
     liveness: (nodeId) => (downIds.includes(nodeId) ? downState : 'alive'),
     down: new Map(),
     fork: null,
-    overload: { full: new Set(), slow: new Set() },
+    overload: { full: new Set(), slow: new Set(), low: new Set() },
     storageProblem: null,
     moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.

@@ -52,7 +52,7 @@ function countAffected({ silent = [], down = [], old = [], describe, unreachable
   return buildRingReport({
     ...{ layout: LAYOUT, reports: indexReports(reports), self, keyBits: 16, repair },
     ...{ maintenanceReason: null, hasSecretMismatch: false, expectsPeers: true, storageProblem: null },
-    ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set() } },
+    ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set(), low: new Set() } },
     liveness: (nodeId) => (isUp(nodeId) ? 'alive' : 'down'),
     moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
   }).repair.underReplicatedObjects;

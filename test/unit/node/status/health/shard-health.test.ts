@@ -85,7 +85,12 @@ function getStatus(
       self,
     },
     liveness: (nodeId) => (reports.has(nodeId) ? 'alive' : 'down'),
-    ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set() }, storageProblem: null },
+    ...{
+      down: new Map(),
+      fork: null,
+      overload: { full: new Set(), slow: new Set(), low: new Set() },
+      storageProblem: null,
+    },
     moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
     repair: { underReplicatedObjects: 0 } as RingView['repair'],
   });
