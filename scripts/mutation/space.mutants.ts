@@ -121,6 +121,11 @@ export const MUTANTS: readonly Mutant[] = [
     [['a restart forgets the deleted bytes', 'target.state.debt.bytes = debtBytes', '']],
   ),
   ...createMutants('src/storage/space/space-guard.ts', FULL_VOLUME, [
+    [
+      'a refused file copy drains the ballast',
+      "this.ledger.getSpareBytes('file-copy', this.ballastBytes) >= 0",
+      'true',
+    ],
     ['a past shortage compacts dense segments', ' - this.#freeBytes);', ');'],
     ['uploads do not wait for compaction', 'trigger: 9 / 8', 'trigger: -Infinity'],
     ['tiny objects get no ballast', 'BALLAST_PER_INDEX_BYTE = 16', 'BALLAST_PER_INDEX_BYTE = 0'],

@@ -232,6 +232,15 @@ export class SpaceGuard {
     return this.ledger.isReserveExhausted;
   }
 
+  /** Whether a delete could create a body file if all ballast were released, as of the last sample. */
+  get fitsFileWithoutBallast(): boolean {
+    return this.ledger.getSpareBytes('file-copy', this.ballastBytes) >= 0 && !this.#lacksInodes;
+  }
+
+  get #lacksInodes(): boolean {
+    return this.#space.totalInodes > 0 && this.#space.freeInodes < RESERVE_INODES;
+  }
+
   /** Updates the ledger. If the volume does not tell its space, the last sample stays. */
   async measure(): Promise<void> {
     await this.#measure().catch(() => undefined);
@@ -281,7 +290,7 @@ export class SpaceGuard {
     }
     const { freeBytes, totalInodes, freeInodes } = this.#space;
     if (!fits()) return `the remaining ${Math.floor(freeBytes / MIB)} MiB on the volume are reserved for deletes`;
-    if (totalInodes > 0 && freeInodes < RESERVE_INODES)
+    if (this.#lacksInodes)
       return `the remaining ${freeInodes} of ${totalInodes} inodes on the volume are reserved for deletes`;
     return null;
   }

@@ -172,7 +172,8 @@ export class LocalBodyStore implements BodyStore {
   ): Promise<BodyWriter | 'busy'> {
     const rejection = this.#deps.admission.checkCapacity(origin);
     if (rejection !== null) return Promise.reject(rejection);
-    return this.#runWithReserve(origin, () => this.#deps.bodies.openWriter(key, bodyId, check, origin));
+    const open = (): Promise<BodyWriter | 'busy'> => this.#deps.bodies.openWriter(key, bodyId, check, origin);
+    return this.#runWithReserve(origin, open, () => this.#deps.space.fitsFileWithoutBallast);
   }
 
   linkBody(...args: Parameters<BodyStore['linkBody']>): Promise<LinkOutcome> {
@@ -226,12 +227,13 @@ export class LocalBodyStore implements BodyStore {
   }
 
   /** Runs a file operation. If it is out of space but helps to free some, releases ballast and runs it again. */
-  async #runWithReserve<T>(origin: WriteOrigin, operation: () => Promise<T>): Promise<T> {
+  async #runWithReserve<T>(origin: WriteOrigin, operation: () => Promise<T>, mayFit = (): boolean => true): Promise<T> {
     try {
       return await operation();
     } catch (error) {
-      if (origin !== 'frees-space' || !isOutOfSpace(error) || !(await this.#deps.space.releaseBallast())) throw error;
-      return this.#runWithReserve(origin, operation);
+      const mayRelease = origin === 'frees-space' && isOutOfSpace(error) && mayFit();
+      if (!mayRelease || !(await this.#deps.space.releaseBallast())) throw error;
+      return this.#runWithReserve(origin, operation, mayFit);
     }
   }
 

@@ -6,6 +6,7 @@ import { describe, expect, jest, test } from '@jest/globals';
 import pMap from 'p-map';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
+import { MIN_RESERVE_BYTES } from '../../../../src/common/domain/drives/space-level.ts';
 import type { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import type { CapacityHistory } from '../../../../src/node/status/capacity/capacity-history.ts';
@@ -78,6 +79,22 @@ async function putFile(store: LocalStore, n: number, bytes: number): Promise<voi
 const isStored = (store: LocalStore, n: number): boolean =>
   peek(store).getSummary(buildKeyAt(n * 1000))?.kind === 'object' &&
   peek(store).hasBody(buildKeyAt(n * 1000), bodyId(n));
+
+test.each([
+  [-2 * MIB, false],
+  [-MIB / 2, true],
+])('a file copy releases ballast only if it then fits (%i bytes spare)', async (spareBytes, fits) => {
+  const clock = createTestClock();
+  const disk = createDisk(2 ** 30);
+  const mountedDisk = disk.boot();
+  const space = { ...storeOptions.space, ballastBytes: MIB, ballastChunkBytes: MIB };
+  const store = await openStoreOrThrow(mountedDisk, { space }, { clock });
+  clock.advance(space.ballastPauseMs);
+  await flushMicrotasks();
+  disk.foreignBytes = (await mountedDisk.getSpace('/data')).freeBytes - MIN_RESERVE_BYTES - spareBytes;
+  const writer = await store.bodies.openBody(buildKeyAt(1000), bodyId(1), 'size', 'frees-space').catch(() => null);
+  expect([writer !== null, store.space.view().ballastBytes]).toEqual([fits, fits ? 0 : MIB]);
+});
 
 test('the first write to an idle volume restores the normal interval of the space samples', async () => {
   const clock = createTestClock();
