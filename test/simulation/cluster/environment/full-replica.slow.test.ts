@@ -183,6 +183,24 @@ describe('with one replica full and another down', () => {
     }, scenario);
   });
 
+  test('a write-back that reaches only one replica keeps the mark', () => {
+    const scenario = createScenario();
+    return runOnThreeNodes(async (_, [a, b, c]) => {
+      blockBodies(c);
+      await scenario.put(a, 'key', LARGE);
+      await scenario.sleep(2 * PROPAGATION_MS);
+      const hold = scenario.hold(
+        ({ kind }, _from, to) => kind === (to === a.name ? 'accept' : 'prepare') && to !== c.name,
+      );
+      const write = scenario.put(c, 'key', 'other', { kind: 'absent' });
+      await scenario.sleep(MARK_MS);
+      a.crash();
+      hold.drop();
+      expect(await write).not.toBe('stored');
+      expect(await scenario.get(b, 'key')).toBe(LARGE);
+    }, scenario);
+  });
+
   test('a new replica inherits the marks', () => {
     const scenario = createScenario();
     return runOnThreeNodes(async (_, [a, b, c]) => {
