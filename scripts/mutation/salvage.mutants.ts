@@ -48,12 +48,22 @@ export const MUTANTS: readonly Mutant[] = [
     ['lost index: an unsolved bucket counts as proven', 'return dead !== null;', 'return true;'],
     ['lost index: the checkpoint is not used for the layout', '...checkpoint.state.node.toLogRecords(), ', ''],
   ]),
+  ...createMutants('src/storage/directory/salvage/salvage-writer.ts', EVIDENCE, [
+    ['killed salvage: a log that was in use is removed', 'if (marker !== null) await', 'await'],
+  ]),
   ...createMutants('src/storage/directory/salvage/dead-registers.ts', EVIDENCE, [
     ['lost index: a wrong solution is used', 'if (rest !== 0n) return null;', ''],
   ]),
   ...createMutants('src/storage/directory/salvage/lossy-replay.ts', EVIDENCE, [
     ['lost index: a promise before a compacted segment loses its key', 'replay.forgetPromises();', ';'],
     ['lost index: the move of a staged body is ignored', 'record.key === null &&', 'false &&'],
+    ['mixed ages: an index that references missing records is used', 'return written === null ||', 'return true ||'],
+    [
+      'mixed ages: runs beyond the end of the log are ignored',
+      'replay.position < minEnd',
+      'replay.position < options.minEnd',
+    ],
+    ['mixed ages: the original of a moved body is ignored', 'isBetter && this.isSkipped(record.bodyAt)', 'false'],
     ['lost index: a proof outlasts a later gap', 'this.unprovenBuckets = null;', ''],
   ]),
   ...createMutants('src/storage/directory/salvage/lossy-replay.ts', TESTS, [

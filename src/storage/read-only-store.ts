@@ -19,7 +19,7 @@ import { openDisplacedFiles } from './bodies/displaced-shards.ts';
 import { listBodyFiles, type StoredFile } from './bodies/stored-files.ts';
 import type { IndexEntry } from './index/entry-format.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
-import type { LogSegments } from './log/log-segments.ts';
+import { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
 import { verifyInlineBody } from './log/write-ahead-log.ts';
 import type { BodyIdentity, DamagedChunk, NamedPage, RegisterSummary } from './io/store.ts';
@@ -29,7 +29,12 @@ import {
   toReadOnlyDisk,
   type Corrections,
 } from './directory/salvage/corrections.ts';
-import { readSurvivingBytes, replayLossily, type SalvagedLog } from './directory/salvage/lossy-replay.ts';
+import {
+  isIndexUsable,
+  readSurvivingBytes,
+  replayLossily,
+  type SalvagedLog,
+} from './directory/salvage/lossy-replay.ts';
 import { reconstructIdentity } from './directory/salvage/lost-identity.ts';
 import { removeScratch, ScratchFullError, type ScratchSpace } from './directory/salvage/scratch-space.ts';
 import type { TableSet } from './tables/table-set.ts';
@@ -324,18 +329,23 @@ async function replay(
   const recover = (): Promise<StoreRecoveryOutcome | null> =>
     catchDamaged(readWithRetry(() => recoverStore(deps, log)));
   let recovered = scope === 'startup' ? await recover() : null;
+  let written: LogSegments | null = null;
   if (recovered === null || recovered.kind === 'corrupt') {
-    await findLogCorrections(deps.disk, log, corrections, (file) => deps.log.info('Scanning the log', { file }));
+    const onSegment = (file: string): void => deps.log.info('Scanning the log', { file });
+    written = new LogSegments(
+      { ...log, disk: deps.disk },
+      await findLogCorrections(deps.disk, log, corrections, onSegment),
+    );
     recovered = await recover();
   }
   if (recovered?.kind === 'unsupported-version') return recovered;
   if (recovered?.kind === 'recovered') {
     const isLogMissing = hasLog && recovered.segments.last() === null;
-    if (!isLogMissing && !(await recovered.state.index.scanForGaps()))
+    if (!isLogMissing && (await isIndexUsable(recovered.state, written)))
       return { ...recovered, skipped: [], overwrittenKeys: new Set<ObjectKey>(), isProven: () => true, isLossy: false };
     await closeRecovered(recovered);
   }
-  return { kind: 'recovered', ...(await replayLossily(deps, log)), isLossy: true };
+  return { kind: 'recovered', ...(await replayLossily(deps, log, written)), isLossy: true };
 }
 
 function describesBody(metadata: BodyFileMetadata, { size, digest }: BodyIdentity): boolean {

@@ -35,8 +35,9 @@ import { buildLostRecord } from '../../storage/directory/salvage/lossy-replay.ts
 import {
   correctFile,
   getSalvagedDirectory,
+  getUnfinishedMarker,
   LogRewriter,
-  removeUnfinishedLog,
+  removeUnfinishedLogs,
 } from '../../storage/directory/salvage/salvage-writer.ts';
 import { ScratchFullError } from '../../storage/directory/salvage/scratch-space.ts';
 import { findUnexplainedBodies } from '../../storage/directory/salvage/unexplained-bodies.ts';
@@ -114,8 +115,6 @@ class NodeSalvage {
   #output = DISCARDING_OUTPUT;
   #reportFile: DiskFile | null = null;
   #reportBytes = 0;
-  /** The directory of the new log, until the identity file may name it. */
-  #unfinishedLog: string | null = null;
   readonly #unwrittenLines: string[] = [];
   readonly #replayedPins = new Set<BodyId>();
 
@@ -129,6 +128,7 @@ class NodeSalvage {
   async run(): Promise<SalvageResult> {
     const { disk } = this.#deps;
     const { directory, identity, corrections, isLossy } = this.#store;
+    if (!this.#options.isDryRun) await removeUnfinishedLogs(disk, directory, identity);
     if (!isLossy && corrections.size === 0)
       return { directory, outcome: 'intact', needsPeers: false, reportFile: null, keptDirectory: null };
     const keepDirectory = `${getSalvagedDirectory(directory)}/${this.#id}`;
@@ -153,7 +153,7 @@ class NodeSalvage {
     } finally {
       await this.#output.close();
       await this.#reportFile?.close();
-      if (this.#unfinishedLog !== null) await removeUnfinishedLog(disk, this.#unfinishedLog);
+      if (reportFile !== null) await removeUnfinishedLogs(disk, directory, identity);
     }
   }
 
@@ -175,7 +175,8 @@ class NodeSalvage {
     };
     for (const range of store.skipped) this.#report({ status: 'skipped', ...range });
     if (!this.#options.isDryRun) {
-      this.#unfinishedLog = `${directory}/${identity.logName}`;
+      await (await disk.open(getUnfinishedMarker(directory, this.#id), 'create')).close();
+      await disk.syncDirectory(keepDirectory);
       this.#output = await LogRewriter.create(disk, directory, identity);
     }
     if (soleLayout !== null && store.gapEnd > 0)
@@ -191,7 +192,8 @@ class NodeSalvage {
     if (!this.#options.isDryRun) {
       if (await hasIdentityFile(disk, directory))
         await correctFile(disk, getIdentityPath(directory), [], keepDirectory);
-      this.#unfinishedLog = null;
+      await disk.remove(getUnfinishedMarker(directory, this.#id));
+      await disk.syncDirectory(keepDirectory);
       await writeIdentity(disk, directory, { ...identity, logEnd });
     }
     return soleLayout === null;

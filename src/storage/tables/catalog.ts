@@ -60,7 +60,7 @@ export class Catalog {
     this.#areManifestsCurrent = found?.areCopiesEqual ?? false;
     this.manifestBytes = found && encodeTableManifest(found.manifest, directory.options.salt);
     this.#measureFiles();
-    if (found?.hasDamagedCopy === true) this.#reportManifestDamage();
+    this.#reportManifestDamage(found?.damagedCopies ?? []);
   }
 
   /** A new set leaves the directory alone until its first flush. */
@@ -112,9 +112,9 @@ export class Catalog {
       const expected = this.manifestBytes;
       if (expected === null || !this.#areManifestsCurrent) return;
       const copies = await readManifestCopies(this.directory.deps.disk, this.directory.folders);
-      if (copies.every((copy) => copy?.equals(expected) === true)) return;
-      this.#areManifestsCurrent = false;
-      this.#reportManifestDamage();
+      const damaged = MANIFEST_NAMES.filter((_, i) => copies[i]?.equals(expected) !== true);
+      if (damaged.length > 0) this.#areManifestsCurrent = false;
+      this.#reportManifestDamage(damaged);
     });
   }
 
@@ -125,9 +125,9 @@ export class Catalog {
     });
   }
 
-  #reportManifestDamage(): void {
-    const detail = `a manifest in ${this.directory.options.directory} is damaged or missing; rewriting it`;
-    this.directory.reportDamage(detail, false);
+  #reportManifestDamage(names: readonly string[]): void {
+    for (const name of names)
+      this.directory.reportDamage(`${this.directory.getPath(name)} is damaged or missing; rewriting it`, false);
   }
 
   #createFile(created: NewFile[]): NewFile {

@@ -8,18 +8,21 @@ import type { OpenFailure, TableSetOptions } from './table-types.ts';
 import { isDenied, type TwinDirectories } from './twin-directories.ts';
 
 const SECTOR_BYTES = 4096;
+/** Far above the manifest of any real index. A larger file is damaged, and may not fit in a buffer. */
+const MAX_MANIFEST_BYTES = 256 * 1024 * 1024;
 
 export interface FoundManifest {
   readonly kind: 'found';
   readonly manifest: TableManifest;
   readonly areCopiesEqual: boolean;
-  /** Excludes a missing or older copy, which a crash during a commit can leave. */
-  readonly hasDamagedCopy: boolean;
+  /** File names. Excludes a missing or older copy, which a crash during a commit can leave. */
+  readonly damagedCopies: readonly string[];
 }
 
 /** Returns zeros for unreadable sectors. */
 async function readSectors(file: DiskFile): Promise<Buffer> {
   const size = await file.size();
+  if (size > MAX_MANIFEST_BYTES) return NO_BYTES;
   const whole = await readWithRetry(() => file.read(0, size));
   if (whole !== null) return whole;
   const bytes = Buffer.alloc(size);
@@ -66,5 +69,6 @@ export async function findTableManifest(
   }
   const isDamaged = (copy: Buffer | null): boolean =>
     copy !== null && decodeTableManifest(copy, NO_BYTES, salt) === null;
-  return { kind: 'found', manifest, areCopiesEqual, hasDamagedCopy: !areCopiesEqual && copies.some(isDamaged) };
+  const damagedCopies = MANIFEST_NAMES.filter((_, i) => !areCopiesEqual && isDamaged(copies[i] ?? null));
+  return { kind: 'found', manifest, areCopiesEqual, damagedCopies };
 }

@@ -68,6 +68,7 @@ export class TableDirectory {
     lostBlocks: 0,
   };
   isClosed = false;
+  onDamageReported = (): void => undefined;
   #hooks: TableHooks | null = null;
   #failure: { readonly error: unknown } | null = null;
   /** The damage that was found before `start`. */
@@ -93,7 +94,7 @@ export class TableDirectory {
 
   start(hooks: TableHooks): void {
     this.#hooks = hooks;
-    for (const [detail, isLost] of this.#pendingReports) hooks.onDamage(detail, isLost);
+    for (const [detail, isLost] of this.#pendingReports) this.reportDamage(detail, isLost);
     this.#pendingReports.clear();
   }
 
@@ -117,6 +118,7 @@ export class TableDirectory {
   reportDamage(detail: string, isLost: boolean): void {
     if (this.#hooks === null) this.#pendingReports.set(detail, isLost);
     else if (!this.isClosed) this.#hooks.onDamage(detail, isLost);
+    this.onDamageReported();
   }
 
   assertOpen(): void {

@@ -7,6 +7,8 @@
  *
  * Source: O'Neil et al., "The Log-Structured Merge-Tree" (1996).
  */
+import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
+import type { Timer } from '../../common/ports/clock.ts';
 import { Catalog, type CatalogChange, type NewFile } from './catalog.ts';
 import { NO_BYTES } from './key-buffer.ts';
 import type { LsmTable } from './lsm-table.ts';
@@ -37,6 +39,8 @@ export const TABLE_TUNING: TableTuning = { blockBytes: 4096, fileBytes: 64 * 102
 
 /** A run's entry in the manifest, without its files. */
 const RUN_ENTRY_BYTES = 1024;
+/** Limits the verification after damage to about 10 MiB/s per copy. */
+const VERIFY_PAUSE_MS = 50;
 
 export type TableSetOpening =
   { readonly kind: 'opened'; readonly tables: TableSet; readonly state: Buffer } | OpenFailure;
@@ -49,12 +53,15 @@ export class TableSet {
   readonly #directory: TableDirectory;
   readonly #maintenance: TableMaintenance;
   readonly #flushes = new SerialQueue();
+  /** Set throughout the verification after damage. */
+  #verifyTimer: Timer | null = null;
 
   private constructor(catalog: Catalog) {
     this.tables = catalog.tables;
     this.#catalog = catalog;
     this.#directory = catalog.directory;
     this.#maintenance = new TableMaintenance(catalog);
+    catalog.directory.onDamageReported = () => void this.#verifyAfterDamage();
   }
 
   /** Reads the manifests and the state. Writes nothing, and leaves no file open. */
@@ -200,6 +207,7 @@ export class TableSet {
   /** Aborts flushes and merges. Reads that need the disk reject from now on. */
   async close(): Promise<void> {
     this.#directory.isClosed = true;
+    this.#verifyTimer?.cancel();
     await this.#maintenance.stop();
     await this.#flushes.drain();
     await this.#catalog.queue.drain();
@@ -221,6 +229,24 @@ export class TableSet {
   stats(): TableStats {
     const runs = sumBy(this.#catalog.tables, (table) => table.runs.length);
     return { ...this.#directory.counters, evictions: this.#directory.cache.evictions, runs };
+  }
+
+  /** Damage rarely affects only one file, and the next scrub may be weeks away. Never rejects. */
+  async #verifyAfterDamage(): Promise<void> {
+    if (this.#verifyTimer !== null || !this.#directory.isWritable) return;
+    const { clock, log } = this.#directory.deps;
+    const pause = (): Promise<void> =>
+      new Promise((resolve) => {
+        this.#directory.assertOpen();
+        this.#verifyTimer = clock.after(VERIFY_PAUSE_MS, resolve);
+      });
+    try {
+      await pause();
+      await this.verify(pause);
+    } catch (error) {
+      if (this.#directory.isWritable) log.warn('Index verification failed', { error: getErrorMessage(error) });
+    }
+    this.#verifyTimer = null;
   }
 
   #hasGaps(): boolean {

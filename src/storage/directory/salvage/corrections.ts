@@ -1,6 +1,7 @@
 /** Finds the damaged bytes of a data directory whose original values the checksums determine (protocol#salvage). */
 import type { Disk, DiskFile } from '../../../common/ports/disk.ts';
 import { correctBit, findBodyDigest, type Correction } from '../../log/damaged-batch.ts';
+import type { Segment } from '../../log/log-segments.ts';
 import { getIdentityPath, parseIdentity, readIdentityBytes } from '../identity-file.ts';
 import { openSegments, type LogLocation } from './segment-scan.ts';
 
@@ -15,22 +16,29 @@ export async function findIdentityCorrection(disk: Disk, directory: string, corr
   if (correction !== null) corrections.set(getIdentityPath(directory), [correction]);
 }
 
-/** Reads the whole log. `onSegment` is called with the path of each segment. */
+/**
+ * Reads the whole log. `onSegment` is called with the path of each segment.
+ *
+ * @returns The segments, each ending with its last batch. A file's size says less, because it is preallocated.
+ */
 export async function findLogCorrections(
   disk: Disk,
   log: LogLocation,
   corrections: Corrections,
   onSegment: (path: string) => void,
-): Promise<void> {
+): Promise<Segment[]> {
+  const written: Segment[] = [];
   const add = (path: string, { offset, byte }: Correction, base: number): void => {
     corrections.set(path, [...(corrections.get(path) ?? []), { offset: base + offset, byte }]);
   };
   const unconfirmed: { path: string; correction: Correction & { digests: readonly string[] }; base: number }[] = [];
   for await (const segment of openSegments(disk, log)) {
-    const { path } = segment;
+    const { path, number, position } = segment;
+    let end = position;
     onSegment(path);
     try {
       for await (const batch of segment.readBatches(0)) {
+        end = batch.end;
         for (const correction of batch.corrections) add(path, correction, batch.payloadAt);
         for (const correction of batch.bodyCorrections) unconfirmed.push({ path, correction, base: batch.payloadAt });
         for (const { record } of batch.records) {
@@ -44,7 +52,9 @@ export async function findLogCorrections(
     } finally {
       await segment.file.close();
     }
+    if (position !== null) written.push({ number, position, end });
   }
+  return written;
 }
 
 /** Returns a view of the disk that rejects every write, and whose reads include the corrections. */

@@ -113,6 +113,17 @@ export class IndexEvidence {
     this.#views = [new EntryView(nodeIds, 'keys'), new EntryView(nodeIds, 'names')];
   }
 
+  /** Returns a position that the log has reached. The runs may be newer than the log and the checkpoint. */
+  async findMinLogEnd(): Promise<number> {
+    let end = 0;
+    for (const number of this.#remains.fileNumbers)
+      end = Math.max(
+        end,
+        this.#findNewestRow(await this.#remains.read(number).finally(() => this.#remains.close())) + 1,
+      );
+    return end;
+  }
+
   /** Returns the hash buckets that are not proven to equal those of the checkpoint, or null if there is none. */
   async correct(log: ReplayedLog): Promise<ReadonlySet<number> | null> {
     const { checkpoint } = this;
@@ -152,10 +163,15 @@ export class IndexEvidence {
     return this.#views.find(isConsistent) ?? null;
   }
 
-  async #applyFile(log: ReplayedLog, file: SurvivingFile): Promise<void> {
-    const { index } = log.state;
+  #findNewestRow(file: SurvivingFile): number {
     let newestAt = 0;
     for (const row of file.listRows()) newestAt = Math.max(newestAt, this.#recognize(row)?.recordAt ?? 0);
+    return newestAt;
+  }
+
+  async #applyFile(log: ReplayedLog, file: SurvivingFile): Promise<void> {
+    const { index } = log.state;
+    const newestAt = this.#findNewestRow(file);
     for (const row of file.listRows()) {
       const view = this.#recognize(row);
       if (view !== null) await index.hold(view.key, () => this.#applyRow(log, view));

@@ -1,6 +1,7 @@
 /**
  * Rebuilds the state of a store from the newest valid checkpoint and whatever can be verified of the log after it. If
- * the index is unusable or has gaps, replays the whole log, and corrects the result (index-evidence.ts).
+ * the index is unusable, has gaps, or references a part of the log that is missing, replays the whole log, and corrects
+ * the result (index-evidence.ts).
  *
  * A key whose latest change is known to be damaged becomes a lost record, so that its older value is never served. A
  * *gap* is a part of the log that could have held any change: every key last written before it may be outdated.
@@ -30,6 +31,7 @@ import {
 } from '../store-recovery.ts';
 import { keyToBucket } from '../../index/bucket-table.ts';
 import type { StoreState } from '../../index/store-state.ts';
+import { measureSegmentUsage } from '../../maintenance/segment-usage.ts';
 import { IndexEvidence } from './index-evidence.ts';
 import { openSegments, type ScannedBatch } from './segment-scan.ts';
 
@@ -50,9 +52,17 @@ const NOWHERE = { recordAt: 0, recordBytes: 0, bodyAt: 0 };
 /** With this many, every key counts as overwritten. */
 const MAX_OVERWRITTEN_KEYS = 250_000;
 
-/** The caller closes the segments. Rejects only on a disk error. */
-export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<SalvagedLog> {
-  const base = await loadGaplessBase(deps, options);
+/**
+ * The caller closes the segments. Rejects only on a disk error.
+ *
+ * @param written - See `isIndexUsable`.
+ */
+export async function replayLossily(
+  deps: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+  written: LogSegments | null,
+): Promise<SalvagedLog> {
+  const base = await loadUsableBase(deps, options, written);
   try {
     return await replayFrom(base, deps, options);
   } catch (error) {
@@ -61,12 +71,27 @@ export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecov
   }
 }
 
-async function loadGaplessBase(deps: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<ReplayBase> {
+/**
+ * Whether the index has no gap, and references only `written`, the parts of the log that exist (null if unknown). The
+ * log may have another copy of what is missing, from before or after a compaction.
+ */
+export async function isIndexUsable(state: StoreState, written: LogSegments | null): Promise<boolean> {
+  if (await state.index.scanForGaps()) return false;
+  return written === null || (await measureSegmentUsage(state, written, 0)).danglingPosition === null;
+}
+
+async function loadUsableBase(
+  deps: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+  written: LogSegments | null,
+): Promise<ReplayBase> {
   const base = await loadReplayBase(deps, options);
   assert(base.kind === 'loaded', 'the format must have been checked');
-  if (base.builder !== null || !(await base.state.index.scanForGaps())) return base;
+  if (base.builder !== null || (await isIndexUsable(base.state, written))) return base;
   await base.state.index.tables.close();
-  deps.log.warn('Part of the index is lost; replaying the whole log', { directory: options.directory });
+  deps.log.warn('The index is incomplete or does not match the log; replaying the whole log', {
+    directory: options.directory,
+  });
   return { kind: 'loaded', ...createTables(deps, options, true), start: null, corruption: null };
 }
 
@@ -79,6 +104,7 @@ async function replayFrom(
   const segments = await locateSegments(deps, options);
   let evidence = start === null ? await IndexEvidence.open(deps, options) : null;
   const checkpointAt = evidence?.checkpoint?.position ?? Infinity;
+  const minEnd = Math.max(options.minEnd, (await evidence?.findMinLogEnd()) ?? 0);
   const replay = new LossyReplay(deps.clock.monotonicNow(), options.keyBits, state, position, checkpointAt);
   const pace = (): Promise<void> | null => builder?.pace() ?? null;
   const read = (at: number, length: number): Promise<Buffer> => readSurvivingBytes(segments, at, length);
@@ -107,8 +133,7 @@ async function replayFrom(
     await replay.skipTo(scan.path, scan.position);
   }
   if (checkpointAt < Infinity) await correctIfDue(last.path, checkpointAt);
-  if (last.hasDamagedTail || segments.all().length === 0 || replay.position < options.minEnd)
-    await replay.skipTail(last.path);
+  if (last.hasDamagedTail || segments.all().length === 0 || replay.position < minEnd) await replay.skipTail(last.path);
   await correctIfDue(last.path, Infinity);
   return {
     state,
@@ -177,7 +202,8 @@ class LossyReplay {
   position: number;
   /** The hash buckets that the gaps may have affected. Null stands for all. */
   unprovenBuckets: ReadonlySet<number> | null = null;
-  #hasSkipped = false;
+  /** Unlike `skipped`, includes the gaps that have been closed. */
+  readonly #allSkipped: SkippedLogRange[] = [];
   /** Constant, so that a staged body cannot expire before its moved record is reached. */
   readonly #now: MonotonicMs;
   /** Of a checkpoint that will correct the state, or Infinity. */
@@ -224,7 +250,7 @@ class LossyReplay {
   }
 
   isSkipped(at: number): boolean {
-    return this.skipped.some(({ position, bytes }) => at >= position && at < position + (bytes ?? Infinity));
+    return this.#allSkipped.some(({ position, bytes }) => at >= position && at < position + (bytes ?? Infinity));
   }
 
   forgetPromises(): void {
@@ -241,7 +267,7 @@ class LossyReplay {
 
   async #skip(range: SkippedLogRange): Promise<void> {
     this.skipped.push(range);
-    this.#hasSkipped = true;
+    this.#allSkipped.push(range);
     if (!range.isGap) return;
     this.#gapAt = range.position;
     this.unprovenBuckets = null;
@@ -267,7 +293,7 @@ class LossyReplay {
       )
         this.overwrittenKeys.add(record.key);
     }
-    this.#state.apply(this.#hasSkipped ? this.#adaptMove(record) : record, at, bodyBytes ?? 0, this.#now);
+    this.#state.apply(this.#allSkipped.length > 0 ? this.#adaptMove(record) : record, at, bodyBytes ?? 0, this.#now);
     // The move of a staged body names no key, and the record that staged it may be gone.
     if (record.kind === 'move-body' && record.key === null && this.#state.staged.peek(record.bodyId) === null)
       this.#state.loadStaged(record.bodyId, { at: at.bodyAt, size: bodyBytes ?? 0 }, this.#now);
@@ -279,6 +305,12 @@ class LossyReplay {
       const entry = this.#state.index.find(record.key);
       if (entry?.bodyId === record.bodyId) return { ...record, from: entry.bodyAt };
       return { kind: 'stage', key: record.key, bodyId: record.bodyId };
+    }
+    if (record.kind === 'accept' && record.record.kind === 'object' && record.bodyAt > BODY_IN_FILE) {
+      // The move of the body may be lost while its original survives.
+      const original = this.#state.bodies.locateBody(record.key, record.record.body.bodyId, this.#now)?.at ?? 0;
+      const isBetter = original > BODY_IN_FILE && original !== record.bodyAt && !this.isSkipped(original);
+      if (isBetter && this.isSkipped(record.bodyAt)) return { ...record, bodyAt: original };
     }
     if (record.kind !== 'move-record') return record;
     const { key, record: value } = record;

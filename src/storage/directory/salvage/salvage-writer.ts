@@ -2,7 +2,8 @@
  * The disk writes of `dht salvage`, and others that keep damaged bytes. Nothing old is deleted, and each step can be
  * repeated after a crash.
  *
- *   salvaged/ID/       the report of one run, and copies of the files that it corrected
+ *   salvaged/ID/       the report of one run, and copies of the files that it corrected.
+ *                      Its file `unfinished` proves that the identity file has never named log-ID/.
  *   salvaged/files/    body files that the rewritten log does not explain
  *   salvaged/torn-*    a torn write that was truncated from the log of a single node
  *   salvaged/record-*  a corrupt record of a key that this node no longer replicates
@@ -14,7 +15,6 @@ import { assertDefined } from '../../../common/domain/errors/assert.ts';
 import { ZERO_BALLOT } from '../../../common/domain/registers/ballot.ts';
 import type { BodyId } from '../../../common/domain/ids.ts';
 import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
-import { isSystemEntry } from '../../../common/domain/drives/system-entries.ts';
 import type { Disk, DiskFile } from '../../../common/ports/disk.ts';
 import { getBodyPath } from '../../bodies/body-format.ts';
 import { setBodiesAside } from '../../bodies/set-aside.ts';
@@ -28,6 +28,7 @@ import { WindowedReader, WINDOW_BYTES } from '../../log/windowed-reader.ts';
 import { WriteAheadLog } from '../../log/write-ahead-log.ts';
 import type { RecoveredStore } from '../store-recovery.ts';
 import type { Identity } from '../identity-file.ts';
+import { removeScratch } from './scratch-space.ts';
 
 const SEGMENT_BYTES = 64 * 1024 * 1024;
 /** Small, so that later damage to one batch loses little. */
@@ -107,10 +108,17 @@ export async function keepTornWrite(
   return { file: `${target}/${name}`, bodyFiles: bodyIds.length };
 }
 
-/** Frees the space of a rewritten log that the identity file has never named. */
-export async function removeUnfinishedLog(disk: Disk, logDirectory: string): Promise<void> {
-  for (const name of await disk.list(logDirectory))
-    if (!isSystemEntry(name)) await disk.remove(`${logDirectory}/${name}`);
+export function getUnfinishedMarker(directory: string, id: string): string {
+  return `${getSalvagedDirectory(directory)}/${id}/unfinished`;
+}
+
+/** Frees the space of the rewritten logs that the identity file has never named. */
+export async function removeUnfinishedLogs(disk: Disk, directory: string, { logName }: Identity): Promise<void> {
+  for (const name of await disk.list(directory)) {
+    if (!name.startsWith('log-') || name === logName) continue;
+    const marker = await disk.getFileId(getUnfinishedMarker(directory, name.slice('log-'.length))).catch(() => null);
+    if (marker !== null) await removeScratch({ disk, directory: `${directory}/${name}` });
+  }
 }
 
 /** Writes the log that `identity` names, from scratch. */

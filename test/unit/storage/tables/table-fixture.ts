@@ -33,6 +33,7 @@ export class TableFixture {
   readonly failures: unknown[] = [];
   /** The `isLost` of each report. */
   readonly damage: boolean[] = [];
+  readonly damageDetails: string[] = [];
   deps: TableSetDeps;
   set: TableSet;
   model = new Map<string, string>();
@@ -65,7 +66,10 @@ export class TableFixture {
       verifyOwnership: () => (this.isOwner ? Promise.resolve() : Promise.reject(new Error('not the owner'))),
       getFreeBytes: () => this.freeBytes,
       onFailure: (error) => this.failures.push(error),
-      onDamage: (_, isLost) => this.damage.push(isLost),
+      onDamage: (detail, isLost) => {
+        this.damage.push(isLost);
+        this.damageDetails.push(detail);
+      },
     });
   }
 

@@ -98,6 +98,37 @@ test('an idle set repairs a lost directory at its start', async () => {
   }
 });
 
+test('damage to a manifest is reported with its path, and leads to one check of all files', async () => {
+  const fixture = new TableFixture('all files');
+  await fixture.fill(0, 40, 'value');
+  for (const path of listPaths(fixture, /\.b$/)) {
+    const file = await fixture.deps.disk.open(path, 'update');
+    await file.writeDurably(0, [Buffer.alloc(100, 1)]).then(() => file.close());
+  }
+  await fixture.reopen();
+  fixture.start();
+  const wait = async (): Promise<number> => {
+    for (let i = 0; i < 100; i++) await settle(fixture).then(tick);
+    return fixture.set.stats().reads;
+  };
+  expect(await wait()).toBe(await wait());
+  expect(fixture.damageDetails[0]).toContain('/index-b/manifest.b');
+  await expectSurvival(fixture, '.a');
+});
+
+test('an oversized manifest is damaged, and is not read', async () => {
+  const fixture = new TableFixture('oversized');
+  await fixture.fill(0, 10, 'value');
+  const { disk } = fixture.deps;
+  const open = disk.open.bind(disk);
+  disk.open = async (path, ...rest) => {
+    const file = await open(path, ...rest);
+    const oversized = { size: () => Promise.resolve(3 * 2 ** 30), read: () => Promise.reject(new RangeError('size')) };
+    return path.endsWith('manifest.b') ? Object.assign(file, oversized) : file;
+  };
+  expect(await TableSet.open(fixture.deps, fixture.options)).toMatchObject({ kind: 'opened' });
+});
+
 test('the loss of both directories ends all writing', async () => {
   const fixture = new TableFixture('both');
   await fixture.fill(0, 10, 'old');

@@ -46,7 +46,7 @@ export async function put(
 
 /** Returns the files after a power failure, or after a clean shutdown if `write` closes the store. */
 export async function createFiles(
-  write: (store: LocalStore) => Promise<void>,
+  write: (store: LocalStore, disk: SimDisk) => Promise<void>,
   hasPeer = false,
   options: Partial<LocalStoreOptions> = {},
 ): Promise<Files> {
@@ -63,7 +63,7 @@ export async function createFiles(
     buildLayout(members, ids, [range], { clusterId: node(1) as string as ClusterId, epoch: 1 }),
     [],
   );
-  await write(store);
+  await write(store, disk);
   return disk.snapshot();
 }
 
