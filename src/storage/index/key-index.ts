@@ -16,9 +16,7 @@ import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { getKeyPosition, KEY_BYTES, MAX_KEY_BITS, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { getU16, setHex, setU32 } from '../../common/encoding/bytes.ts';
-import { catchDamaged } from '../io/unreadable.ts';
 import type { DamageKind } from '../log/log-record.ts';
-import { NO_BYTES } from '../tables/key-buffer.ts';
 import type { BlockingRead, Row, ScanOptions, Table, TableSet } from '../tables/table-set.ts';
 import type { InclusiveSpan } from './bucket-table.ts';
 import { Discards } from './discards.ts';
@@ -139,13 +137,6 @@ export class KeyIndex {
   freeze(): void {
     this.tables.freeze();
     this.#movedKeys.clear();
-  }
-
-  /** Reads both tables. */
-  async scanForGaps(): Promise<boolean> {
-    for (const table of this.tables.tables)
-      if ((await catchDamaged(table.scan(NO_BYTES, null, () => true, { bypassesCache: true }))) === null) return true;
-    return false;
   }
 
   /** Rewrites the tables in the background if their obsolete rows exceed this fraction of the live ones. */

@@ -21,7 +21,7 @@ import { BATCH_HEADER_BYTES, BODY_IN_FILE } from '../../log/log-format.ts';
 import { listRecordKeys, type LogRecord } from '../../log/log-record.ts';
 import { LogSegments, type Segment } from '../../log/log-segments.ts';
 import type { RegisterSummary } from '../../io/store.ts';
-import { catchUnreadable } from '../../io/unreadable.ts';
+import { catchDamaged, catchUnreadable } from '../../io/unreadable.ts';
 import {
   createTables,
   loadReplayBase,
@@ -32,6 +32,7 @@ import {
 import { keyToBucket } from '../../index/bucket-table.ts';
 import type { StoreState } from '../../index/store-state.ts';
 import { measureSegmentUsage } from '../../maintenance/segment-usage.ts';
+import { NO_BYTES } from '../../tables/key-buffer.ts';
 import { IndexEvidence } from './index-evidence.ts';
 import { openSegments, type ScannedBatch } from './segment-scan.ts';
 
@@ -76,7 +77,8 @@ export async function replayLossily(
  * log may have another copy of what is missing, from before or after a compaction.
  */
 export async function isIndexUsable(state: StoreState, written: LogSegments | null): Promise<boolean> {
-  if (await state.index.scanForGaps()) return false;
+  for (const table of state.index.tables.tables)
+    if ((await catchDamaged(table.scan(NO_BYTES, null, () => true, { bypassesCache: true }))) === null) return false;
   return written === null || (await measureSegmentUsage(state, written, 0)).danglingPosition === null;
 }
 
