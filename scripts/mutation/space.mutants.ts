@@ -102,6 +102,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['deletes that free nothing take the ballast', "PRIORITY_FRACTION * computeFloor('delete', inputs)", '0'],
     ['a merge takes the space of a checkpoint', ' + inputs.checkpointBytes', ''],
   ]),
+  ...createMutants('src/storage/bodies/body-files.ts', FULL_VOLUME, [
+    ['a file does not wait for compaction', 'MAX_SPACE_WAITS = 3', 'MAX_SPACE_WAITS = 0'],
+  ]),
   ...createMutants('src/storage/space/ballast.ts', FULL_VOLUME, [
     ['the whole ballast is released at once', 'RELEASE_FRACTION = 1 / 16', 'RELEASE_FRACTION = 1'],
   ]),

@@ -119,6 +119,8 @@ interface Orphan {
 
 /** Maximum concurrent writers, each using two file descriptors. Additional writers get `busy`. */
 const MAX_WRITERS = 512;
+/** Each takes up to a second. */
+const MAX_SPACE_WAITS = 3;
 /** Lets many deletes share one attempt, and keeps uploads from recreating the current directory each time. */
 export const DIRECTORY_REMOVAL_DELAY_MS = 5_000;
 /** Large objects add so little to the log that the checkpoint of a stop could have months of directories to sync. */
@@ -631,7 +633,7 @@ export class BodyFiles {
   }
 
   /**
-   * Checks that a file may grow by `bytes`, removing orphans if necessary.
+   * Checks that a file may grow by `bytes`, removing orphans and waiting for compaction if necessary.
    *
    * @throws DHT_ERR_DISK_FULL otherwise.
    */
@@ -639,8 +641,13 @@ export class BodyFiles {
     if ((await this.#deps.space.describeShortfall(origin, bytes, isUpload)) === null) return;
     const removable = [...this.#orphans.keys()].filter((bodyId) => !this.#keptUnderPressure.has(bodyId));
     await this.#removeOrphans(0, removable);
-    const shortfall = await this.#deps.space.describeShortfall(origin, bytes);
-    if (shortfall !== null) throw new DhtError('DHT_ERR_DISK_FULL', shortfall);
+    for (let waits = 0; ; waits++) {
+      const shortfall = await this.#deps.space.describeShortfall(origin, bytes);
+      if (shortfall === null) return;
+      const compaction = waits < MAX_SPACE_WAITS ? this.#deps.paceUpload() : null;
+      if (compaction === null) throw new DhtError('DHT_ERR_DISK_FULL', shortfall);
+      await compaction;
+    }
   }
 
   #runInBackground(work: Promise<unknown>): void {

@@ -58,7 +58,7 @@ export function trackUsage(
       return deletableFraction * bytes + tables.estimateMergeBytes();
     },
     get deletionBytes() {
-      return DELETION_LOG_FACTOR * log.bytes;
+      return DELETION_LOG_FACTOR * totals.logBytes;
     },
   };
 }

@@ -91,6 +91,8 @@ export interface SpaceView extends DiskSpace {
 const MIB = 2 ** 20;
 /** On tmpfs, the ballast takes memory, so an empty store has only this much. It grows in steps of the same size. */
 const BALLAST_STEP_BYTES = 4 * MIB;
+/** Deleting large objects needs little of the log, but more than the first chunk. */
+const URGENT_BALLAST_BYTES = 16 * MIB;
 /** Deleting a key rewrites its rows in flushes and merges, while another program takes part of each release. */
 const BALLAST_PER_INDEX_BYTE = 16;
 /**
@@ -217,7 +219,8 @@ export class SpaceGuard {
     const fileFloorBytes = where === 'file' ? ledger.getFloor('transfer') + FILE_SAMPLE.maxBytes : 0;
     const floorBytes = Math.max(ledger.getFloor('upload'), fileFloorBytes);
     // The other nodes of the volume receive about as much.
-    const freeBytes = this.#freeBytes - (this.#options.directoryCount ?? 1) * ledger.unsampledBytes;
+    const othersBytes = ((this.#options.directoryCount ?? 1) - 1) * ledger.unsampledBytes;
+    const freeBytes = ledger.getFloor('upload') + ledger.getSpareBytes('upload') - othersBytes;
     if (freeBytes >= FREE_SPACE_GOAL.trigger * floorBytes) return false;
     this.#demand = { bytes: FREE_SPACE_GOAL.usual * floorBytes, at: this.#deps.clock.monotonicNow() };
     return true;
@@ -476,7 +479,9 @@ export class SpaceGuard {
     const { level } = this;
     this.#updatePressure(maxSpaceLevel([level, actual]));
     this.#onSample?.();
-    this.#startBallastWrite(Math.floor(this.ledger.neededBallastBytes / MIB) * MIB, 0);
+    const { neededBallastBytes, usage } = this.ledger;
+    const urgentBytes = Math.max(neededBallastBytes, Math.min(usage.storedBytes, URGENT_BALLAST_BYTES));
+    this.#startBallastWrite(Math.floor(urgentBytes / MIB) * MIB, 0);
     if (!this.#isStarting) this.#startBallastWrite();
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };

@@ -174,6 +174,43 @@ describe('a shared volume', () => {
     expect(store.space.view().ballastBytes).toBe(8 * MIB);
   });
 
+  test('gets no ballast for its garbage', async () => {
+    const { store, clock } = await openShared(100_000, { ballastBytes: 8 * MIB, ballastChunkBytes: MIB });
+    for (let n = 1; n <= 30; n++) {
+      const body = { bodyId: bodyId(n), bytes: Buffer.alloc(50_000) };
+      await store.registers.promise(buildKeyAt(1), 'file', ballot(n), body);
+      await store.registers.accept(buildKeyAt(1), 'file', ballot(n), buildLiveRecord(ballot(n), bodyId(n), 50_000));
+    }
+    await passTime(clock);
+    expect(store.space.view().ballastBytes).toBe(4 * MIB);
+  });
+
+  test('gets a ballast for its files without the startup delay', async () => {
+    const { store, clock } = await openShared(14_000, {
+      ballastBytes: 8 * MIB,
+      ballastChunkBytes: MIB,
+      ballastDelayMs: 1e9,
+    });
+    await putFile(store, 1, 3 * MIB);
+    await passTime(clock);
+    expect(store.space.view().ballastBytes).toBe(3 * MIB);
+  });
+
+  test('lets a file wait for the compaction that holds its space', async () => {
+    const { store, clock } = await openShared(2000);
+    for (let n = 1; n <= 200; n++) await put(store, n, 20_000);
+    for (let n = 4; n <= 200; n += 4)
+      await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+    const { ledger } = store.space;
+    const grant = ledger.tryReserve(ledger.getSpareBytes('transfer') + 100 * MIB);
+    expect(grant).not.toBeNull();
+    clock.after(100, () => grant?.release());
+    const opening = store.bodies.openBody(buildKeyAt(1), bodyId(999), 'size', 'client');
+    await flushMicrotasks();
+    await passTime(clock);
+    await expect(opening).resolves.toMatchObject({ length: 0 });
+  });
+
   test('gets a ballast that grows with the index of tiny objects', async () => {
     const { store, clock } = await openShared(100_000, { ballastBytes: 12 * MIB, ballastChunkBytes: MIB });
     for (let n = 1; n <= 200; n++)
