@@ -12,9 +12,15 @@ import type { Clock } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { SkippedLogRange } from '../common/ports/offline-salvage.ts';
-import { getWholeSize, listLinkIds, type BodyFileMetadata } from './bodies/body-format.ts';
+import {
+  getBodyPath,
+  getWholeSize,
+  listLinkIds,
+  readBodyMetadata,
+  type BodyFileMetadata,
+} from './bodies/body-format.ts';
 import { BodyVerifier } from './bodies/body-verifier.ts';
-import { isOutOfSpace, openIfExists } from './io/disk-errors.ts';
+import { isOutOfSpace, openIfExists, withFile } from './io/disk-errors.ts';
 import { openDisplacedFiles } from './bodies/displaced-shards.ts';
 import { listBodyFiles, type StoredFile } from './bodies/stored-files.ts';
 import type { IndexEntry } from './index/entry-format.ts';
@@ -233,6 +239,15 @@ export class ReadOnlyStore {
     const record = await this.loadAt(recordAt, recordBytes);
     if (record === null) throw createDamageError(`checksum mismatch in the record at log position ${recordAt}`);
     return record;
+  }
+
+  /** Returns the footer of the body's own file, or null unless that is intact and describes the body. */
+  async readFooter(body: RecordBody): Promise<BodyFileMetadata | null> {
+    const path = getBodyPath(this.directory, body.bodyId);
+    const footer = await readWithRetry(() => withFile(this.disk, path, (file) => readBodyMetadata(file, body.bodyId)));
+    return footer !== null && describesBody(footer, body) && footer.shard?.dataShards === body.dataShards
+      ? footer
+      : null;
   }
 
   /** Yields each place where this node may have the body, first the one that its log names. */

@@ -246,8 +246,11 @@ class NodeSalvage {
     await this.#replayPinnedRecords(key);
     const { bodyId = null, bodyAt: storedAt = 0, shard: indexed, damage } = (await store.readEntry(key)) ?? {};
     const record = entry.kind === 'tombstone' ? await this.#loadTombstone(entry) : await this.#load(key);
-    let bodyAt = storedAt === BODY_IN_FILE ? BODY_IN_FILE : 0;
-    const shard = storedAt === BODY_IN_FILE ? indexed : undefined;
+    // Compaction drops the record that announced a file.
+    const isUnlocated = storedAt === 0 && record?.kind === 'object' && record.body.where === 'file';
+    const footer = isUnlocated ? await store.readFooter(record.body) : null;
+    let bodyAt = storedAt === BODY_IN_FILE || footer !== null ? BODY_IN_FILE : 0;
+    const shard = storedAt === BODY_IN_FILE ? indexed : footer?.shard;
     const bytes = await store.readInlineBody(key);
     if (bodyId !== null && bytes !== null) bodyAt = await this.#output.append({ kind: 'stage', key, bodyId }, bytes);
     const copy: LogRecord =

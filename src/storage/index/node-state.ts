@@ -71,14 +71,21 @@ export class NodeState {
     this.recoveredPromiseCeiling = ZERO_BALLOT;
   }
 
-  /** Returns the log records that rebuild this state from an empty one. */
-  toLogRecords(): readonly LogRecord[] {
-    const { layout, slot, caughtUpRanges, promisedBootstrapNode } = this;
+  /** Returns the log records of the layout, and of what adopting it resets. */
+  toLayoutRecords(): LogRecord[] {
+    const { layout, slot, caughtUpRanges } = this;
     const records: LogRecord[] = [];
     if (layout !== null) records.push({ kind: 'adopt-layout', layout, discards: [] });
     records.push({ kind: 'layout-paxos-state', slot });
     if (layout !== null && caughtUpRanges.size > 0)
       records.push({ kind: 'caught-up', epoch: layout.epoch, rangeEnds: [...caughtUpRanges] });
+    return records;
+  }
+
+  /** Returns the log records that rebuild this state from an empty one. */
+  toLogRecords(): readonly LogRecord[] {
+    const { promisedBootstrapNode } = this;
+    const records = this.toLayoutRecords();
     if (promisedBootstrapNode !== null)
       records.push({ kind: 'promised-bootstrap', bootstrapNode: promisedBootstrapNode });
     if (!isZeroBallot(this.promiseCeiling)) records.push({ kind: 'ceiling', ballot: this.promiseCeiling });

@@ -11,6 +11,7 @@
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
 import { isAtLeast } from '../../common/domain/drives/space-level.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
@@ -87,6 +88,8 @@ export class LogCleaner {
   readonly #corruptSegments = new Set<number>();
   /** The log position at which a pass first saw this many lost index blocks. */
   #lastLoss: { readonly lostBlocks: number; readonly position: number } | null = null;
+  /** The last copy of the layout that this process has logged. */
+  #loggedLayout: { readonly layout: Layout; readonly at: number } | null = null;
 
   constructor(deps: LogCleanerDeps, options: LogCleanerOptions) {
     this.#deps = deps;
@@ -175,12 +178,31 @@ export class LogCleaner {
     ).catch(throwReadFailure);
     if (usage.lostRowsEnd > 0) usage.lostRowsEnd = this.#findLostRowsEnd();
     const obsoleteSegments = usage.listUnreferenced();
+    if (obsoleteSegments.length > 0) this.#keepLayoutInLog(obsoleteSegments);
     if (!(await checkpointer.write({ obsoleteSegments, measuredPosition: usage.position }))) return false;
     if (this.#isShortUnderPressure) state.index.requestMerge(OBSOLETE_ROW_FRACTION.underPressure);
     this.counters.removedSegments += obsoleteSegments.length;
     const durationMs = elapsedMs(start, clock.monotonicNow());
     this.lastPass = { usage, durationMs, garbageBytes: garbageBytes - sumSegmentBytes(obsoleteSegments) };
     return true;
+  }
+
+  /**
+   * Logs the layout again if its record may be among the segments. A salvage without a checkpoint can reconstruct only
+   * that of a single node.
+   */
+  #keepLayoutInLog(obsolete: readonly Segment[]): void {
+    const { log, state, clock } = this.#deps;
+    const { layout } = state.node;
+    const logged = this.#loggedLayout;
+    if (layout === null || layout.members.length === 1) return;
+    if (logged?.layout === layout && obsolete.every(({ number }) => number !== log.segments.find(logged.at)?.number))
+      return;
+    for (const record of state.node.toLayoutRecords()) {
+      const location = log.append(record, null, 'none');
+      state.apply(record, location, 0, clock.monotonicNow());
+      this.#loggedLayout = { layout, at: location.recordAt };
+    }
   }
 
   /** A lost row was durable before its loss was found, so it cannot reference what the log has appended since. */
