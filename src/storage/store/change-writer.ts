@@ -1,6 +1,6 @@
 /**
- * The only path by which a running store changes: it admits a record, appends it to the log and applies it to the
- * state in one synchronous step.
+ * The path of every change but those of log maintenance: it admits a record, appends it to the log and applies it to
+ * the state in one synchronous step.
  */
 import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
