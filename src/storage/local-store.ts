@@ -22,6 +22,9 @@ import type { Clock } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
+import { resolveBackup, type BackupCopyDeps } from './backup/backup-copy.ts';
+import { LocalBackup } from './backup/local-backup.ts';
+import { RetainingDisk } from './backup/retaining-disk.ts';
 import { listAtStartup, type StartupListing } from './bodies/body-listing.ts';
 import { type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
@@ -38,7 +41,12 @@ import { PromiseCeiling } from './index/promise-ceiling.ts';
 import { LogEndFile } from './directory/log-end-file.ts';
 import { OwnershipMonitor } from './directory/ownership-monitor.ts';
 import { SpaceGuard, type SpaceTuning } from './space/space-guard.ts';
-import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './directory/store-directory.ts';
+import {
+  openStoreDirectory,
+  type OpenFailure,
+  type StoreDirectory,
+  type StoreDirectoryDeps,
+} from './directory/store-directory.ts';
 import type { IndexScanner } from './index/index-scanner.ts';
 import { StoreState, type PinRules } from './index/store-state.ts';
 import { Admission } from './store/admission.ts';
@@ -51,7 +59,7 @@ import { LocalRegisters } from './store/local-registers.ts';
 import { UnreferencedBodies } from './store/unreferenced-bodies.ts';
 import { IdentityWriter } from './directory/identity-writer.ts';
 
-export interface LocalStoreDeps {
+export interface LocalStoreDeps extends Pick<BackupCopyDeps, 'selectRestorePoint'> {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly log: Log;
@@ -139,6 +147,7 @@ export class LocalStore implements Store {
   readonly admission: Admission;
   readonly space: SpaceGuard;
   readonly maintenance: LogMaintenance;
+  readonly backup: LocalBackup;
   readonly #deps: LocalStoreDeps;
   readonly #options: LocalStoreOptions;
   readonly #state: StoreState;
@@ -162,7 +171,13 @@ export class LocalStore implements Store {
       states.push(state.node);
       return state;
     };
-    const outcome = await openStoreDirectory({ ...deps, newState }, options);
+    const directoryDeps: StoreDirectoryDeps = {
+      ...deps,
+      newState,
+      resolveBackup: (identity, recovery) =>
+        resolveBackup({ ...deps, newState }, options.directory, identity, recovery),
+    };
+    const outcome = await openStoreDirectory(directoryDeps, options);
     if (outcome.kind === 'corrupt') {
       // In a copy of a cluster, earlier addresses lead to the original.
       const [latest] = states.flatMap((node) => node.layout ?? []).sort((a, b) => b.epoch - a.epoch);
@@ -182,7 +197,8 @@ export class LocalStore implements Store {
         },
         { ...options.space, directory: options.directory },
       );
-      const storeDeps = { ...deps, onFailure: reportOnce(deps.onFailure) };
+      const disk = new RetainingDisk(deps.disk, options.directory);
+      const storeDeps = { ...deps, disk, onFailure: reportOnce(deps.onFailure) };
       return {
         kind: 'opened',
         store: new LocalStore(storeDeps, options, outcome.opened, listing, corruptInline, space),
@@ -195,7 +211,7 @@ export class LocalStore implements Store {
   }
 
   private constructor(
-    deps: LocalStoreDeps,
+    deps: LocalStoreDeps & { readonly disk: RetainingDisk },
     options: LocalStoreOptions,
     storeDirectory: StoreDirectory,
     listing: StartupListing,
@@ -244,16 +260,15 @@ export class LocalStore implements Store {
       { ...deps, index: state.index, log: this.#log, cache: recordCache, space },
       { ...(options.bulkRead ?? BULK_READ_TUNING), directory: logDirectory, bootCount: identity.bootCount },
     );
+    const logDeps = { ...deps, operatorLog: deps.log, log: this.#log, state, space, directory: options.directory };
+    this.identity = new IdentityWriter(
+      { ...logDeps, ownership: this.#ownership, retryMs: options.space.retryMs },
+      identity,
+    );
+    const onBodyUnlinked = (bodyId: BodyId): void => this.#bodies.files.recordUnlink(bodyId);
+    this.backup = new LocalBackup({ ...logDeps, identity: this.identity, onBodyUnlinked });
     this.maintenance = new LogMaintenance(
-      {
-        ...deps,
-        operatorLog: deps.log,
-        log: this.#log,
-        state,
-        syncUnlinks: () => this.#bodies.files.syncUnlinks(),
-        space,
-        onCorruption: deps.onCorruption,
-      },
+      { ...logDeps, backup: this.backup, syncUnlinks: () => this.#bodies.files.syncUnlinks() },
       {
         ...options.maintenance,
         directory: logDirectory,
@@ -301,22 +316,13 @@ export class LocalStore implements Store {
     );
     this.admission = new Admission({ space, maintenance: this.maintenance, state, keyBits: options.keyBits });
     const shared = {
-      ...deps,
-      operatorLog: deps.log,
-      log: this.#log,
-      state,
-      space,
+      ...logDeps,
       bodies: this.#bodies,
       admission: this.admission,
       recordCache,
       promiseCeiling: this.#promiseCeiling,
       options,
-      directory: options.directory,
     };
-    this.identity = new IdentityWriter(
-      { ...shared, ownership: this.#ownership, retryMs: options.space.retryMs },
-      identity,
-    );
     const onLayoutAdopted = (): void => this.#discardCleaner.start();
     this.#changes = new ChangeWriter({ ...shared, maintenance: this.maintenance, onLayoutAdopted });
     const partDeps = { ...shared, changes: this.#changes };
@@ -372,6 +378,7 @@ export class LocalStore implements Store {
     this.#discardCleaner.stop();
     // Must come first: background body work may be waiting on a change that is blocked on disk space.
     await this.abortSpaceWaits();
+    await this.backup.close();
     await this.#bodies.close();
     await this.maintenance.close();
     if (this.#log.failure === null) this.#changes.appendPromiseCeiling(this.#promiseCeiling.close());
@@ -411,6 +418,7 @@ export class LocalStore implements Store {
       this.#log.bytes +
       this.maintenance.report().checkpointBytes +
       this.#bodies.sumFileBytes() +
+      this.backup.retainedBytes +
       this.space.view().ballastBytes
     );
   }

@@ -1,4 +1,5 @@
 /** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
+import type { BackupJson } from '../../src/common/domain/http/backup-types.ts';
 import type { DriveServiceJson } from '../../src/common/domain/http/api-types.ts';
 import { NO_TOLERANCE } from '../../src/node/status/health/tolerance.ts';
 import { assertDefined } from '../../src/common/domain/errors/assert.ts';
@@ -49,9 +50,17 @@ const NODE_ID = 'ab'.repeat(16) as NodeId;
 /** An outcome for `nextUpdate`. Its status, 507, is distinct from the gateway's own rejections. */
 export const DISK_FULL: UpdateOutcome = { kind: 'not-applied', code: 'DHT_ERR_DISK_FULL', detail: 'full' };
 
+const GOOD_BACKUP: BackupJson = { id: 'backup', hosts: [], problems: [], isRestorable: 'yes', restoreWithout: [] };
+
 export class FakeNode implements NodeService {
   readonly events = new EventLog(1);
   readonly registers = new MemoryObjects();
+  readonly backups: NodeService['backups'] = {
+    begin: () => Promise.resolve(GOOD_BACKUP),
+    renew: () => Promise.resolve(GOOD_BACKUP),
+    end: () => Promise.resolve(GOOD_BACKUP),
+    fetchStatus: () => Promise.resolve({ running: null, lastGoodAgeSeconds: null }),
+  };
   /** Requests for objects. Those for reserved names, such as bucket records, are neither recorded nor stubbed. */
   readonly updates: UpdateRequest[] = [];
   readonly streams: BodySource[] = [];

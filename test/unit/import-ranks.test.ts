@@ -413,7 +413,19 @@ describe('import ranks', () => {
 
   test('the folders of src/storage import in one direction', () => {
     // The files at the top come last.
-    const order = ['io', 'space', 'tables', 'log', 'index', 'bodies', 'maintenance', 'directory', 'store', ''];
+    const order = [
+      'io',
+      'space',
+      'tables',
+      'log',
+      'index',
+      'bodies',
+      'maintenance',
+      'directory',
+      'backup',
+      'store',
+      '',
+    ];
     const getRank = (file: string): number => order.indexOf(/^src\/storage\/(\w+)\//.exec(file)?.[1] ?? '');
     const edges = fileEdges.filter((edge) => edge.every((file) => findModule(file) === 'storage'));
     expect(edges.filter(([from, to]) => getRank(to) < 0 || getRank(to) > getRank(from))).toEqual([]);

@@ -14,6 +14,7 @@ import { addOperations, implement, requireAccess } from '../http/routing/dispatc
 import { createListener, createRouter } from '../http/routing/router.ts';
 import { implementOpenApi } from '../http/routing/openapi.ts';
 import { getContext, type RequestContext } from '../http/request/request-context.ts';
+import { implementBackups } from './backup-handlers.ts';
 import { implementClusterSecret } from './cluster-secret-handlers.ts';
 import { implementDriveService } from './drive-handlers.ts';
 import { createHealthChecks, implementHealthChecks, type HealthDeps } from './health.ts';
@@ -55,6 +56,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     ...implementActivity(services),
     ...implementMembershipChanges(services),
     ...implementDriveService(services),
+    ...implementBackups(services),
     ...implementClusterSecret(deps),
     implement(CreateSignInLink, (_input, context) => createSignInLink(deps, context)),
   ];

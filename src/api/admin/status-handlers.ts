@@ -67,13 +67,18 @@ export function implementStatus(services: StatusServices): Implementation[] {
         listLostRuleWarnings(showsNames),
         readMinioFiles?.(),
       ]);
-      const [reclaimableBytes] = await Promise.all([node().fetchReclaimableBytes(), node().refreshReports()]);
+      const [reclaimableBytes, backup] = await Promise.all([
+        node().fetchReclaimableBytes(),
+        node().backups.fetchStatus(),
+        node().refreshReports(),
+      ]);
       const ring = node().ring();
       const lost = ring.lostItems !== 0 && maySeeObjectNames(context) ? await nameLostItems() : [];
       return {
         ...ring,
         offsiteCopies,
         reclaimableBytes,
+        backup,
         ...(minioFiles && { minioFiles }),
         ...(minioDrives && { minioDrives }),
         warnings: [

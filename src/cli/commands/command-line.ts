@@ -2,6 +2,7 @@
 import { Command, CommanderError } from 'commander';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { registerKeyCommands, registerUserCommands } from './security/access-commands.ts';
+import { registerBackupCommand } from './recovery/backup-command.ts';
 import { registerBucketCommands } from './buckets/bucket-command.ts';
 import { registerClusterCommands } from './cluster/cluster-commands.ts';
 import { ImportAbortedError } from '../../migration/copy/run.ts';
@@ -63,7 +64,8 @@ export async function runCommandLine(
     const { message, code, exitCode, failures } = toCommandFailure(error);
     deps.terminal.printToStderr(`dht: ${escapeControlCharacters(message)}\n`);
     const details = { message, code, exitCode, ...(failures.length > 0 && { failures }) };
-    if (argv.includes('--json') && !(error instanceof ReportedFailure))
+    const ownArguments = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv;
+    if (ownArguments.includes('--json') && !(error instanceof ReportedFailure))
       deps.terminal.print(`${JSON.stringify({ error: details })}\n`);
     return exitCode;
   }
@@ -154,6 +156,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerClusterSecretCommand(program, context);
   registerTopologyCommands(program, context);
   registerTraceCommand(program, context);
+  registerBackupCommand(program, context);
   registerFsckCommand(program, context);
   registerLostCommands(program, context);
   registerMinioFilesCommand(program, context);
@@ -163,7 +166,8 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
     .command('version')
     .description('print the version')
     .action(() => printResult(context, { version: options.version }, [`dht ${options.version}`]));
-  for (const group of program.commands) if (group.commands.length > 0) rejectUnknownSubcommands(group);
+  for (const group of program.commands)
+    if (group.commands.length > 0 && group.registeredArguments.length === 0) rejectUnknownSubcommands(group);
   return program.helpCommand('help [command]', 'display help for a command');
 }
 

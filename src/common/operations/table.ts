@@ -1,4 +1,5 @@
 /** The table of all JSON operations. The files below export nothing else, so an operation cannot be left out. */
+import * as backups from './backups.ts';
 import * as buckets from './buckets.ts';
 import * as cluster from './cluster.ts';
 import * as configuration from './configuration.ts';
@@ -19,6 +20,7 @@ export const OPERATIONS: readonly Operation[] = [
   trace,
   cluster,
   drives,
+  backups,
   clusterSecret,
   processOperations,
   consoleOperations,

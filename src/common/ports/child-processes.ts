@@ -3,8 +3,8 @@ export interface ChildProcessOptions {
   readonly command: string;
   readonly args: readonly string[];
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** The process's output is appended to this file. */
-  readonly outputFile: string;
+  /** The process's output is appended to this file. With null, it shares this process's standard streams. */
+  readonly outputFile: string | null;
 }
 
 /** Describes how a process exited, such as "exit code 1" or "SIGKILL". */

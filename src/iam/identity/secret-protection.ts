@@ -6,6 +6,7 @@
  */
 import pMap from 'p-map';
 import type { ClusterSecretJson, SecretState } from '../../common/domain/http/api-types.ts';
+import type { BackupStartJson } from '../../common/domain/http/backup-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -62,6 +63,14 @@ export class SecretProtection {
   /** Whether this node's drive has the secret in encrypted form. */
   get isEncrypted(): boolean {
     return this.#recorded?.state === 'encrypted';
+  }
+
+  /** Whether a copy of the drives has the cluster secret. If this node cannot tell, it is `separate`. */
+  locateSecret(): BackupStartJson['secret'] {
+    const state = this.#recorded?.state;
+    if (this.#deps.getSecrets().length === 0) return 'none';
+    if (state === 'plaintext' || state === 'protectable') return 'on-drives';
+    return state === 'encrypted' ? 'needs-kms-key' : 'separate';
   }
 
   listWarnings(): readonly string[] {

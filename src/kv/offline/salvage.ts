@@ -169,6 +169,7 @@ class NodeSalvage {
       logName: `log-${this.#id}`,
       logSalt: random.hex(SALT_BYTES),
       hasLog: true,
+      backup: undefined,
       // A reconstructed identity has lost its format.
       ...raiseFormat(store.identity, state.node.layout),
       ...(soleLayout === null && { rolledBackAfter: store.identity.rolledBackAfter ?? '', restore: undefined }),

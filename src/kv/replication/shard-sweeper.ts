@@ -38,6 +38,7 @@ import type { Coordinator } from './coordinator.ts';
 export interface ShardSweeperDeps {
   readonly store: Pick<Store, 'registers' | 'pins' | 'totals'> & {
     readonly space: { view(): { readonly level: SpaceLevel } };
+    readonly backup?: { readonly isRunning: boolean };
   };
   readonly coordinator: Pick<Coordinator, 'settle'> & { readonly acceptedBallots: Pick<AcceptedBallots, 'query'> };
   readonly views: ViewSource;
@@ -234,7 +235,9 @@ export class ShardSweeper {
 
   #getRetentionMs(): number {
     const { store } = this.#deps;
-    const isUrgent = store.space.view().level !== 'ample' || 2 * store.totals().pinnedShards >= store.pins.pinsMax;
+    // During a backup, a release frees no space.
+    const lacksSpace = store.space.view().level !== 'ample' && store.backup?.isRunning !== true;
+    const isUrgent = lacksSpace || 2 * store.totals().pinnedShards >= store.pins.pinsMax;
     return isUrgent ? 0 : this.#options.retentionMs;
   }
 

@@ -30,6 +30,7 @@ import { getUploadWeight } from '../../kv/replication/body-stager.ts';
 import type { Store } from '../../storage/io/store.ts';
 import { renewIdentity } from '../../storage/directory/identity-renewal.ts';
 import type {
+  BackupCoordinator,
   CapacityView,
   ChangePreview,
   DriveServiceRequest,
@@ -70,6 +71,7 @@ import { fetchReclaimableBytes, fetchUnusedSpace } from '../status/capacity/unus
 import { fetchActivity, type ClusterActivity } from '../status/events/activity.ts';
 import { fetchLostItems, type LostItemPage } from '../status/objects/lost-item-pages.ts';
 import { confirmNoDownloads } from './download-probe.ts';
+import { BackupService } from './administration/backup-service.ts';
 import { serviceDrive } from './administration/drive-service.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
@@ -84,6 +86,7 @@ import { getNodeDirectory } from './node-storage.ts';
 import { NodeVersionGate } from './administration/node-version-gate.ts';
 import { setS3Profile } from './administration/s3-profile-change.ts';
 import { findUnfinishedRestore } from './startup/pending-restore.ts';
+import { registerBackupMetrics } from './metrics/backup-metrics.ts';
 import { JoinAndLayoutMetrics } from './metrics/join-and-layout-metrics.ts';
 import { StatusReporter } from './monitoring/status-reporter.ts';
 import { registerMaintenanceMetrics } from './metrics/maintenance-metrics.ts';
@@ -107,6 +110,7 @@ export class DhtNode implements NodeService {
   #termination: NodeTermination | null = null;
   #localReplica: LocalReplica | null = null;
   #versionGate: NodeVersionGate | null = null;
+  #backups: BackupCoordinator | null = null;
   #driveRandom: Random | null = null;
   #stopPromise: Promise<void> | null = null;
   #hasChangedHost = false;
@@ -142,6 +146,10 @@ export class DhtNode implements NodeService {
     registerMaintenanceMetrics(
       meter,
       readIfStarted(({ store }) => store.maintenance.report()),
+    );
+    registerBackupMetrics(
+      meter,
+      readIfStarted(({ store }) => store.backup),
     );
     registerClockMetrics(
       meter,
@@ -301,6 +309,13 @@ export class DhtNode implements NodeService {
   get versionGate(): NodeVersionGate {
     const { member, transfers, caller } = this.#components;
     return (this.#versionGate ??= new NodeVersionGate({ driver: member.driver, sleeper: transfers.sleeper, caller }));
+  }
+
+  get backups(): BackupCoordinator {
+    const { member, caller } = this.#components;
+    const { clock, random } = this.#deps;
+    const getView = () => member.driver.current();
+    return (this.#backups ??= new BackupService({ caller, clock, random: random.fork('backups'), getView }));
   }
 
   /** This node's own registers, for the object model's background jobs. */

@@ -31,6 +31,7 @@ import { Scrub } from '../../storage/maintenance/scrub.ts';
 import { SystemCopyFile } from '../../storage/directory/system-copy-file.ts';
 import type { DirectoryGuard } from '../../storage/directory/directory-guard.ts';
 import type { DiskMonitor } from '../../storage/directory/disk-monitor.ts';
+import { handleBackupRequest } from './administration/backup-service.ts';
 import { ConfigurationCheck } from './monitoring/configuration-check.ts';
 import { LocalReporter } from './monitoring/local-report.ts';
 import { MemberDrives, type MemberDrivesDeps } from './monitoring/member-drives.ts';
@@ -266,6 +267,7 @@ function createCore(
         ),
       health,
       standby,
+      handleBackup: (request) => handleBackupRequest(store, request),
       listPeers,
       dialBack: (...args) => server.dialBack(...args),
       getSweeper: () => getMaintenance().sweeper,

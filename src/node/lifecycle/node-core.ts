@@ -50,6 +50,8 @@ export interface NodeCoreDeps extends Omit<RingMemberDeps, 'prepareJoin'> {
   readonly decoderWorkers?: DecoderWorkers | undefined;
   /** Absent if the store has no disk. */
   readonly standby?: HostStandby;
+  /** Likewise. */
+  readonly handleBackup?: RequestRouterDeps['handleBackup'];
   /** Absent if the store has no body sweeper. */
   readonly getSweeper?: () => BodySweeper;
   /** Returns this node's reply to a `capacity` request. */
@@ -153,6 +155,7 @@ export function buildCore(
     health,
     drives: new DriveAgent(clock, deps.controlDrive),
     standby: deps.standby,
+    handleBackup: deps.handleBackup,
     isRestoring,
     getSweeper,
     listPeers: deps.listPeers,

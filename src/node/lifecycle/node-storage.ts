@@ -1,10 +1,12 @@
 /** Opens the node's store and monitors its data volume for failures and stalls. */
 import { formatAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';
+import type { RestorePoint } from '../../common/domain/cluster/backup.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { isInUseError, LOCK_WAIT_REASON } from '../../common/domain/drives/lock-files.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
+import type { BackupCopy } from '../../storage/backup/backup-copy.ts';
 import { formatDiskError } from '../../storage/io/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { StoreOperationMetrics } from '../../storage/io/store-operations.ts';
@@ -15,6 +17,7 @@ import type { NodeCounters } from './metrics/node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 import { openNodeStore } from './startup/open-store.ts';
 import { deferRemoval } from './startup/removal-deferral.ts';
+import { agreeOnRestorePoint } from './startup/restore-point.ts';
 
 export interface NodeStorageDeps {
   readonly counters: NodeCounters;
@@ -70,7 +73,10 @@ export async function openStorage(
   const guard = new DirectoryGuard({ ...deps, ...callbacks, disk: diskMonitor.disk, random }, directory);
   const { disk } = guard;
   const context = { deps, options, address, directory, disk, meters, counters, onFailure, onWait, ...listeners };
-  store = await openNodeStore({ ...context, onIndexBuild })
+  const names = { name: formatAddress(address), advertise: options.advertise ?? formatAddress(address) };
+  const selectRestorePoint = (copy: BackupCopy): Promise<RestorePoint | null> =>
+    agreeOnRestorePoint({ ...context, names, port: address.port, onProgress: events.onStartupWait }, copy);
+  store = await openNodeStore({ ...context, onIndexBuild, selectRestorePoint })
     .finally(() => building.stop())
     .catch(async (error: unknown) => {
       await diskMonitor.stop();

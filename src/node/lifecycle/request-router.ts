@@ -58,6 +58,7 @@ export interface RequestRouterDeps {
   readonly health: HealthService;
   readonly drives: DriveAgent;
   readonly standby: HostStandby | undefined;
+  readonly handleBackup: ((request: RequestOf<'backup'>) => Promise<PeerReply>) | undefined;
   readonly getSweeper: (() => BodySweeper) | undefined;
   readonly listPeers: (from: PeerIdentity) => PeersReply;
   readonly dialBack: PeerServer['dialBack'];
@@ -220,6 +221,9 @@ export class RequestRouter implements RequestHandler {
       }
       case 'restore-status':
         return { ...NOT_RESTORING, layout: member.driver.current()?.layout ?? null };
+      case 'backup':
+        return this.#deps.handleBackup?.(request) ?? { kind: 'fault', code: 'DHT_ERR_NOT_READY', detail: 'no disk' };
+      case 'restore-point':
       case 'restore-record':
       case 'restore-shard':
         throw new DhtError('DHT_ERR_NOT_READY', 'this node is not merging snapshots');

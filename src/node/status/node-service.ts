@@ -5,6 +5,7 @@
  * The views are serialized as the JSON API responses, so their field names are public. Most are derived from the
  * schemas in api-types.ts, which documents the fields.
  */
+import type { BackupJson, BackupStatusJson } from '../../common/domain/http/backup-types.ts';
 import type { RingEventKind } from '../../common/domain/status/ring-events.ts';
 import type {
   DriveServiceJson,
@@ -145,8 +146,26 @@ export interface RingEventSource {
   subscribe(listener: (event: RingEvent) => void): () => void;
 }
 
+/** Needs no quorum. Source: protocol#backup. */
+export interface BackupCoordinator {
+  /**
+   * Resolves when the drives may be copied, also if some members are missing.
+   *
+   * @param isManual - Whether `end` may find the backup without its ID.
+   * @throws DhtError DHT_ERR_CONFLICT if another backup is running, or DHT_ERR_NOT_READY if no member can begin.
+   */
+  begin(durationMs: number, isManual: boolean): Promise<BackupJson>;
+  /** @throws DhtError DHT_ERR_NOT_FOUND if the backup has been ended, or no member knows it. */
+  renew(id: string, durationMs: number): Promise<BackupJson>;
+  /** Records the backup as good if it has been copied and has no problems. Throws like `renew`. */
+  end(id: string | null, isCopied: boolean): Promise<BackupJson>;
+  /** Never rejects. */
+  fetchStatus(): Promise<BackupStatusJson>;
+}
+
 export interface NodeService extends ReplicaChecker {
   readonly objects: Registers;
+  readonly backups: BackupCoordinator;
   readonly events: RingEventSource;
   view(): NodeView;
   files(cursor: string | null, limit: number): Promise<FilesPage>;

@@ -7,6 +7,7 @@
 import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { ACTIVITY_MESSAGES } from './activity-messages.ts';
+import { BACKUP_MESSAGES } from './backup-messages.ts';
 import { CHANGE_MESSAGES } from './change-messages.ts';
 import { CAPACITY_MESSAGES } from './capacity-messages.ts';
 import { DRIVE_MESSAGES } from './drive-messages.ts';
@@ -46,6 +47,7 @@ export const MESSAGES = {
   ...LIST_MESSAGES,
   ...REPAIR_MESSAGES,
   ...RESTORE_MESSAGES,
+  ...BACKUP_MESSAGES,
   ...TOMBSTONE_GC_MESSAGES,
   ...HISTORY_MESSAGES,
   ...TURN_MESSAGES,
@@ -134,6 +136,7 @@ export type AcknowledgmentsReply = MessageByKind['receipts-reply'];
 export type InspectRequest = MessageByKind['inspect'];
 export type InspectReply = MessageByKind['inspect-reply'];
 export type RestoreStatus = MessageByKind['restore-status-reply'];
+export type BackupReply = MessageByKind['backup-reply'];
 export type FaultReply = MessageByKind['fault'];
 export type BallotsRequest = MessageByKind['ballots'];
 export type BallotsReply = MessageByKind['ballots-reply'];

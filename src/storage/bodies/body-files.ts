@@ -545,11 +545,16 @@ export class BodyFiles {
     await this.#handles.close();
   }
 
+  /** Has the body's directory synced, and removed if it is empty. */
+  recordUnlink(bodyId: BodyId): void {
+    this.#unsyncedDirectories.add(getBodyDirectory(this.#options.directory, bodyId));
+    this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
+  }
+
   async #unlink(bodyId: BodyId): Promise<void> {
     try {
       await removeIfExists(this.#deps.disk, getBodyPath(this.#options.directory, bodyId));
-      this.#unsyncedDirectories.add(getBodyDirectory(this.#options.directory, bodyId));
-      this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
+      this.recordUnlink(bodyId);
     } catch (error) {
       this.#deps.log.warn('Failed to remove a body file', { bodyId, error: String(error) });
       this.addOrphan(bodyId);

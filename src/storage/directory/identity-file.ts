@@ -12,6 +12,7 @@
  */
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { isValidId, type NodeId } from '../../common/domain/ids.ts';
+import { RESTORE_POINTS, type RestorePoint } from '../../common/domain/cluster/backup.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { getMinVersion, PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
 import { RESTORE_STAGES, type RestoreProgress } from '../../common/domain/cluster/restore.ts';
@@ -70,6 +71,10 @@ export interface Identity {
   readonly restore?: RestoreProgress | undefined;
   /** Set once the log is known to be rolled back (R16), to the value that --restore had then, or ''. */
   readonly rolledBackAfter?: string | undefined;
+  /** Set during a backup. In a copy, it stays until the other members cannot need this one's `restorePoint`. */
+  readonly backup?: { readonly id: string; readonly restorePoint?: RestorePoint } | undefined;
+  /** When the last good backup began, in Unix milliseconds. */
+  readonly lastBackupMs?: number | undefined;
 }
 
 export type IdentityOutcome =
@@ -199,6 +204,8 @@ export function formatIdentity(identity: Identity): string {
     logEnd: identity.logEnd,
     restore: identity.restore,
     rolledBackAfter: identity.rolledBackAfter,
+    backup: identity.backup,
+    lastBackupMs: identity.lastBackupMs,
     ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin: rejoinSeeds }),
   });
   return `${line}\ncrc32 ${computeChecksum(line)}\n`;
@@ -234,6 +241,8 @@ export function parseIdentity(text: string): IdentityOutcome {
     logEnd,
     restore,
     rolledBackAfter,
+    backup,
+    lastBackupMs,
   } = value as Record<string, unknown>;
   // Check the version first, because a newer format may use a different checksum.
   if (typeof format === 'number' && format > CODED_FORMAT_VERSION && !isGatedFormat(format))
@@ -281,6 +290,8 @@ export function parseIdentity(text: string): IdentityOutcome {
       ...(logEnd !== undefined && { logEnd }),
       ...(restore !== undefined && { restore }),
       ...(rolledBackAfter !== undefined && { rolledBackAfter }),
+      ...(isBackup(backup) && { backup }),
+      ...(typeof lastBackupMs === 'number' && { lastBackupMs }),
     },
   };
 }
@@ -299,6 +310,11 @@ function parseFormat(format: number, { isCoded, layoutFormat }: Record<string, u
 
 function isAddressList(value: unknown): value is string[] {
   return Array.isArray(value) && value.every((address) => typeof address === 'string');
+}
+
+function isBackup(value: unknown): value is NonNullable<Identity['backup']> {
+  const { id, restorePoint } = (value ?? {}) as Record<string, unknown>;
+  return typeof id === 'string' && [undefined, ...RESTORE_POINTS].some((known) => known === restorePoint);
 }
 
 function isRestoreProgress(value: unknown): value is RestoreProgress {

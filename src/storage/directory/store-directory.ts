@@ -14,6 +14,7 @@
  *   cluster-conflicts the bootstrap time, any fence and the removed members (see conflict-state.ts)
  *   cluster-conflicts-copy   the same, read if the first is damaged
  *   lost-keys        the registers that were last known to be lost (see lost-keys.ts)
+ *   backup-ID        the state at the start of a running backup (see backup-label.ts)
  *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
  *   salvaged/        damaged bytes that were set aside (see salvage-writer.ts); never deleted
  *   lock, lock.*     the directory lock (see common/domain/drives/lock-files.ts)
@@ -54,6 +55,8 @@ export interface StoreDirectoryDeps {
   readonly random: Random;
   readonly clock: Clock;
   readonly newState: (tables: TableSet) => StoreState;
+  /** Runs under the lock before the recovery, if the directory has had a backup running. Returns its new identity. */
+  readonly resolveBackup?: (identity: Identity, options: StoreRecoveryOptions) => Promise<Identity>;
 }
 
 export interface StoreDirectoryOptions extends IndexTuning {
@@ -143,7 +146,7 @@ async function openLocked(
       rejoinSeeds: [],
     };
   }
-  const previousIdentity: Identity =
+  let previousIdentity: Identity =
     identityResult.kind === 'identity'
       ? { ...identityResult.identity, name }
       : {
@@ -157,16 +160,13 @@ async function openLocked(
           rejoinSeeds: [],
         };
   const logDirectory = `${directory}/${previousIdentity.logName}`;
+  if (previousIdentity.backup !== undefined && deps.resolveBackup !== undefined)
+    previousIdentity = await deps.resolveBackup(
+      previousIdentity,
+      await buildRecoveryOptions(disk, options, previousIdentity),
+    );
   await disk.makeDirectory(logDirectory);
-  const recoveryOptions: StoreRecoveryOptions = {
-    directory: logDirectory,
-    keyBits,
-    salt: Buffer.from(previousIdentity.logSalt, 'hex'),
-    minEnd: await readMinLogEnd(disk, directory, previousIdentity),
-    indexBytesMax: options.indexBytesMax,
-    openFilesMax: options.openFilesMax,
-    tables: options.tables,
-  };
+  const recoveryOptions = await buildRecoveryOptions(disk, options, previousIdentity);
   const recovered = await recoverStore(deps, recoveryOptions);
   const { nodeId, rejoinSeeds, members } = previousIdentity;
   if (recovered.kind === 'corrupt') return { ...recovered, nodeId, rejoinSeeds, members };
@@ -209,6 +209,22 @@ async function openLocked(
     await closeRecovered(opened);
     throw error;
   }
+}
+
+async function buildRecoveryOptions(
+  disk: Disk,
+  { directory, keyBits, indexBytesMax, openFilesMax, tables }: StoreDirectoryOptions,
+  identity: Identity,
+): Promise<StoreRecoveryOptions> {
+  return {
+    directory: `${directory}/${identity.logName}`,
+    keyBits,
+    salt: Buffer.from(identity.logSalt, 'hex'),
+    minEnd: await readMinLogEnd(disk, directory, identity),
+    indexBytesMax,
+    openFilesMax,
+    tables,
+  };
 }
 
 /**

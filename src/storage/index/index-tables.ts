@@ -21,6 +21,11 @@ export function getMemtableLimit({ indexBytesMax }: IndexTuning): number {
   return Math.min(MAX_MEMTABLE_BYTES, indexBytesMax * MEMTABLE_FRACTION);
 }
 
+/** Returns the base path of the tables' directories. */
+export function getIndexDirectory(parent: string): string {
+  return `${parent}/${INDEX_NAME}`;
+}
+
 /** Returns the paths of the directories that hold copies of the tables. */
 export async function listIndexDirectories(disk: Disk, parent: string): Promise<string[]> {
   return (await disk.list(parent)).filter((name) => name.startsWith(INDEX_NAME)).map((name) => `${parent}/${name}`);
@@ -30,7 +35,7 @@ export async function listIndexDirectories(disk: Disk, parent: string): Promise<
 export function buildTableOptions(parent: string, salt: Buffer, tuning: IndexTuning): TableSetOptions {
   return {
     ...(tuning.tables ?? TABLE_TUNING),
-    directory: `${parent}/${INDEX_NAME}`,
+    directory: getIndexDirectory(parent),
     salt,
     openFilesMax: tuning.openFilesMax,
     cacheBytes: tuning.indexBytesMax - 2 * getMemtableLimit(tuning),

@@ -98,6 +98,11 @@ export class NodeState {
     return this.#peers.get(peer) ?? null;
   }
 
+  listPeerPositions(): { readonly nodeId: NodeId; readonly position: number }[] {
+    const members = this.layout?.members ?? [];
+    return members.map(({ nodeId }) => ({ nodeId, position: this.#peers.get(nodeId)?.position ?? 0 }));
+  }
+
   /** Records a peer's position. Returns false if it is not newer than the stored position. */
   recordPeerPosition(peer: NodeId, bootCount: number, position: number): boolean {
     const existing = this.#peers.get(peer);

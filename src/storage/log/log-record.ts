@@ -144,6 +144,9 @@ export type LogRecord =
       readonly shard?: ShardId | undefined;
     };
 
+/** Changes nothing, but makes the log write a batch. */
+export const NO_OP_RECORD: LogRecord = { kind: 'drop-registers', keys: [] };
+
 type Kind = LogRecord['kind'];
 type RecordFields<K extends Kind> = Omit<Extract<LogRecord, { kind: K }>, 'kind'>;
 

@@ -131,6 +131,12 @@ export class WriteAheadLog {
     return this.#durablePosition;
   }
 
+  /** The start of the first batch that is not durable. */
+  get durableEnd(): LogBoundary {
+    const { position, sequence } = this.#inFlight ?? this.#openBatch;
+    return { position, sequence };
+  }
+
   /** Position of the next record. Advances on every append, durable or not. */
   get appendedPosition(): number {
     return this.#openBatch.position + this.#openBatch.writer.length;
@@ -318,6 +324,7 @@ export class WriteAheadLog {
       batch.position > segment.position &&
       batch.position - segment.position + batch.writer.length + SEGMENT_HEADER_BYTES > limitBytes;
     if (segment === null || isFull) {
+      if (segment !== null) await this.#trimPreallocation(segment, batch.position);
       segment = await this.#createSegment((segment?.number ?? 0) + 1, batch);
     }
     patchBatchHeader(
@@ -350,6 +357,14 @@ export class WriteAheadLog {
     const zeroBytes = isSmall ? Math.max(0, Math.min(this.#zeros.length, this.#options.segmentBytes - end)) : 0;
     this.#fileBytes = end + zeroBytes;
     return this.#zeros.subarray(0, zeroBytes);
+  }
+
+  /** A backup tool that has copied the active segment may tell only by its size that the last batches are new. */
+  async #trimPreallocation({ file, position }: ActiveSegment, end: number): Promise<void> {
+    const usedBytes = SEGMENT_HEADER_BYTES + end - position;
+    if (this.#fileBytes <= usedBytes) return;
+    await file.truncate(usedBytes);
+    this.#fileBytes = usedBytes;
   }
 
   /** Creates a segment. Its header and directory entry are durable before its first batch is written. */

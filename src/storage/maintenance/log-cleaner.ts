@@ -18,6 +18,7 @@ import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { Checkpointer, CheckpointerDeps } from './checkpointer.ts';
 import { compactSegments } from './log-compaction.ts';
+import { NO_OP_RECORD } from '../log/log-record.ts';
 import type { Segment } from '../log/log-segments.ts';
 import { INDEX_ROW_BYTES, measureSegmentUsage, SegmentUsage } from './segment-usage.ts';
 import { planPass, selectSegments, type Pass, type PassCost } from './compaction-policy.ts';
@@ -28,6 +29,8 @@ import type { SpaceGuard } from '../space/space-guard.ts';
 export interface LogCleanerDeps extends Pick<CheckpointerDeps, 'clock' | 'operatorLog' | 'log' | 'state'> {
   readonly space: SpaceGuard;
   readonly checkpointer: Checkpointer;
+  /** No segment can be freed during a backup. */
+  readonly backup: { readonly isRunning: boolean };
   /** Whether changes are waiting for the round. */
   readonly isAwaited: () => boolean;
   /** `key` identifies the affected object, or is null if there is none or it is unknown. */
@@ -65,9 +68,7 @@ const MAX_PASSES_WITHOUT_REMOVAL = 3;
 /** The index is merged if its obsolete rows exceed this fraction of the live ones. */
 export const OBSOLETE_ROW_FRACTION = { afterDeletes: 1 / 2, underPressure: 1 / 32 };
 
-const NO_OP = { kind: 'drop-registers', keys: [] } as const;
-
-/** Aborts a round when the store is closing, or the memtables cannot take its moves. */
+/** Aborts a round when the store is closing, a backup has begun, or the memtables cannot take its moves. */
 export class AbortedError extends Error {}
 /** Aborts a compaction when other writers have taken the space that it planned with. */
 class OutOfHeadroomError extends Error {}
@@ -157,7 +158,7 @@ export class LogCleaner {
   /** Closes the active segment with the next commit. */
   rotate(): void {
     this.#deps.log.requestRotation();
-    this.#deps.log.append(NO_OP, null, 'none');
+    this.#deps.log.append(NO_OP_RECORD, null, 'none');
   }
 
   /** Aborts the round in progress, and all later ones. */
@@ -322,7 +323,7 @@ export class LogCleaner {
 
   async #throttle(bytes: number): Promise<void> {
     await this.#waitForIndex();
-    if (this.#isStopping) throw new AbortedError();
+    if (this.#isStopping || this.#deps.backup.isRunning) throw new AbortedError();
     this.#accruedDelayMs += (bytes / this.#options.bytesPerSecond) * 1000;
     if (this.#accruedDelayMs < MIN_DELAY_MS) return;
     const delayMs = this.#isOversized() || this.#deps.isAwaited() ? 0 : this.#accruedDelayMs;

@@ -44,8 +44,18 @@ export interface LogMaintenanceTuning extends LogCleanerOptions {
   readonly settleMs: number;
 }
 
+/** A running backup keeps all files, so no round starts until it has ended. */
+export interface BackupHold {
+  readonly isRunning: boolean;
+  /** Aborts the backup, if any. */
+  giveWay(): void;
+  /** Aborts it if uploads need the space of the files that it retains. */
+  giveWayIfShort(): void;
+}
+
 export interface LogMaintenanceDeps extends CheckpointerDeps, Pick<LogCleanerDeps, 'onCorruption'> {
   readonly space: SpaceGuard;
+  readonly backup: BackupHold;
 }
 
 /** Maintenance statistics. Counters are cumulative since startup. */
@@ -197,7 +207,10 @@ export class LogMaintenance {
    * compaction instead of being rejected, as long as there is garbage to free. Never rejects.
    */
   paceUpload(where: RecordBody['where']): Promise<unknown> | null {
-    if (this.usableGarbageBytes === 0 || !this.#deps.space.requestRoom(where)) return null;
+    const { space, backup } = this.#deps;
+    backup.giveWayIfShort();
+    if (this.usableGarbageBytes === 0 || !space.requestRoom(where)) return null;
+    backup.giveWay();
     this.#startReclaim();
     return this.#task && this.#sleeper.withTimeout(this.#task, MAX_CATCH_UP_WAIT_MS);
   }
@@ -208,7 +221,8 @@ export class LogMaintenance {
 
   /** Frees what compaction and merges can free, and then renews the step of deletes. Never rejects. */
   async #catchUp(): Promise<void> {
-    const { space, state } = this.#deps;
+    const { space, state, backup } = this.#deps;
+    backup.giveWay();
     await this.#task;
     if (this.#canCheckpoint(space.ballastBytes)) this.#startReclaim();
     await this.#task;
@@ -246,8 +260,9 @@ export class LogMaintenance {
 
   /** Starts a round if the volume is under pressure, and the round may free space. */
   #onSpaceSample(): void {
-    const { clock, space } = this.#deps;
+    const { clock, space, backup } = this.#deps;
     if (!space.isUnderPressure) return;
+    if (space.shortfallBytes > 0 && this.usableGarbageBytes > 0) backup.giveWay();
     // Once per compaction, because another program may take whatever is released.
     if (this.#cleaner.counters.compactedSegments !== this.#compactedAtMerge) void this.#makeRoomForMerge();
     if (this.#task === null && space.shortfallBytes > 0 && this.#isReclaimDue()) this.#startReclaim();
@@ -296,7 +311,8 @@ export class LogMaintenance {
   }
 
   #startRound(run: () => Promise<unknown>): void {
-    if (this.#task !== null || this.#isStopping || this.#deps.log.failure !== null) return;
+    const { log, backup } = this.#deps;
+    if (this.#task !== null || this.#isStopping || log.failure !== null || backup.isRunning) return;
     this.#task = this.#runAndHandleErrors(run).finally(() => {
       this.#task = null;
     });

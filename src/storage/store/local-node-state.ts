@@ -69,9 +69,13 @@ export class LocalNodeState implements NodeStateStore {
     return this.#deps.identity.current.restore ?? null;
   }
 
-  /** Null finishes the restore. A restore supersedes a detected rollback. */
+  /** Null finishes the restore. A restore supersedes a detected rollback. All members have their restore point by now. */
   saveRestoreProgress(progress: RestoreProgress | null): Promise<void> {
-    return this.#deps.identity.update({ restore: progress ?? undefined, rolledBackAfter: undefined });
+    return this.#deps.identity.update({
+      restore: progress ?? undefined,
+      rolledBackAfter: undefined,
+      backup: undefined,
+    });
   }
 
   /** @see Identity.rolledBackAfter */
@@ -103,6 +107,10 @@ export class LocalNodeState implements NodeStateStore {
 
   getPeerPosition(peer: NodeId): { readonly bootCount: number; readonly position: number } | null {
     return this.#deps.state.node.getPeerPosition(peer);
+  }
+
+  listPeerPositions(): ReturnType<StoreState['node']['listPeerPositions']> {
+    return this.#deps.state.node.listPeerPositions();
   }
 
   durablePosition(): number {

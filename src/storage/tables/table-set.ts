@@ -104,6 +104,11 @@ export class TableSet {
     return this.#catalog.diskBytes;
   }
 
+  /** The content of the last committed manifest, or null if there is none. */
+  get manifestBytes(): Buffer | null {
+    return this.#catalog.manifestBytes;
+  }
+
   /** Whether a gap is known. A restart forgets those that no merge has recorded, until they are read again. */
   get hasLostRows(): boolean {
     const catalog = this.#catalog;

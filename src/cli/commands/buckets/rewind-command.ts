@@ -3,6 +3,7 @@ import { InvalidArgumentError, type Command } from 'commander';
 import * as z from 'zod';
 import { REWIND_OUTCOMES, type RewindOutcome, type RewindPageJson } from '../../../common/domain/http/api-types.ts';
 import { RewindBucket, StartRewind } from '../../../common/operations/buckets.ts';
+import { parseDuration } from '../../../common/domain/formatting/duration-text.ts';
 import type { CommandContext } from '../command-context.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError, ReportedFailure } from '../command-failure.ts';
@@ -23,7 +24,6 @@ type Counts = Record<RewindOutcome, number>;
 const PROGRESS_INTERVAL_MS = 5_000;
 /** Each page can take five seconds, and so can the start while a node is unreachable. */
 const SLOW_RESPONSE_MS = 15_000;
-const UNIT_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const EXPLANATIONS: Partial<Record<RewindOutcome, string>> = {
   newer: 'newer: the history of the key begins later. It stays as it is; --delete-newer adds a delete marker.',
   conflict: 'conflict: the key was written after the rewind began. It stays as it is.',
@@ -46,9 +46,8 @@ export function registerRewindCommand(program: Command, context: CommandContext)
 
 /** A time without a zone is rejected, because a wrong guess would select a state that is hours off. */
 function parseTime(text: string, nowMs: number): RewindFlags['to'] {
-  const [, count, unit = ''] = /^(\d{1,6})([smhd])$/.exec(text) ?? [];
-  if (count !== undefined)
-    return { utc: new Date(nowMs - Number(count) * (UNIT_MS[unit] ?? 0)).toISOString(), isAge: true };
+  const ageSeconds = parseDuration(text);
+  if (ageSeconds !== null) return { utc: new Date(nowMs - 1000 * ageSeconds).toISOString(), isAge: true };
   const time = text.replace(/(?<=T\d\d:\d\d)(?=[Z+-])/, ':00');
   if (z.iso.datetime({ offset: true }).safeParse(time).success)
     return { utc: new Date(time).toISOString(), isAge: false };

@@ -3,6 +3,7 @@ import { Option, type Command } from 'commander';
 import * as z from 'zod';
 import { nodeSchema, previewSchema, ringSchema } from '../../../common/domain/http/api-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
+import { formatBackupStatus } from '../recovery/backup-command.ts';
 import { formatDuration } from '../../../common/domain/formatting/duration-text.ts';
 import type { CodingJson, ExplanationJson, PreviewJson, RingJson } from '../../../common/domain/http/api-types.ts';
 import { describeTolerance } from '../../../common/domain/formatting/tolerance-text.ts';
@@ -53,6 +54,7 @@ const statusSchema = ringSchema
     causes: z.array(z.object({ code: z.string().optional(), summary: z.string(), nextStep: z.string() })).optional(),
     usableCapacity: ringSchema.shape.usableCapacity.optional(),
     reclaimableBytes: ringSchema.shape.reclaimableBytes,
+    backup: ringSchema.shape.backup,
     tolerance: ringSchema.shape.tolerance.optional(),
     coding: ringSchema.shape.coding,
     s3Profile: z.string().nullable().optional(),
@@ -299,6 +301,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
     ...formatUsableCapacity(capacity ? { ...capacity, limitedBy: getName(capacity.limitedBy) } : null),
     ...formatReclaimableBytes(ring.reclaimableBytes ?? 0),
     ...(ring.phase === 'none' || ring.s3Profile === undefined ? [] : [formatS3Profile(ring.s3Profile)]),
+    ...(ring.backup === undefined ? [] : formatBackupStatus(ring.backup)),
     ...formatMinioFiles(ring.minioFiles),
     ...(ring.tolerance === undefined ? [] : formatTolerance(ring.tolerance)),
     ...(coding === undefined ? formatMissingReplicas(affected) : formatCoding(coding)),

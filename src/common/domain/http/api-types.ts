@@ -10,6 +10,7 @@ import { MAX_OBJECT_NAME_BYTES } from '../limits.ts';
 import { RING_EVENT_KINDS } from '../status/ring-events.ts';
 import { SPACE_LEVELS } from '../drives/space-level.ts';
 import { S3_PROFILES } from '../cluster/s3-profile.ts';
+import { backupStatusSchema } from './backup-types.ts';
 
 export type DeepReadonly<T> = T extends object ? { readonly [Key in keyof T]: DeepReadonly<T[Key]> } : T;
 export type InferJson<Schema> = DeepReadonly<z.infer<Schema>>;
@@ -720,6 +721,7 @@ export const ringSchema = z.object({
   reclaimableBytes: int
     .optional()
     .describe('The most that compaction could free on the drives that replied. Only GetCluster returns it.'),
+  backup: backupStatusSchema.optional().describe('Only GetCluster returns it.'),
   tolerance: toleranceSchema.describe('What the worst token range can spare. A lower bound.'),
   coding: codingSchema.optional().describe('Absent unless the cluster uses erasure coding.'),
   ranges: z.object({ total: int, healthy: int, degraded: int, unavailable: int }).describe('Token ranges by health.'),

@@ -21,7 +21,7 @@ import { formatDiskError, isOutOfSpace } from '../../../storage/io/disk-errors.t
 import { CEILING_LEAD_MS } from '../../../storage/index/promise-ceiling.ts';
 import { createOlderError } from '../../../storage/directory/identity-file.ts';
 import { renewIdentity } from '../../../storage/directory/identity-renewal.ts';
-import { LocalStore, type OpenOutcome } from '../../../storage/local-store.ts';
+import { LocalStore, type LocalStoreDeps, type OpenOutcome } from '../../../storage/local-store.ts';
 import { decideCorruptLogStartup, type CorruptLogDecision } from './corrupt-log-startup.ts';
 import { CLIENT_ONLY_HANDLER, createDetachedNode } from './detached-node.ts';
 import { findPendingRestore } from './pending-restore.ts';
@@ -47,6 +47,7 @@ export interface OpenStoreContext {
   /** Called whenever another process is found to hold the directory lock. */
   readonly onWait: () => void;
   readonly onIndexBuild: () => void;
+  readonly selectRestorePoint: NonNullable<LocalStoreDeps['selectRestorePoint']>;
 }
 
 /** @throws DhtError if the data directory is unusable. */
@@ -177,6 +178,7 @@ function open({
   onBodyDamaged,
   onInventoryComplete,
   onIndexBuild,
+  selectRestorePoint,
 }: OpenStoreContext): Promise<OpenOutcome> {
   return LocalStore.open(
     {
@@ -188,6 +190,7 @@ function open({
       onBodyDamaged,
       onInventoryComplete,
       onIndexBuild,
+      selectRestorePoint,
       onCorruption: (detail, key, cause) => {
         if (key !== null) onCorrupt(key, cause);
         counters.corruptions.add(1, { stage: 'read' });

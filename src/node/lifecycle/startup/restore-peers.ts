@@ -1,6 +1,8 @@
-/** The peer client and server of a node that is merging snapshots (snapshot-restore.ts). */
+/** The peer client and server of a node that is being restored (restore-point.ts, snapshot-restore.ts). */
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
-import type { NodeId } from '../../../common/domain/ids.ts';
+import type { ClusterId, NodeId } from '../../../common/domain/ids.ts';
+import { MAX_MEMBERS } from '../../../common/domain/limits.ts';
+import type { DirectoryReport } from '../../../common/domain/cluster/backup.ts';
 import type { Layout } from '../../../common/domain/cluster/layout.ts';
 import type { PeerIdentity } from '../../../common/domain/cluster/peer-identity.ts';
 import type { Sleeper } from '../../../common/pacing/sleeper.ts';
@@ -29,26 +31,74 @@ export interface RestorePeersDeps {
   readonly meters: PeerMeters;
 }
 
-export interface RestorePeers {
+export interface DetachedPeers {
   readonly caller: PeerCaller;
   readonly server: PeerServer;
+  /** The addresses of the nodes that have called this one. */
+  readonly callers: ReadonlySet<string>;
+  readonly close: () => Promise<void>;
+}
+
+export interface RestorePeers extends DetachedPeers {
   readonly downloads: BodyDownloads;
   readonly random: Random;
   readonly getDurableLayout: () => Layout | null;
   /** Call once the store's layout is durable. Only then may other nodes adopt it. */
   readonly publishLayout: () => void;
-  readonly close: () => Promise<void>;
 }
 
 const UNTHROTTLED = { throttle: () => Promise.resolve(), onBytes: () => undefined, onSent: () => undefined };
+
+/**
+ * Creates the client and the server of a node that has not started.
+ *
+ * @param getDirectoryReport - Answers the members that are selecting a restore point (restore-point.ts).
+ * @param dispatch - Handles all other requests. A DhtError becomes a fault.
+ */
+export function createDetachedPeers(
+  { deps, options, names, meters }: Omit<RestorePeersDeps, 'store'>,
+  self: { readonly nodeId: NodeId; readonly clusterId: ClusterId | undefined; readonly random: Random },
+  getDirectoryReport: () => DirectoryReport,
+  dispatch: (from: PeerIdentity, request: PeerRequest) => Promise<PeerReply>,
+): DetachedPeers {
+  const { tuning, versions, restore } = options;
+  const { clusterId, random } = self;
+  const callers = new Set<string>();
+  const respond = async (from: PeerIdentity, request: PeerRequest): Promise<PeerReply> => {
+    if (callers.size < MAX_MEMBERS) callers.add(from.advertise);
+    if (request.kind !== 'restore-point') return await dispatch(from, request);
+    return { kind: 'restore-point-reply', restoreId: restore?.id ?? '', peers: [...callers], ...getDirectoryReport() };
+  };
+  const toFault = (error: unknown): PeerReply => {
+    if (!(error instanceof DhtError)) throw error;
+    return { kind: 'fault', code: error.code, detail: error.message };
+  };
+  // The request kind determines the reply kind, but the compiler cannot infer that.
+  const handler: RequestHandler = {
+    handle: (from, request) => respond(from, request).catch(toFault) as Promise<never>,
+  };
+  // Calls use a temporary ID, so that a running original of this cluster does not mistake this node for its member.
+  const nodeId = random.hex(16) as NodeId;
+  const sender = createDetachedNode({ ...names, nodeId }, versions, clusterId);
+  const dialer = new Dialer(deps);
+  const client = new PeerClient({ ...deps, dialer, random, meters, local: sender, handler }, tuning.peer);
+  // This node's own snapshot is a source of shards too.
+  const caller: PeerCaller = {
+    call: (target, request, timeoutMs) =>
+      client.call(target.nodeId === self.nodeId ? { ...target, nodeId } : target, request, timeoutMs),
+  };
+  const local = createDetachedNode({ ...names, nodeId: self.nodeId }, versions, clusterId);
+  const server = new PeerServer({ ...deps, dialer, meters, local, handler }, tuning.peer);
+  return { caller, server, callers, close: async () => void (await Promise.all([client.stop(), server.stop()])) };
+}
 
 export function createRestorePeers(
   context: RestorePeersDeps,
   sleeper: Sleeper,
   getStatus: (from: PeerIdentity) => RestoreStatus,
+  getDirectoryReport: () => DirectoryReport,
 ): RestorePeers {
-  const { deps, options, names, store, meters } = context;
-  const { tuning, versions } = options;
+  const { deps, options, store } = context;
   const random = deps.random.fork('restore');
   let layout = store.node.layout();
   const views: ViewSource = {
@@ -56,44 +106,30 @@ export function createRestorePeers(
     layoutBarrier: () => null,
     adopt: () => Promise.resolve(),
   };
-  const handler = createHandler(context, views, sleeper, getStatus);
-  // Calls use a temporary ID, so that a running original of this cluster does not mistake this node for its member.
-  const nodeId = random.hex(16) as NodeId;
-  const sender = createDetachedNode({ ...names, nodeId }, versions, layout?.clusterId);
-  const dialer = new Dialer(deps);
-  const client = new PeerClient({ ...deps, dialer, random, meters, local: sender, handler }, tuning.peer);
-  // This node's own snapshot is a source of shards too.
-  const caller: PeerCaller = {
-    call: (target, request, timeoutMs) =>
-      client.call(target.nodeId === store.node.nodeId ? { ...target, nodeId } : target, request, timeoutMs),
-  };
-  const local = createDetachedNode({ ...names, nodeId: store.node.nodeId }, versions, layout?.clusterId);
-  const server = new PeerServer({ ...deps, dialer, meters, local, handler }, tuning.peer);
-  const downloads = new BodyDownloads({ ...UNTHROTTLED, caller, store, views, sleeper }, getDownloadOptions(tuning));
+  const self = { nodeId: store.node.nodeId, clusterId: layout?.clusterId, random };
+  const dispatch = createDispatcher(context, views, sleeper, getStatus);
+  const peers = createDetachedPeers(context, self, getDirectoryReport, dispatch);
+  const downloadDeps = { ...UNTHROTTLED, caller: peers.caller, store, views, sleeper };
   return {
-    caller,
-    server,
-    downloads,
+    ...peers,
+    downloads: new BodyDownloads(downloadDeps, getDownloadOptions(options.tuning)),
     random,
     getDurableLayout: () => layout,
     publishLayout: () => {
       layout = store.node.layout();
     },
-    close: async () => {
-      await Promise.all([client.stop(), server.stop()]);
-    },
   };
 }
 
-function createHandler(
+function createDispatcher(
   { store, deps, options }: RestorePeersDeps,
   views: ViewSource,
   sleeper: Sleeper,
   getStatus: (from: PeerIdentity) => RestoreStatus,
-): RequestHandler {
+): (from: PeerIdentity, request: PeerRequest) => Promise<PeerReply> {
   const source = new SyncSource({ ...UNTHROTTLED, store, views, rules: deps.rules }, options.tuning);
   const snapshot = new SnapshotSource({ store, sleeper, source });
-  const dispatch = async (from: PeerIdentity, request: PeerRequest): Promise<PeerReply> => {
+  return async (from, request) => {
     if (request.kind === 'restore-status') return getStatus(from);
     if (request.kind === 'page') return await source.servePage(request);
     if (request.kind === 'records') return await source.serveRecords(request);
@@ -102,10 +138,4 @@ function createHandler(
     if (request.kind === 'chunk-fetch') return await serveChunkFetch({ store, sleeper }, request);
     throw new DhtError('DHT_ERR_NOT_READY', 'this node is restoring a snapshot');
   };
-  const toFault = (error: unknown): PeerReply => {
-    if (!(error instanceof DhtError)) throw error;
-    return { kind: 'fault', code: error.code, detail: error.message };
-  };
-  // The request kind determines the reply kind, but the compiler cannot infer that.
-  return { handle: (from, request) => dispatch(from, request).catch(toFault) as Promise<never> };
 }

@@ -11,6 +11,8 @@
  * Source: protocol#snapshot-restore.
  */
 import { hasNodeMoved } from '../../../common/domain/cluster/address-change.ts';
+import type { DirectoryReport } from '../../../common/domain/cluster/backup.ts';
+import type { PeerIdentity } from '../../../common/domain/cluster/peer-identity.ts';
 import { assertDefined } from '../../../common/domain/errors/assert.ts';
 import { getBallotWallMs } from '../../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
@@ -83,10 +85,11 @@ class SnapshotRestore {
     this.#progress = progress;
     this.#sleeper = new Sleeper(context.deps.clock);
     this.#addresses = new Set(context.options.join);
-    this.#peers = createRestorePeers(context, this.#sleeper, (from) => {
+    const getStatus = (from: PeerIdentity): RestoreStatus => {
       this.#addAddresses([from.advertise]);
       return this.#getStatus();
-    });
+    };
+    this.#peers = createRestorePeers(context, this.#sleeper, getStatus, () => this.#describeDirectory());
   }
 
   async run(): Promise<void> {
@@ -302,6 +305,14 @@ class SnapshotRestore {
       peers: peers.slice(0, MAX_MEMBERS).map(({ advertise }) => advertise),
       layout: this.#peers.getDurableLayout(),
     };
+  }
+
+  #describeDirectory(): DirectoryReport {
+    const { identity, node } = this.#context.store;
+    const { id: backupId = '', restorePoint = null } = identity.current.backup ?? {};
+    const { lastWriteMs } = this.#progress;
+    const latest = { epoch: this.#layout.epoch, position: node.recoveredPosition, lastWriteMs };
+    return { backupId, restorePoint, latest: { ...latest, peerPositions: node.listPeerPositions() } };
   }
 
   #describeMembers(members: Layout['members']): string {

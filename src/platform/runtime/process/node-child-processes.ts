@@ -12,12 +12,15 @@ export class NodeChildProcesses implements ChildProcesses {
   start({ command, args, environment, outputFile }: ChildProcessOptions): ChildProcess {
     let output;
     try {
-      output = openSync(outputFile, 'a');
+      output = outputFile === null ? null : openSync(outputFile, 'a');
     } catch (error) {
       return { pid: null, exited: Promise.resolve(`could not be started: ${String(error)}`), signal: () => undefined };
     }
-    const child = spawn(command, args, { env: environment, stdio: ['ignore', output, output] });
-    closeSync(output);
+    const child = spawn(command, args, {
+      env: environment,
+      stdio: output === null ? 'inherit' : ['ignore', output, output],
+    });
+    if (output !== null) closeSync(output);
     const exit = new Promise<ChildExitStatus>((resolve) => {
       child.once('error', (error) => resolve(`could not be started: ${error.message}`));
       child.once('exit', (code, signal) => resolve(signal ?? `exit code ${String(code)}`));

@@ -10,6 +10,7 @@ import { SERVICE_STATES } from '../../../../src/common/domain/drives/drive-contr
 import { fc } from '../../../support/property-testing.ts';
 import { SPACE_LEVELS } from '../../../../src/common/domain/drives/space-level.ts';
 import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import { BACKUP_STATES, RESTORE_POINTS } from '../../../../src/common/domain/cluster/backup.ts';
 import { RESTORE_STAGES } from '../../../../src/common/domain/cluster/restore.ts';
 import { ERRORS, type ErrorCode } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { BodyId, ClusterId, NodeId, OpId } from '../../../../src/common/domain/ids.ts';
@@ -740,6 +741,45 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'changes-reply': fc.record({ kind: literal('changes-reply'), cursor: u64, body: list(fc.string()) }),
   'restore-record': fc.record({ kind: literal('restore-record'), epoch: u64, key, below: ballot }),
   'restore-shard': fc.record({ kind: literal('restore-shard'), key, bodyId, size: u64, digest, dataShards: fc.nat(8) }),
+  backup: fc.record({
+    kind: literal('backup'),
+    action: fc.constantFrom('query', 'begin', 'confirm', 'renew', 'complete', 'cancel'),
+    id: hex(8),
+    beganAtMs: u64,
+    isManual: fc.boolean(),
+    durationMs: u64,
+  }),
+  'backup-reply': fc.record({
+    kind: literal('backup-reply'),
+    backup: orNull(
+      fc.record({
+        id: hex(8),
+        beganAtMs: u64,
+        isManual: fc.boolean(),
+        state: fc.constantFrom(...BACKUP_STATES),
+        failure: hex(4),
+      }),
+    ),
+    lastGoodMs: u64,
+    retainedBytes: u64,
+    layout: orNull(layout),
+  }),
+  'restore-point': fc.record({ kind: literal('restore-point') }),
+  'restore-point-reply': fc.record({
+    kind: literal('restore-point-reply'),
+    restoreId: hex(8),
+    peers: list(address),
+    backupId: hex(8),
+    restorePoint: orNull(fc.constantFrom(...RESTORE_POINTS)),
+    latest: orNull(
+      fc.record({
+        epoch: u64,
+        position: u64,
+        lastWriteMs: u64,
+        peerPositions: list(fc.record({ nodeId, position: u64 })),
+      }),
+    ),
+  }),
   'restore-status': fc.record({ kind: literal('restore-status') }),
   'restore-status-reply': fc.record({
     kind: literal('restore-status-reply'),

@@ -1,0 +1,101 @@
+/**
+ * The file `backup-<ID>`, which exists while a backup is running. It describes the store at the start of the backup:
+ * the index manifest of that time, and the log up to its durable end. It counts only if the identity file names it,
+ * because a copy may keep the files of earlier backups.
+ *
+ *   fields | crc 4
+ *
+ * Source: protocol#backup.
+ */
+import { MAX_BACKUP_ID_LENGTH } from '../../common/domain/cluster/backup.ts';
+import { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { crc32 } from '../../common/encoding/crc32.ts';
+import * as codec from '../../common/encoding/field-codecs.ts';
+import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { Identity } from '../directory/identity-file.ts';
+import { getIndexDirectory } from '../index/index-tables.ts';
+import { removeIfExists, withFile } from '../io/disk-errors.ts';
+import { formatSegmentName, SEGMENT_HEADER_BYTES } from '../log/log-format.ts';
+import { listIncompleteFiles } from '../tables/manifest-copies.ts';
+
+const LABEL_PREFIX = 'backup-';
+const CRC_BYTES = 4;
+const UNLIMITED = 0xffffffff;
+
+const bytes: codec.Codec<Buffer> = {
+  write: (writer, value) => writer.bytes(value),
+  read: (reader) => reader.bytes(UNLIMITED),
+};
+const labelCodec = codec.struct({
+  id: codec.text(MAX_BACKUP_ID_LENGTH),
+  beganAtMs: codec.u64,
+  /** Of the label itself. It differs in a copy. */
+  fileId: codec.text(),
+  position: codec.u64,
+  sequence: codec.u64,
+  segments: codec.list(codec.struct({ number: codec.u32, position: codec.u64, end: codec.u64 }), UNLIMITED, 1),
+  /** Null before the first checkpoint. */
+  manifest: codec.optional(bytes),
+  /** What `listMissingFiles` returned for the original. */
+  damagedFiles: codec.list(codec.text(), UNLIMITED, 1),
+  layout: { write: writeLayout, read: readLayout },
+});
+export type BackupLabel = codec.ValueOf<typeof labelCodec>;
+
+export function getLabelPath(directory: string, id: string): string {
+  return `${directory}/${LABEL_PREFIX}${id}`;
+}
+
+/** Resolves when the label is durable. Disk errors propagate. */
+export async function writeLabel(disk: Disk, directory: string, label: Omit<BackupLabel, 'fileId'>): Promise<void> {
+  const path = getLabelPath(directory, label.id);
+  const file = await disk.open(path, 'create');
+  try {
+    const writer = new BinaryWriter();
+    labelCodec.write(writer, { ...label, fileId: await disk.getFileId(path) });
+    writer.u32(crc32(writer.view(0)));
+    await file.writeDurably(0, [writer.finish()]);
+  } finally {
+    await file.close();
+  }
+  await disk.syncDirectory(directory);
+}
+
+/** Returns null if the label is missing, unreadable or corrupt. */
+export async function readLabel(disk: Disk, directory: string, id: string): Promise<BackupLabel | null> {
+  const reading = withFile(disk, getLabelPath(directory, id), async (file) => file.read(0, await file.size()));
+  const content = (await reading.catch(() => null)) ?? Buffer.alloc(0);
+  const fields = content.subarray(0, -CRC_BYTES);
+  const isValid = fields.length > 0 && crc32(fields) === content.readUInt32BE(fields.length);
+  return isValid ? labelCodec.read(new BinaryReader(fields)) : null;
+}
+
+/** Disk errors propagate. */
+export async function removeLabels(disk: Disk, directory: string): Promise<void> {
+  const names = (await disk.list(directory)).filter((name) => name.startsWith(LABEL_PREFIX));
+  for (const name of names) await removeIfExists(disk, `${directory}/${name}`);
+  if (names.length > 0) await disk.syncDirectory(directory);
+}
+
+/** Returns the segments and index files that are missing or too short, relative to the data directory. */
+export async function listMissingFiles(
+  disk: Disk,
+  directory: string,
+  { logName, logSalt }: Identity,
+  { segments, manifest }: Pick<BackupLabel, 'segments' | 'manifest'>,
+): Promise<string[]> {
+  const logDirectory = `${directory}/${logName}`;
+  const measure = async (path: string): Promise<number> =>
+    (await withFile(disk, path, (file) => file.size()).catch(() => null)) ?? 0;
+  const salt = Buffer.from(logSalt, 'hex');
+  const paths = manifest
+    ? await listIncompleteFiles(disk, getIndexDirectory(logDirectory), manifest, salt, measure)
+    : [];
+  for (const { number, position, end } of segments) {
+    const path = `${logDirectory}/${formatSegmentName(number)}`;
+    if ((await measure(path)) < SEGMENT_HEADER_BYTES + end - position) paths.push(path);
+  }
+  return paths.map((path) => path.slice(directory.length + 1));
+}

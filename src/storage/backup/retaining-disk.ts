@@ -1,0 +1,118 @@
+/**
+ * Postpones the deletion of data files while a backup is running. To the store, a *retained* file is deleted: it is not
+ * listed and cannot be opened. Other programs still find it. After a crash, it is a leftover like that of any unlink
+ * that was not durable.
+ *
+ * Files that are newer than the backup are retained too. Backup tools fail on a file that vanishes, and a restore can
+ * then tell that a directory is complete from its log alone (backup-copy.ts).
+ *
+ * Source: protocol#backup.
+ */
+import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../common/ports/disk.ts';
+import { removeIfExists, withFile } from '../io/disk-errors.ts';
+
+/** Log segments, index files, bodies and displaced shards. No name is ever reused for other data. */
+const DATA_FILE_PATTERN = /^\/(?:log[^/]*\/(?:\d+\.seg|index[^/]*\/\d+\.[ab])$|bodies\/|repair\/.*\.shard-)/;
+
+export class RetainingDisk implements Disk {
+  isRetaining = false;
+  /** The total size of the retained files. Hard links count separately. */
+  retainedBytes = 0;
+  readonly #disk: Disk;
+  readonly #directory: string;
+  /** The size of each retained file, by path. */
+  readonly #retained = new Map<string, number>();
+  readonly #removalsInFlight = new Map<string, Promise<void>>();
+
+  /** @param directory - The node's data directory. */
+  constructor(disk: Disk, directory: string) {
+    this.#disk = disk;
+    this.#directory = directory;
+  }
+
+  get retainedCount(): number {
+    return this.#retained.size;
+  }
+
+  listRetained(): Iterable<string> {
+    return this.#retained.keys();
+  }
+
+  /** Deletes a retained file. Disk errors propagate, and it then stays retained. */
+  release(path: string): Promise<void> {
+    const remove = async (): Promise<void> => {
+      await removeIfExists(this.#disk, path).finally(() => this.#removalsInFlight.delete(path));
+      this.retainedBytes -= this.#retained.get(path) ?? 0;
+      this.#retained.delete(path);
+    };
+    if (this.#retained.has(path) && !this.#removalsInFlight.has(path)) this.#removalsInFlight.set(path, remove());
+    return this.#removalsInFlight.get(path) ?? Promise.resolve();
+  }
+
+  remove(path: string): Promise<void> {
+    const isDataFile = this.isRetaining && DATA_FILE_PATTERN.test(path.slice(this.#directory.length));
+    return this.#useExisting(path, () => (isDataFile ? this.#retain(path) : this.#disk.remove(path)));
+  }
+
+  async #retain(path: string): Promise<void> {
+    const bytes = await withFile(this.#disk, path, (file) => file.size()).catch(() => 0);
+    if (bytes === null || !this.isRetaining) return await this.#disk.remove(path);
+    this.retainedBytes += bytes - (this.#retained.get(path) ?? 0);
+    this.#retained.set(path, bytes);
+  }
+
+  list(path: string): Promise<string[]> {
+    if (this.#retained.size === 0) return this.#disk.list(path);
+    return this.#disk.list(path).then((names) => names.filter((name) => !this.#retained.has(`${path}/${name}`)));
+  }
+
+  open(path: string, mode: 'create' | 'read' | 'update', hints?: OpenHints): Promise<DiskFile> {
+    const open = (): Promise<DiskFile> => this.#disk.open(path, mode, hints);
+    return mode === 'create' ? this.#useVacant(path, open) : this.#useExisting(path, open);
+  }
+
+  readFile(path: string): Promise<Buffer> {
+    return this.#useExisting(path, () => this.#disk.readFile(path));
+  }
+
+  getFileId(path: string): Promise<string> {
+    return this.#useExisting(path, () => this.#disk.getFileId(path));
+  }
+
+  rename(from: string, to: string): Promise<void> {
+    return this.#useExisting(from, () => this.#useVacant(to, () => this.#disk.rename(from, to)));
+  }
+
+  link(from: string, to: string): Promise<void> {
+    return this.#useExisting(from, () => this.#useVacant(to, () => this.#disk.link(from, to)));
+  }
+
+  makeDirectory(path: string, apartFrom?: readonly string[]): Promise<void> {
+    return this.#disk.makeDirectory(path, apartFrom);
+  }
+
+  removeDirectory(path: string): Promise<void> {
+    return this.#disk.removeDirectory(path);
+  }
+
+  syncDirectory(path: string): Promise<void> {
+    return this.#disk.syncDirectory(path);
+  }
+
+  getSpace(path: string): Promise<DiskSpace> {
+    return this.#disk.getSpace(path);
+  }
+
+  lock(directory: string): Promise<DiskLock> {
+    return this.#disk.lock(directory);
+  }
+
+  #useExisting<T>(path: string, use: () => Promise<T>): Promise<T> {
+    if (!this.#retained.has(path)) return use();
+    return Promise.reject(Object.assign(new Error(`ENOENT: ${path} has been deleted`), { code: 'ENOENT' }));
+  }
+
+  #useVacant<T>(path: string, use: () => Promise<T>): Promise<T> {
+    return this.#retained.has(path) ? this.release(path).then(use) : use();
+  }
+}
