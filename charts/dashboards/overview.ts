@@ -17,6 +17,7 @@ export function buildOverviewDashboard(): Dashboard {
       { title: 'Failure detection', panels: buildFailureDetectionSummary() },
       buildRequestsRow(),
       buildLoadAndRejectionsRow(),
+      buildBackupsRow(),
     ],
   });
 }
@@ -205,6 +206,44 @@ function buildLoadAndRejectionsRow(): Row {
           'remaining data. Aborted uploads are never visible. If aborted downloads rise, check for corruption ' +
           'in dht / Node.',
         queries: [query(`sum by (transfer) (${increase('dht_gateway_aborted_transfers_total')})`, '{{transfer}}')],
+      }),
+    ],
+  };
+}
+
+function buildBackupsRow(): Row {
+  const lastSuccess = `max by (job) (${selector('dht_backup_last_success_timestamp_seconds')})`;
+  return {
+    title: 'Backups',
+    panels: [
+      stat({
+        title: 'Last good backup',
+        unit: 's',
+        width: 8,
+        height: 8,
+        valueLabels: { '-1': 'none' },
+        steps: [
+          [-1, 'blue'],
+          [0, 'green'],
+          [2 * 86_400, 'orange'],
+        ],
+        description:
+          'Time since the last successful "dht backup" began. Snapshots and replication do not count. If it is ' +
+          'older than expected, check the output of the backup job.',
+        queries: [jobQuery(`time() - (${lastSuccess} > 0) or ${forRunningJobs(-1)}`)],
+      }),
+      timeSeries({
+        title: 'Nodes in a running backup',
+        unit: 'short',
+        description: 'All nodes take part in a backup. If one drops out early, the backup fails; see its log.',
+        queries: [query(`sum by (job) (${selector('dht_backup_running')})`, '{{job}}')],
+      }),
+      timeSeries({
+        title: 'Space retained by the backup',
+        unit: 'bytes',
+        description:
+          'Deleted files that stay on the drives until the backup ends. If uploads need the space, the backup fails.',
+        queries: [query(`sum by (instance) (${selector('dht_backup_retained_bytes')})`, '{{instance}}')],
       }),
     ],
   };

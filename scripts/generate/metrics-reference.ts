@@ -37,6 +37,7 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_gossip_', 'Gossip'],
   ['dht_peer_', 'Peers'],
   ['dht_storage_', 'Storage'],
+  ['dht_backup_', 'Backups'],
   ['dht_drive_', 'Drives'],
   ['dht_jobs_', 'Background jobs'],
   ['dht_bucket_', 'Buckets'],

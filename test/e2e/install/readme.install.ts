@@ -98,10 +98,11 @@ test('the quick start leads to an object in the console', () =>
 
 test("the backup guide restores the quick start's object after it was deleted", async () => {
   const [exports = ''] = /^export .*\n/m.exec(readBlocks('Quick start')[1] ?? '') ?? [];
-  const [backUp = '', restore = ''] = listCodeBlocks(path.join(ROOT, 'docs/operations/backup.md')).map(
-    ({ text }) => exports + text.replaceAll('/mnt/backup', cwd),
-  );
-  await runBlocks([backUp, `${exports}dht rm s3://demo/hello.txt`], 'Serving clients', (stdout) => {
+  const [start = ''] = /^dht server .*\n/m.exec(readBlocks('Quick start')[0] ?? '') ?? [];
+  const [backUp = '', restore = ''] = listCodeBlocks(path.join(ROOT, 'docs/operations/backup.md'))
+    .filter(({ language }) => language === 'sh')
+    .map(({ text }) => exports + text.replaceAll('/mnt/backup', cwd));
+  await runBlocks([exports + start, `${backUp}dht rm s3://demo/hello.txt`], 'Serving clients', (stdout) => {
     expect(stdout).toContain('removed');
   });
   const verify = `${exports}dht get s3://demo/hello.txt -\ndht fsck --deep`;
