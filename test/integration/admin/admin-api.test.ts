@@ -127,6 +127,7 @@ describe('admin API', () => {
     expect(await (await fixture.fetchAdmin('/v1/ring')).json()).toEqual({
       ...fixture.node.ring(),
       reclaimableBytes: 0,
+      backup: { running: null, lastGoodAgeSeconds: null },
       offsiteCopies: [],
     });
     expect(await (await fixture.fetchAdmin('/v1/ring/lookup?name=a%2525+b%2Fc')).json()).toMatchObject({

@@ -119,7 +119,9 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
   {
     port: 'admin',
     allowed: [...DIRECT_ADMINS, 'session', 'OIDC session', 'operator', 'operator token'],
-    routes: ['node/join', 'node/leave', 'ring/recover'].map((path) => `POST /v1/${path}`),
+    routes: ['node/join', 'node/leave', 'ring/recover', 'backup/begin', 'backup/renew', 'backup/end'].map(
+      (path) => `POST /v1/${path}`,
+    ),
   },
   {
     port: 'admin',

@@ -7,7 +7,7 @@ import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { formatDuration, parseDuration } from '../../../common/domain/formatting/duration-text.ts';
 import type { BackupJson, BackupStartJson, BackupStatusJson } from '../../../common/domain/http/backup-types.ts';
 import { BeginBackup, EndBackup, RenewBackup } from '../../../common/operations/backups.ts';
-import { Sleeper } from '../../../common/pacing/sleeper.ts';
+import type { Timer } from '../../../common/ports/clock.ts';
 import type { CommandContext } from '../command-context.ts';
 import { CommandFailure, createUsageError, ReportedFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
@@ -78,11 +78,9 @@ async function wrapCommand(context: CommandContext, words: readonly string[], ac
   const started = await client.call(BeginBackup, { body: { durationSeconds: LEASE_SECONDS, requiresId: true } });
   const { id } = started;
   for (const line of describeStart(started)) printNotice(terminal, line);
-  const sleeper = new Sleeper(clock);
-  const renewals = renewUntilStopped(context, client, sleeper, started);
+  const stopRenewals = startRenewals(context, client, started);
   const failure = await runCopy(context, words, acceptedCode);
-  sleeper.stop();
-  await renewals;
+  await stopRenewals();
   const ending = readWithRetries(clock, () => client.call(EndBackup, { body: { id, isCopied: failure === null } }));
   if (failure !== null) {
     await ending.catch(() => undefined);
@@ -117,22 +115,29 @@ async function runCopy(
   return ['exit code 0', `exit code ${acceptedCode}`].includes(status) ? null : `${command}: ${status}`;
 }
 
-/** Prints each new problem, because the copy may run for hours. Never rejects. */
-async function renewUntilStopped(
-  { deps: { terminal } }: CommandContext,
+/** Prints each new problem, because the copy may run for hours. Returns a function that stops the renewals. */
+function startRenewals(
+  { deps }: CommandContext,
   client: NodeClient,
-  sleeper: Sleeper,
   { id, problems }: BackupJson,
-): Promise<void> {
+): () => Promise<void> {
   let known = problems;
-  for (await sleeper.wait(RENEWAL_INTERVAL_MS); !sleeper.isStopped; await sleeper.wait(RENEWAL_INTERVAL_MS)) {
+  let renewal = Promise.resolve();
+  const renew = async (): Promise<void> => {
     const current = await client.call(RenewBackup, { body: { id, durationSeconds: LEASE_SECONDS } }).then(
       (backup) => backup.problems,
       (error: unknown) => [`cannot renew the backup: ${getErrorMessage(error)}`],
     );
-    for (const problem of current) if (!known.includes(problem)) printNotice(terminal, `Warning: ${problem}`);
+    for (const problem of current) if (!known.includes(problem)) printNotice(deps.terminal, `Warning: ${problem}`);
     known = current;
-  }
+    timer = schedule();
+  };
+  const schedule = (): Timer => deps.clock.after(RENEWAL_INTERVAL_MS, () => void (renewal = renew()));
+  let timer = schedule();
+  return async () => {
+    await renewal;
+    timer.cancel();
+  };
 }
 
 function describeStart({ id, hosts, problems, secret }: BackupStartJson): string[] {
