@@ -128,6 +128,18 @@ export function formatFreeSpace({
   return `${Math.floor(freeBytes / MIB)} MiB are free, and the reserve is ${Math.ceil(reserveBytes / MIB)} MiB`;
 }
 
+/** Limits the size of log segments and memtables, so that the ballast suffices for a flush and some compaction. */
+export function fitSizeToVolume(
+  unit: keyof typeof UNITS_PER_BALLAST,
+  maxBytes: number,
+  totalBytes: number,
+  reserveBytes = computeReserveBytes(totalBytes),
+): number {
+  const ballastBytes = Math.min(totalBytes / BALLAST_DIVISOR, reserveBytes);
+  const fittingBytes = Math.max(MIN_UNIT_BYTES, Math.floor(ballastBytes / UNITS_PER_BALLAST[unit]));
+  return totalBytes === 0 ? maxBytes : Math.min(maxBytes, fittingBytes);
+}
+
 export class SpaceGuard {
   readonly ledger: SpaceLedger;
   readonly #deps: SpaceGuardDeps;
@@ -298,12 +310,8 @@ export class SpaceGuard {
     return null;
   }
 
-  /** Limits the size of log segments and memtables, so that the ballast suffices for a flush and some compaction. */
   fitSize(unit: keyof typeof UNITS_PER_BALLAST, maxBytes: number): number {
-    const { totalBytes } = this.#space;
-    const ballastBytes = Math.min(totalBytes / BALLAST_DIVISOR, this.#reserveBytes);
-    const fittingBytes = Math.max(MIN_UNIT_BYTES, Math.floor(ballastBytes / UNITS_PER_BALLAST[unit]));
-    return totalBytes === 0 ? maxBytes : Math.min(maxBytes, fittingBytes);
+    return fitSizeToVolume(unit, maxBytes, this.#space.totalBytes, this.#reserveBytes);
   }
 
   /** @param onSample - Called after each periodic sample, and when the log has taken from the ballast. */

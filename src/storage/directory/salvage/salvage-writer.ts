@@ -26,11 +26,12 @@ import type { LogRecord } from '../../log/log-record.ts';
 import { LogSegments } from '../../log/log-segments.ts';
 import { WindowedReader, WINDOW_BYTES } from '../../log/windowed-reader.ts';
 import { WriteAheadLog } from '../../log/write-ahead-log.ts';
+import { fitSizeToVolume } from '../../space/space-guard.ts';
 import type { RecoveredStore } from '../store-recovery.ts';
 import type { Identity } from '../identity-file.ts';
 import { removeScratch } from './scratch-space.ts';
 
-const SEGMENT_BYTES = 64 * 1024 * 1024;
+const MAX_SEGMENT_BYTES = 64 * 1024 * 1024;
 /** Small, so that later damage to one batch loses little. */
 const BATCH_BYTES = 256 * 1024;
 
@@ -127,10 +128,12 @@ export class LogRewriter {
 
   static async create(disk: Disk, directory: string, identity: Identity): Promise<LogRewriter> {
     await disk.makeDirectory(`${directory}/${identity.logName}`);
-    return new LogRewriter(disk, directory, identity);
+    const { totalBytes } = await disk.getSpace(directory);
+    return new LogRewriter(disk, directory, identity, fitSizeToVolume('segment', MAX_SEGMENT_BYTES, totalBytes));
   }
 
-  private constructor(disk: Disk, directory: string, { logName, nodeId, keyBits, logSalt }: Identity) {
+  private constructor(disk: Disk, directory: string, identity: Identity, segmentBytes: number) {
+    const { logName, nodeId, keyBits, logSalt } = identity;
     const ignore = (): void => undefined;
     const files = { disk, directory: `${directory}/${logName}`, salt: Buffer.from(logSalt, 'hex') };
     this.#log = new WriteAheadLog(
@@ -142,7 +145,7 @@ export class LogRewriter {
         retryUntilSpace: (write) => write(),
         verifyOwnership: () => Promise.resolve(),
       },
-      { ...files, nodeId, keyBits, segmentBytes: SEGMENT_BYTES },
+      { ...files, nodeId, keyBits, segmentBytes },
       new LogSegments(files),
       { position: 0, sequence: 1, fileBytes: 0 },
     );
