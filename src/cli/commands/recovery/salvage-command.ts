@@ -17,6 +17,13 @@ interface SalvageFlags {
 
 type Counts = Partial<Record<SalvageFinding['status'], number>>;
 
+interface Summary extends SalvageResult {
+  readonly isDryRun: boolean;
+  readonly counts: Counts;
+  /** Whether the log has a gap, whose records cannot be counted. */
+  readonly hasUnknownLosses: boolean;
+}
+
 const EXPLANATIONS = {
   lost: 'its latest change is lost',
   'body-lost': 'its data is lost',
@@ -46,6 +53,7 @@ export function describeSkippedRange({ file, position, bytes, isGap }: SkippedLo
 async function runSalvage(context: CommandContext, { dataDir, dryRun: isDryRun = false }: SalvageFlags): Promise<void> {
   const { salvage } = await context.deps.loadOfflineExport();
   let counts: Counts = {};
+  let hasGap = false;
   // After a gap, almost every key may be outdated. The certain losses come last, where they do not scroll away.
   const losses: SalvageFinding[] = [];
   // The many rows of one key have the same description.
@@ -59,14 +67,17 @@ async function runSalvage(context: CommandContext, { dataDir, dryRun: isDryRun =
   };
   const onFinding = (finding: SalvageFinding): void => {
     counts[finding.status] = (counts[finding.status] ?? 0) + 1;
+    hasGap ||= finding.status === 'skipped' && finding.isGap;
     if (LOSS_STATUSES.has(finding.status) && losses.length < MAX_KEPT_FINDINGS) losses.push(finding);
     else print(finding);
   };
   try {
     for await (const result of salvage(dataDir, { isDryRun, onFinding })) {
       losses.splice(0).forEach(print);
-      printResult(context, { summary: { ...result, isDryRun, counts } }, describeResult(result, counts, isDryRun));
+      const summary: Summary = { ...result, isDryRun, counts, hasUnknownLosses: hasGap };
+      printResult(context, { summary }, describeSummary(summary));
       counts = {};
+      hasGap = false;
       printedRows.clear();
     }
   } finally {
@@ -87,14 +98,16 @@ function describeRegister(name: string): string {
   return key === null ? name : `${key} (a version or an upload)`;
 }
 
-function describeResult(result: SalvageResult, counts: Counts, isDryRun: boolean): readonly string[] {
-  const { directory, outcome, needsPeers, reportFile, keptDirectory } = result;
+function describeSummary(summary: Summary): readonly string[] {
+  const { directory, outcome, needsPeers, reportFile, keptDirectory, counts, isDryRun, hasUnknownLosses } = summary;
   if (outcome === 'intact') return [`${directory}: nothing to repair. To check the objects, run "dht fsck".`];
   const isLossless = outcome === 'corrected' || [...LOSS_STATUSES].every((status) => counts[status] === undefined);
+  const lostCount = (counts.lost ?? 0) + (counts['body-lost'] ?? 0);
+  const lowerBound = lostCount > 0 ? `at least ${lostCount}` : 'unknown';
   const loss = isLossless
-    ? 'without loss'
+    ? 'with no loss found in the log (body files were not checked)'
     : `with losses (unreadable parts of the log: ${counts.skipped ?? 0}, ` +
-      `lost records: ${(counts.lost ?? 0) + (counts['body-lost'] ?? 0)}, ` +
+      `lost records: ${hasUnknownLosses ? lowerBound : lostCount}, ` +
       `records that may be outdated: ${counts['may-be-outdated'] ?? 0})`;
   const next = needsPeers
     ? 'If undamaged nodes have a quorum, the node is rebuilt from them when it starts. Otherwise start every node ' +

@@ -107,6 +107,9 @@ async function replayFrom(
   let evidence = start === null ? await IndexEvidence.open(deps, options) : null;
   const checkpointAt = evidence?.checkpoint?.position ?? Infinity;
   const minEnd = Math.max(options.minEnd, (await evidence?.findMinLogEnd()) ?? 0);
+  // If both the segments and the durable position end before the checkpoint, nothing tells how far the log went on.
+  const knownEnd = Math.max(options.minEnd, segments.all().at(-1)?.end ?? 0);
+  const isEndUnknown = segments.all().length === 0 || knownEnd < (evidence?.checkpoint?.position ?? position);
   const replay = new LossyReplay(deps.clock.monotonicNow(), options.keyBits, state, position, checkpointAt);
   const pace = (): Promise<void> | null => builder?.pace() ?? null;
   const read = (at: number, length: number): Promise<Buffer> => readSurvivingBytes(segments, at, length);
@@ -135,7 +138,7 @@ async function replayFrom(
     await replay.skipTo(scan.path, scan.position);
   }
   if (checkpointAt < Infinity) await correctIfDue(last.path, checkpointAt);
-  if (last.hasDamagedTail || segments.all().length === 0 || replay.position < minEnd) await replay.skipTail(last.path);
+  if (last.hasDamagedTail || isEndUnknown || replay.position < minEnd) await replay.skipTail(last.path);
   await correctIfDue(last.path, Infinity);
   return {
     state,

@@ -10,10 +10,14 @@ const FINDINGS: readonly SalvageFinding[] = [
   { status: 'set-aside', bodyId: 'ab' },
 ];
 
-async function run(...args: string[]): Promise<string[]> {
+const GAP: SalvageFinding = { status: 'skipped', file: 'd/log/000002.seg', position: 1, bytes: 1, isGap: true };
+
+const run = (...args: string[]): Promise<string[]> => runWith(FINDINGS, ...args);
+
+async function runWith(findings: readonly SalvageFinding[], ...args: string[]): Promise<string[]> {
   const adapters = new FakeAdapters();
   const salvage: Salvage = async function* (directory, { onFinding }) {
-    FINDINGS.forEach(onFinding);
+    findings.forEach(onFinding);
     yield await Promise.resolve({
       directory,
       outcome: 'rewritten',
@@ -44,4 +48,15 @@ test('dht salvage --json prints every finding', async () => {
 
 test('dht salvage names the directory of the old files', async () => {
   expect(await run()).toContainEqual(expect.stringContaining('The old files were kept in d/log.'));
+});
+
+test.each([
+  ['lost records: unknown,', [GAP], true],
+  ['lost records: at least 1,', [GAP, ...FINDINGS], true],
+  ['lost records: 1,', [{ ...GAP, isGap: false }, ...FINDINGS], false],
+  ['no loss found in the log (body files were not checked)', [], false],
+])('dht salvage claims only what it knows: %s', async (text, findings, hasUnknownLosses) => {
+  expect(await runWith(findings)).toContainEqual(expect.stringContaining(text));
+  const summary = (await runWith(findings, '--json')).find((line) => line.includes('"summary"'));
+  expect(JSON.parse(summary ?? '')).toMatchObject({ summary: { hasUnknownLosses } });
 });
