@@ -30,12 +30,14 @@ import { type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
 import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './index/bulk-reader.ts';
 import { findInlineBodies, LocalBodies } from './bodies/local-bodies.ts';
+import { findSuspectKeys } from './directory/copy-check.ts';
 import { isIdentityPresent } from './directory/identity-file.ts';
 import { WriteAheadLog } from './log/write-ahead-log.ts';
 import { getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
 import { closeRecovered } from './directory/store-recovery.ts';
 import type { TableSet } from './tables/table-set.ts';
 import { LogMaintenance, type LogMaintenanceTuning } from './maintenance/log-maintenance.ts';
+import type { ScrubTarget } from './maintenance/scrub.ts';
 import type { Store, StoreTotals } from './io/store.ts';
 import { PromiseCeiling } from './index/promise-ceiling.ts';
 import { LogEndFile } from './directory/log-end-file.ts';
@@ -162,6 +164,7 @@ export class LocalStore implements Store {
   readonly bulkReader: BulkReader;
   /** Resolves when the inventory of body files and its cleanup have ended, or have been stopped. */
   readonly whenInventoryEnds: Promise<void>;
+  readonly findSuspectKeys: ScrubTarget['findSuspectKeys'];
 
   /** Opens and recovers the store. An unusable directory is reported in the outcome; only disk errors reject. */
   static async open(deps: LocalStoreDeps, options: LocalStoreOptions): Promise<OpenOutcome> {
@@ -332,6 +335,10 @@ export class LocalStore implements Store {
     this.pins = new LocalPins({ ...partDeps, self: identity.nodeId });
     this.bodies = new LocalBodyStore({ ...partDeps, registers: this.registers, pins: this.pins, rules: options.rules });
     this.unreferenced = new UnreferencedBodies({ ...partDeps, bodyStore: this.bodies, logName: identity.logName });
+    const replayedFrom = recovered.checkpoint?.position ?? 0;
+    const copyDeps = { ...logDeps, index: state.index, bodies: this.#bodies, directory: logDirectory, replayedFrom };
+    const wasClosed = end.position === (identity.logEnd ?? 0);
+    this.findSuspectKeys = wasClosed ? undefined : (throttle) => findSuspectKeys({ ...copyDeps, throttle });
     this.#startIndex();
     this.maintenance.checkpointer.deleteLeftovers();
     this.whenInventoryEnds = this.#bodies.start(listing, corruptInline);

@@ -149,6 +149,10 @@ export class BodyInventory {
     return { progress: this.#progress, mayLackFiles: !this.#isSampled || this.#hasFoundDamage };
   }
 
+  get hasFoundDamage(): boolean {
+    return this.#hasFoundDamage;
+  }
+
   get isStopped(): boolean {
     return this.#sleeper.isStopped;
   }

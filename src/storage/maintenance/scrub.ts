@@ -12,6 +12,8 @@
  * It reads nothing during standby. In a maintenance window only the first limit applies, and the scrub keeps the window
  * open until it is ahead of its schedule by the longest standby.
  *
+ * After an unclean shutdown, it first verifies the keys that copy-check.ts suspects and the index, off schedule.
+ *
  * Corruption is reported here and repaired in repair/corruption-repair.ts.
  *
  * Source: protocol#corruption.
@@ -42,6 +44,8 @@ export interface ScrubTarget {
      */
     verify(throttle: () => Promise<void>): Promise<boolean>;
   };
+  /** Undefined after a clean shutdown. Otherwise the directory may be a file copy of a running node. */
+  readonly findSuspectKeys?: ((throttle: () => Promise<void>) => AsyncIterable<ObjectKey>) | undefined;
   /** Returns the number of keys (each is one Paxos register) and the total body size. */
   totals(): { readonly registers: number; readonly bodyBytes: number };
 }
@@ -156,6 +160,7 @@ export class Scrub {
 
   async #run(): Promise<void> {
     await this.#loadProgress().catch(() => undefined);
+    await this.#verifySuspects().catch(() => this.#isStopped || this.#deps.onVerified('error'));
     while (!this.#isStopped) {
       const key = await this.#findNextKey();
       if (this.#isStopped) return;
@@ -174,6 +179,21 @@ export class Scrub {
       await this.#visit(key);
       this.#stayAwakeIfBehind();
     }
+  }
+
+  async #verifySuspects(): Promise<void> {
+    const { clock, store } = this.#deps;
+    if (store.findSuspectKeys === undefined) return;
+    let wokeAt = clock.monotonicNow();
+    const throttle = async (): Promise<void> => {
+      if (elapsedMs(wokeAt, clock.monotonicNow()) >= this.#options.chunkDelayMs) {
+        await this.#sleep(this.#options.chunkDelayMs);
+        wokeAt = clock.monotonicNow();
+      }
+      if (this.#isStopped) throw new Error('the scrub was stopped');
+    };
+    for await (const key of store.findSuspectKeys(throttle)) await this.#verify(key, throttle).then(throttle);
+    await this.#verifyCheckpoints();
   }
 
   /** Retries after a disk error. The store skips lost index entries. */

@@ -19,7 +19,8 @@ export async function findIdentityCorrection(disk: Disk, directory: string, corr
 /**
  * Reads the whole log. `onSegment` is called with the path of each segment.
  *
- * @returns The segments, each ending with its last batch. A file's size says less, because it is preallocated.
+ * @returns The runs of adjacent batches in each segment. A file's size says less, because it is preallocated, and a
+ *   copy of an active segment can have those zeros even in the middle.
  */
 export async function findLogCorrections(
   disk: Disk,
@@ -33,11 +34,16 @@ export async function findLogCorrections(
   };
   const unconfirmed: { path: string; correction: Correction & { digests: readonly string[] }; base: number }[] = [];
   for await (const segment of openSegments(disk, log)) {
-    const { path, number, position } = segment;
+    const { path, number } = segment;
+    let { position } = segment;
     let end = position;
     onSegment(path);
     try {
       for await (const batch of segment.readBatches(0)) {
+        if (position !== null && batch.position !== end) {
+          written.push({ number, position, end });
+          position = batch.position;
+        }
         end = batch.end;
         for (const correction of batch.corrections) add(path, correction, batch.payloadAt);
         for (const correction of batch.bodyCorrections) unconfirmed.push({ path, correction, base: batch.payloadAt });

@@ -27,7 +27,7 @@ export async function put(
 ): Promise<void> {
   const [key, bytes, version] = [toKey(name), Buffer.from(value), { ...ballot(hlc), nodeId: store.node.nodeId }];
   const record = buildLiveRecord(version, bodyId(hlc), bytes.length);
-  const where = value === LARGE ? 'file' : 'inline';
+  const where = Buffer.isBuffer(value) && value.length === LARGE.length ? 'file' : 'inline';
   const body = { ...record.body, digest: hash('sha256', bytes, 'hex'), where } as const;
   const writer = where === 'file' ? await store.bodies.openBody(key, body.bodyId, 'size') : 'busy';
   if (writer !== 'busy') await writer.append(bytes).then(() => writer.finish(body));
