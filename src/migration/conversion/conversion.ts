@@ -95,6 +95,9 @@ export async function convertVolume(
   // The scan no longer finds the keys whose files an earlier start has deleted.
   const amount = hasDeleted ? {} : { versions, size: formatBytes(bytes) };
   log.info("Converted MinIO's volume", { buckets: survey.buckets.length, ...amount });
+  log.info('If a job copies this volume while it serves, wrap it in "dht backup -- COMMAND"', {
+    guide: 'docs/operations/backup.md',
+  });
 }
 
 /** Skips the keys that an interrupted copy has finished. Returns null if the volume may have changed since. */
