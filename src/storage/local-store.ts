@@ -174,8 +174,11 @@ export class LocalStore implements Store {
       states.push(state.node);
       return state;
     };
+    // The index tables keep the disk with which the recovery opens them.
+    const disk = new RetainingDisk(deps.disk, options.directory);
     const directoryDeps: StoreDirectoryDeps = {
       ...deps,
+      disk,
       newState,
       resolveBackup: (identity, recovery) =>
         resolveBackup({ ...deps, newState }, options.directory, identity, recovery),
@@ -200,7 +203,6 @@ export class LocalStore implements Store {
         },
         { ...options.space, directory: options.directory },
       );
-      const disk = new RetainingDisk(deps.disk, options.directory);
       const storeDeps = { ...deps, disk, onFailure: reportOnce(deps.onFailure) };
       return {
         kind: 'opened',
