@@ -98,6 +98,12 @@ export class Backup {
       if (indexes.includes(i)) this.#snapshots.set(node, node.disk.takeSnapshot());
   }
 
+  /** Makes `restore` use these volumes, by the index of their node. */
+  useVolumes(volumes: readonly (DiskSnapshot | null)[]): void {
+    this.#snapshots.clear();
+    for (const [i, volume] of volumes.entries()) if (volume) this.#snapshots.set(this.nodes[i] as SimNode, volume);
+  }
+
   /** Gives up the nodes without a snapshot, and stops before the reconciliation. */
   async restore(damageDisks?: () => void): Promise<void> {
     const id = `backup-${++this.#restoreCount}`;

@@ -46,8 +46,8 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
           (await options.getInvalidationHandler?.(`${nodeConfig.host}:${nodeConfig.port}`)?.(invalidation)) ?? false,
       },
       {
-        address: { host: nodeConfig.host, port: nodeConfig.port },
-        advertise: null,
+        address: { host: nodeConfig.originalHost ?? nodeConfig.host, port: nodeConfig.port },
+        advertise: nodeConfig.originalHost === undefined ? null : `${nodeConfig.host}:${nodeConfig.port}`,
         listenHost: nodeConfig.host,
         dataDirectory: '/data',
         join: nodeConfig.seeds,

@@ -53,6 +53,10 @@ export interface SimNodeConfig {
   /** Addresses to join. The first `bootstrapExpect` of them bootstrap the cluster together. */
   readonly seeds: readonly string[];
   readonly bootstrapExpect: number;
+  /** The host in the name of a node that has moved to this machine. */
+  readonly originalHost?: string;
+  /** By default, the node also gets the addresses of all other nodes. */
+  readonly hasOnlySeeds?: boolean;
   readonly restore?: NodeOptions['restore'] | undefined;
 }
 
@@ -250,7 +254,7 @@ export class SimNode {
   /** Adds all current nodes to the join addresses, unless this node bootstraps a cluster alone. */
   #resolveConfig(): SimNodeConfig {
     const { seeds } = this.#config;
-    if (seeds.length === 0) return this.#config;
+    if (seeds.length === 0 || this.#config.hasOnlySeeds === true) return this.#config;
     const others = this.#deps.listNodeNames().filter((name) => name !== this.name && !seeds.includes(name));
     return { ...this.#config, seeds: [...seeds, ...others] };
   }
