@@ -3,8 +3,8 @@
  * wire protocol and the filesystem, so they run much faster than a full-node simulation.
  *
  * `registers` is per-key Paxos and `layouts` is cluster reconfiguration. `s3-ring` is the S3 layer on a simulated
- * cluster, and `restore` restores such a cluster from volume snapshots. `damage` corrupts the bodies, records and
- * logs of full nodes, and `hosts` runs full nodes as the drives of several hosts.
+ * cluster, and `restore` restores such a cluster from volume snapshots, `backup` from file copies. `damage` corrupts
+ * the bodies, records and logs of full nodes, and `hosts` runs full nodes as the drives of several hosts.
  */
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runDamageSimulation } from './damage-run.ts';
@@ -12,7 +12,7 @@ import { runHostSimulation } from './hosts/host-run.ts';
 import { runMembershipStress } from './membership/membership-stress.ts';
 import { runLayouts } from './memory/layout-run.ts';
 import { runRegisters } from './memory/register-run.ts';
-import { runRestoreSimulation } from './s3/restore-run.ts';
+import { runBackupSimulation, runRestoreSimulation } from './s3/restore-run.ts';
 import { runS3Cluster } from './s3/s3-cluster-run.ts';
 import { runNotificationSimulation } from './s3/notification-run.ts';
 import { runOffsiteSimulation } from './s3/offsite-run.ts';
@@ -29,6 +29,7 @@ export const COMPONENTS = [
   'damage',
   'hosts',
   'restore',
+  'backup',
   'notifications',
   'offsite',
   'sessions',
@@ -46,6 +47,7 @@ export const CODED_COMPONENTS: readonly Component[] = [
   's3-ring',
   'damage',
   'restore',
+  'backup',
 ];
 
 export interface ComponentRun {
@@ -76,6 +78,8 @@ export async function runComponent(component: Component, seed: number, code?: st
       return runS3Cluster(seed, {}, selectCode(code, seed), changesCode(code, seed));
     case 'restore':
       return runRestoreSimulation(seed, selectCode(code, seed));
+    case 'backup':
+      return runBackupSimulation(seed, selectCode(code, seed));
     case 'membership': {
       const { violations, counts } = runMembershipStress(seed, code !== undefined);
       return { violation: violations.length === 0 ? null : violations.join('; '), counts: { ...counts } };

@@ -6,8 +6,9 @@
  * Some seeds end in liveness mode: only a majority of the nodes is healed, and that majority must make progress while
  * the other nodes stay faulty. Source: [SwarmTesting] "Swarm testing"; [VOPR] "Liveness"; protocol#tests.
  */
+import { assert } from '../../../src/common/domain/errors/assert.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import type { Fault, FaultByKind, FaultKind, FileArea, FileOperation } from './fault.ts';
+import type { Fault, FaultByKind, FaultKind, FileArea, FileBackupPlan, FileOperation } from './fault.ts';
 import { FAULT_KINDS } from './fault.ts';
 import type { NetworkFaults } from './sim-network.ts';
 import { HEALTHY_NETWORK } from './sim-network.ts';
@@ -113,6 +114,7 @@ const CONVERSION_RIVALS: readonly FaultKind[] = [
 ];
 /** A snapshot does not record which files were corrupted, and `loss` needs automatic removal. */
 const KINDS_WITHOUT_RESTORE: readonly FaultKind[] = ['body-corruption', 'log-corruption', 'loss'];
+const KINDS_WITH_PEERS: readonly FaultKind[] = ['join', 'leave', 'wipe', 'wipe-during-rebalance', 'old-snapshot'];
 /** Virtual milliseconds from the last snapshot until the restore is usually complete. */
 const RESTORE_MS = 4_000;
 
@@ -221,6 +223,46 @@ export function createRestorePlan(random: Random, codeWidth: number | null): Fau
     disaster: null,
     addsFallbackFaults: false,
   };
+}
+
+/**
+ * Turns a restore plan into one with a file backup, on a single node for a third of the seeds without a code.
+ *
+ * @param codeWidth - Null for three copies.
+ */
+export function createBackupPlan(
+  random: Random,
+  codeWidth: number | null,
+  overrides: Partial<FileBackupPlan> = {},
+): FaultPlan {
+  const plan = createRestorePlan(random, codeWidth);
+  const isSingleNode = codeWidth === null && chance(random, 1 / 3);
+  const fileBackup: FileBackupPlan = {
+    order: pick(random, ['list-first', 'depth-first'] as const),
+    durationMs: chance(random, 0.1) ? (isSingleNode ? 2 * 3_600_000 : 900_000) : pick(random, [1_000, 5_000, 15_000]),
+    isConcurrent: chance(random, 0.5),
+    overwritesPrevious: chance(random, 0.4),
+    ...overrides,
+  };
+  const backup = plan.faults.find(({ fault }) => fault.kind === 'restore-all');
+  assert(backup?.fault.kind === 'restore-all', 'a restore plan has a restore');
+  const snapshotsMs = (plan.initialNodes * backup.fault.maxGapMs) / 2;
+  const missing = isSingleNode ? null : backup.fault.missing;
+  // The faults between the snapshots are spread over the copy, and the later ones follow it.
+  const stretch = (atMs: number): number => {
+    const progress = Math.min(1, Math.max(0, (atMs - backup.atMs) / snapshotsMs));
+    return Math.floor(atMs + progress * (fileBackup.durationMs - snapshotsMs));
+  };
+  // Any fault can cost a copy, and a code then has no spare shard for those that a full disk has swept.
+  const excluded: readonly FaultKind[] = isSingleNode ? KINDS_WITH_PEERS : codeWidth === null ? [] : ['disk-full'];
+  const faults = plan.faults
+    .filter(({ fault }) => !excluded.includes(fault.kind))
+    .map(({ atMs, fault }) => ({
+      atMs: stretch(atMs),
+      fault: fault.kind === 'restore-all' ? { ...fault, missing, fileBackup } : fault,
+    }));
+  const sizes = isSingleNode && { initialNodes: 1, membersMin: 1 };
+  return { ...plan, ...sizes, durationMs: stretch(plan.durationMs), faults };
 }
 
 function drawRestore(random: Random): FaultByKind<'restore-all'> {

@@ -48,7 +48,12 @@ export type Fault =
    * Snapshots every node, each up to `maxGapMs` after the previous one, and then restores the whole cluster. `missing`
    * is the index of a node whose snapshot is lost. Only `createRestorePlan` draws it, because it undoes writes.
    */
-  | { readonly kind: 'restore-all'; readonly maxGapMs: number; readonly missing: number | null }
+  | {
+      readonly kind: 'restore-all';
+      readonly maxGapMs: number;
+      readonly missing: number | null;
+      readonly fileBackup?: FileBackupPlan;
+    }
   | { readonly kind: 'join' }
   | { readonly kind: 'leave'; readonly victim: number }
   /** Operator commands, sent through the victim. Only plans with topology or code changes have them. */
@@ -148,5 +153,23 @@ export type FaultByKind<K extends FaultKind> = Extract<Fault, { readonly kind: K
 
 export function formatFault(fault: Fault): string {
   const { kind, ...fields } = fault;
-  return [kind, ...Object.entries(fields).map(([name, value]) => `${name}=${String(value)}`)].join(' ');
+  return [
+    kind,
+    ...Object.entries(fields).map(
+      ([name, value]) => `${name}=${typeof value === 'object' ? JSON.stringify(value) : String(value)}`,
+    ),
+  ].join(' ');
+}
+
+/** Replaces the snapshots of `restore-all` by file copies under `dht backup`. */
+export interface FileBackupPlan {
+  readonly order: 'list-first' | 'depth-first';
+  /** For all drives together. */
+  readonly durationMs: number;
+  /** Whether the drives are copied concurrently, or one after another. */
+  readonly isConcurrent: boolean;
+  /** Whether the files go over those of an earlier backup, of which none is deleted. */
+  readonly overwritesPrevious: boolean;
+  /** For a must-fail test: the files are copied without `dht backup`. */
+  readonly omitsCommand?: boolean;
 }

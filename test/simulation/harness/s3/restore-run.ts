@@ -1,5 +1,6 @@
 /**
  * Runs a fault plan that includes a restore of the whole cluster (`createRestorePlan`) under S3 load, and checks I31.
+ * With a file backup in place of the snapshots (`createBackupPlan`), the same checks establish I41.
  */
 import type { FsckPageJson } from '../../../../src/common/domain/http/api-types.ts';
 import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
@@ -11,11 +12,13 @@ import { checkPage } from '../../../../src/maintenance/fsck/fsck.ts';
 import { reconcileSnapshots } from '../../../../src/maintenance/restore/reconciliation.ts';
 import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/download-leases.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
+import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
 import { createTestScope } from '../../../support/test-scope.ts';
 import { findGarbage } from '../checkers/orphaned-files.ts';
 import { findMissingShards } from '../checkers/shards.ts';
-import { createRestorePlan, type FaultPlan } from '../fault-plan.ts';
+import type { FileBackupPlan } from '../fault.ts';
+import { createBackupPlan, createRestorePlan, type FaultPlan } from '../fault-plan.ts';
 import { FaultRunner } from '../fault-runner.ts';
 import { ProcessClock, type WallSkew } from '../process-clock.ts';
 import { ProcessGate } from '../process-gate.ts';
@@ -35,18 +38,45 @@ import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 const TIMEOUT_MS = 60_000;
 const POLL_MS = 50;
 const INDEX_SCALE = 10;
+/** A backup retains every index file, and the simulated disk slows down with their number. */
+const BACKUP_INDEX_SCALE = 40;
 /** A part in another partition than its upload stays if no snapshot has that upload. */
 const SPREAD_PART = /#[0-9a-f]\0/;
 
-export async function runRestoreSimulation(
+/** The log rotates, and is compacted, every few seconds. */
+const BUSY_LOG = {
+  segmentBytes: 2 ** 14,
+  maintenance: { checkpointBytes: 2 ** 16, minLiveFraction: 0.5, bytesPerSecond: 2 ** 24, settleMs: 500 },
+};
+/** The most that the labels of one backup can be apart. */
+const LABEL_GAP_MS = 15_000;
+/** The clients slow down in a longer copy. */
+const FULL_LOAD_MS = 15_000;
+const BACKUP_EVENTS = {
+  rewinds: 'Restoring a backup',
+  latestStates: 'The copy is complete',
+  interruptedRewinds: 'rewind is interrupted',
+  repeatedBackups: 'is repeated',
+};
+
+export function runRestoreSimulation(source: SeedOrCase, code: ErasureCode | null = null): Promise<ComponentReport> {
+  const limits = { durationMsMax: 900_000, eventsMax: code === null ? 5_000_000 : 15_000_000 };
+  const sim = new ComponentSimulation(source, limits);
+  return runPlan(sim, code, createRestorePlan(sim.random.fork('faults'), code && getCodeWidth(code)));
+}
+
+/** @param overrides - Replace the drawn properties of the backup. */
+export function runBackupSimulation(
   source: SeedOrCase,
   code: ErasureCode | null = null,
+  overrides: Partial<FileBackupPlan> = {},
 ): Promise<ComponentReport> {
-  const sim = new ComponentSimulation(source, {
-    durationMsMax: 900_000,
-    eventsMax: code === null ? 5_000_000 : 15_000_000,
-  });
-  const run = new RestoreRun(sim, code);
+  const sim = new ComponentSimulation(source, { durationMsMax: 3 * 3_600_000, eventsMax: 30_000_000 });
+  return runPlan(sim, code, createBackupPlan(sim.random.fork('faults'), code && getCodeWidth(code), overrides));
+}
+
+async function runPlan(sim: ComponentSimulation, code: ErasureCode | null, plan: FaultPlan): Promise<ComponentReport> {
+  const run = new RestoreRun(sim, code, sim.choose('plan', plan));
   const { violations } = await sim.run(() =>
     run.main().catch((error: unknown) => {
       if (!(error instanceof Violation)) throw error;
@@ -55,18 +85,27 @@ export async function runRestoreSimulation(
   );
   return {
     violation: violations[0] ?? null,
-    counts: { ...run.counts, ...Object.fromEntries(run.faults.counts) },
+    counts: { ...run.counts, ...run.backupCounts, ...Object.fromEntries(run.faults.counts) },
     runCase: sim.toCase(),
   };
 }
 
 /** As the guide requires, replaced shards are kept for longer than it takes to snapshot all nodes, and two new ones. */
-function getRetentionMs({ faults, initialNodes }: FaultPlan): number {
+function getRetentionMs(plan: FaultPlan): number {
+  const { faults, initialNodes } = plan;
+  const copyMs = findFileBackup(plan)?.durationMs;
+  // Complete copies count as snapshots if they are minutes apart, which the default retention covers.
+  if (copyMs !== undefined) return Math.min(copyMs + LABEL_GAP_MS, NODE_TUNING.shardSweeper.retentionMs);
   const gapsMs = faults.map(({ fault }) => (fault.kind === 'restore-all' ? fault.maxGapMs : 0));
   return FAST_SWEEPERS.shardSweeper.retentionMs + (initialNodes + 2) * Math.max(...gapsMs);
 }
 
+function findFileBackup({ faults }: FaultPlan): FileBackupPlan | undefined {
+  return faults.flatMap(({ fault }) => (fault.kind === 'restore-all' ? (fault.fileBackup ?? []) : []))[0];
+}
+
 class RestoreRun {
+  readonly backupCounts: Record<string, number> = {};
   readonly counts = { versions: 0, droppedVersions: 0, missingSnapshots: 0, rollbacks: 0, checkedVersions: 0 };
   readonly faults: FaultRunner;
   readonly #sim: ComponentSimulation;
@@ -78,12 +117,14 @@ class RestoreRun {
   readonly #models = new Map<DhtNode, ModelProcess | null>();
   #nextPort = 1;
 
-  constructor(sim: ComponentSimulation, code: ErasureCode | null) {
+  constructor(sim: ComponentSimulation, code: ErasureCode | null, plan: FaultPlan) {
     this.#sim = sim;
-    this.#plan = sim.choose('plan', createRestorePlan(sim.random.fork('faults'), code && getCodeWidth(code)));
+    this.#plan = plan;
+    const fileBackup = findFileBackup(plan);
     const network = new SimNetwork({ clock: sim.clock, random: sim.forkTiming('network') }, HEALTHY_NETWORK);
     const shardSweeper = { ...FAST_SWEEPERS.shardSweeper, retentionMs: getRetentionMs(this.#plan) };
-    this.#cluster = createCluster(sim, network, code, shardSweeper, INDEX_SCALE);
+    const indexScale = fileBackup === undefined ? INDEX_SCALE : BACKUP_INDEX_SCALE;
+    this.#cluster = createCluster(sim, network, code, shardSweeper, indexScale, fileBackup && BUSY_LOG);
     this.#workload = new RestoreWorkload(sim, () => this.#listModels(), code !== null);
     this.faults = new FaultRunner({
       sim,
@@ -92,10 +133,9 @@ class RestoreRun {
       addNode: () => this.#addNode(),
       restoreObserver: {
         onFirstSnapshot: () => {
-          this.#workload.isBeforeSnapshots = false;
-          sim.transcript.watch((_atMs, _source, text) => {
-            if (text.includes('Rolled back a write')) this.counts.rollbacks++;
-          });
+          if (this.#workload.isBeforeSnapshots) sim.transcript.watch((_atMs, _source, text) => this.#countEvent(text));
+          this.#workload.markBackupStart();
+          this.#workload.slowdown = (fileBackup?.durationMs ?? 0) / FULL_LOAD_MS;
         },
         onRestore: (missingSnapshots) => {
           this.#workload.isRunning = false;
@@ -129,6 +169,12 @@ class RestoreRun {
     Object.assign(this.counts, this.#cluster.indexCounts);
   }
 
+  #countEvent(text: string): void {
+    if (text.includes('Rolled back a write')) this.counts.rollbacks++;
+    for (const [name, start] of Object.entries(BACKUP_EVENTS))
+      if (text.startsWith(start)) this.backupCounts[name] = (this.backupCounts[name] ?? 0) + 1;
+  }
+
   /** A deep check also compares the shards that the restore has rebuilt. */
   async #runFsck(): Promise<void> {
     const [node, process] = assertDefined(
@@ -149,7 +195,7 @@ class RestoreRun {
   async #checkShards(listViolations: typeof findGarbage): Promise<void> {
     if (this.#cluster.shards.layout === null) return;
     const list = (): readonly string[] => listViolations(this.#cluster.nodes());
-    if (!(await this.#sim.waitUntil(() => list().length === 0, 2 * TIMEOUT_MS, 1_000)))
+    if (!(await this.#sim.waitUntil(() => list().length === 0, 2 * TIMEOUT_MS + getRetentionMs(this.#plan), 1_000)))
       throw new Violation(`I31: ${list().join(', ')}`);
   }
 

@@ -18,7 +18,7 @@ interface Write {
   /** Null unless the write was acknowledged. */
   versionId: string | null;
   isBeforeSnapshots: boolean;
-  deletion: 'none' | 'requested' | 'before-snapshots';
+  deletion: 'none' | 'requested' | 'acknowledged' | 'before-snapshots';
 }
 
 interface Key {
@@ -52,6 +52,8 @@ export class RestoreWorkload {
   #labelCount = 0;
   isRunning = true;
   isBeforeSnapshots = true;
+  /** Lengthens the pauses of the clients, so that a copy of hours sees no more requests than a short one. */
+  slowdown = 1;
 
   constructor(sim: Simulation, listProcesses: () => readonly ModelProcess[], isCoded: boolean) {
     this.#sim = sim;
@@ -76,10 +78,21 @@ export class RestoreWorkload {
           // A request never ends if its process dies.
           await Promise.race([this.#act(key, model).catch(describeError), exited]);
         }
-        await this.#sim.clock.sleep(between(this.#random, 0, thinkMs));
+        const pauseMs = between(this.#random, 0, thinkMs);
+        await this.#sim.clock.sleep(pauseMs);
+        if (this.slowdown > 1) await this.#sim.waitUntil(() => !this.isRunning, pauseMs * this.slowdown, 1_000);
       }
     };
     await Promise.all(this.#keys.map(runClient));
+  }
+
+  /** Makes the restore responsible for exactly the requests that have been acknowledged by now. */
+  markBackupStart(): void {
+    this.isBeforeSnapshots = false;
+    for (const write of this.#keys.flatMap(({ writes }) => writes)) {
+      write.isBeforeSnapshots = write.versionId !== null;
+      if (write.deletion === 'acknowledged') write.deletion = 'before-snapshots';
+    }
   }
 
   /** @returns The number of versions. @throws Violation */
@@ -160,7 +173,7 @@ export class RestoreWorkload {
       return this.#record(key, null, async () => (await model.objects.delete(authz, {})).marker?.id ?? 'null');
     if (victim.deletion === 'none') victim.deletion = 'requested';
     await model.objects.deleteVersion(authz, victim.versionId, { bypassesGovernance: false });
-    if (this.isBeforeSnapshots) victim.deletion = 'before-snapshots';
+    if (victim.deletion === 'requested') victim.deletion = this.isBeforeSnapshots ? 'before-snapshots' : 'acknowledged';
   }
 
   async #record(key: Key, content: string | null, send: () => Promise<string>): Promise<void> {

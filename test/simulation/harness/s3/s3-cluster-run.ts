@@ -5,7 +5,7 @@ import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts'
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
-import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
+import { NODE_TUNING, type NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { findGarbage } from '../checkers/orphaned-files.ts';
 import { findMissingShards } from '../checkers/shards.ts';
 import { createDhtInstance } from '../dht-program.ts';
@@ -243,6 +243,7 @@ export function createCluster(
   code: ErasureCode | null = null,
   shardSweeper = FAST_SWEEPERS.shardSweeper,
   indexScale = 3,
+  store: Partial<NodeTuning['store']> = {},
 ): SimCluster {
   const { space } = NODE_TUNING.store;
   const startInstance = createDhtInstance({
@@ -259,6 +260,7 @@ export function createCluster(
         ...drawTinyIndex(sim.seed, indexScale),
         segmentBytes: 2 ** 20,
         space: { ...space, ballastBytes: 4096, ballastChunkBytes: 1024 },
+        ...store,
       },
     },
     outAfterMs: 600_000,
