@@ -1,0 +1,71 @@
+/** Mutants for `dht backup` and its restore. Each entry is [the injected bug, the original code, its replacement]. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const DISK_TESTS = ['test/unit/storage/backup/retaining-disk.test.ts'];
+const STORE_TESTS = ['test/unit/storage/backup/local-backup.test.ts'];
+const SELECTION_TESTS = ['test/unit/common/domain/cluster/backup.test.ts'];
+const CLUSTER_TESTS = ['test/simulation/cluster/recovery/file-backup.slow.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/storage/backup/retaining-disk.ts', DISK_TESTS, [
+    ['a retained file is listed', 'if (this.#retained.size === 0)', 'if (true)'],
+    ['a retained file can be opened', 'if (!this.#retained.has(path)) return use();', 'return use();'],
+    ['a release deletes a newer file', 'this.#retained.has(path) ? this.release(path).then(use) : use()', 'use()'],
+    ['a removal at the end is postponed', 'bytes === null || !this.isRetaining', 'bytes === null'],
+  ]),
+  ...createMutants('src/storage/local-store.ts', STORE_TESTS, [
+    ['index files are not retained', 'StoreDirectoryDeps = { ...deps, disk,', 'StoreDirectoryDeps = { ...deps,'],
+  ]),
+  ...createMutants('src/storage/backup/local-backup.ts', STORE_TESTS, [
+    ['nothing is retained', 'disk.isRetaining = true;', ''],
+    ['retained files are never deleted', 'void this.#queue.run(() => this.#releaseFiles());', ''],
+    ['a backup never expires', "() => this.abort('expired')", '() => undefined'],
+    ['a failed backup counts as good', '...(isGood && {', '...(true && {'],
+    ['retained files fill the drive', 'disk.retainedBytes >= MIN_USEFUL_BYTES', 'false'],
+    ['a full drive has no backup', 'disk.retainedBytes >= MIN_USEFUL_BYTES', 'true'],
+  ]),
+  ...createMutants('src/storage/maintenance/log-maintenance.ts', STORE_TESTS, [
+    [
+      'log garbage fills the drive',
+      'if (space.shortfallBytes > 0 && this.usableGarbageBytes > 0) backup.giveWay();',
+      '',
+    ],
+  ]),
+  ...createMutants('src/storage/log/write-ahead-log.ts', STORE_TESTS, [
+    ['a closed segment keeps its size', 'await file.truncate(usedBytes);', ''],
+  ]),
+  ...createMutants('src/storage/backup/backup-copy.ts', STORE_TESTS, [
+    [
+      'the rewind keeps the later index',
+      'await replaceManifests(disk, getIndexDirectory(logDirectory), label.manifest);',
+      '',
+    ],
+    ['the rewind keeps the later batches', 'await file.truncate(SEGMENT_HEADER_BYTES + last.end - last.position);', ''],
+    ['an interrupted rewind is not resumed', 'identity.backup.restorePoint ?? (await', '(await'],
+  ]),
+  ...createMutants('src/common/domain/cluster/backup.ts', SELECTION_TESTS, [
+    ['different backups are mixed', "backupId !== '' && backupId !== backup.id", 'false'],
+    ['members decide differently', 'decided ?? (', '('],
+    ['a slow copy counts as snapshots', 'gapMs <= MAX_SNAPSHOT_GAP_MS && ', ''],
+    ['copies of different layouts count as snapshots', ' && peer.latest.epoch >= latest.epoch', ''],
+    ['a member that was down causes a rewind', 'peer.latest.position >= position || ', ''],
+    ['a drive without a label joins a rewind', "all.every(({ backupId }) => backupId !== '')", 'true'],
+  ]),
+  ...createMutants('src/storage/backup/backup-copy.ts', CLUSTER_TESTS, [
+    ['a copy without its new bodies counts as complete', 'hasAllFiles = footer !== null;', ''],
+  ]),
+  ...createMutants('src/node/lifecycle/startup/restore-point.ts', CLUSTER_TESTS, [
+    ['a copy starts without --restore', 'copy.isOriginal || (await', 'true || (await'],
+    ['a damaged original is taken for a copy', 'copy.isOriginal || (await', '(await'],
+    ['a used restore ID rewinds', ' || findRestore(layout, id) !== null', ''],
+    ['a copy without its log is rewound', 'await rejectIfFilesAreMissing(context, copy);', ''],
+  ]),
+  ...createMutants('src/node/lifecycle/administration/backup-service.ts', CLUSTER_TESTS, [
+    ['a late label counts', "preparing: 'not ready in time'", 'preparing: null'],
+    ['an aborted backup counts', 'aborted: failure', 'aborted: null'],
+    ['a restarted member counts', "return 'down at the start, or restarted since';", 'return null;'],
+    ['too few copies are restorable', 'lostShare + atRiskShare + undecodableShare > 0', 'false'],
+    ['a layout change goes unnoticed', "isMoving || layout.phase !== 'stable'", 'false'],
+    ['a hook ends the backup of a wrapper', 'newest?.isManual === true', 'newest !== undefined'],
+  ]),
+];
