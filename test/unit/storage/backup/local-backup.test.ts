@@ -189,8 +189,12 @@ describe('when another program fills the drive, a backup', () => {
 
 test('the rewind of a copy survives a crash at each step', async () => {
   const original = await startDrive();
+  for (const last = original.listFiles(/\.seg$/).at(-1); original.listFiles(/\.seg$/).at(-1) === last; )
+    await original.put(1, 'inline', 1);
   await original.begin();
   const expected = await dumpStore(original.store);
+  // A small write still fits into the last segment of the label.
+  await original.put(1, 'inline', 1);
   await original.overwriteAll(2);
   const copy: DiskSnapshot = original.disk.takeSnapshot();
   expect(await dumpStore(original.store)).not.toEqual(expected);
@@ -223,10 +227,13 @@ test('the rewind of a copy survives a crash at each step', async () => {
 // rsync would otherwise take a segment whose last batches it has not copied for unchanged.
 test('a closed segment is truncated to its used size', async () => {
   const disk = createTestDisk('segments');
-  const { registers } = await openStoreOrThrow(disk.boot(), { segmentBytes: 64 * 1024 });
-  for (let n = 1; n <= 20; n++)
-    await registers.promise(buildKeyAt(n), 'key', ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(10_000, n) });
+  const { registers } = await openStoreOrThrow(disk.boot(), { segmentBytes: 256 * 1024 });
+  for (let n = 1; n <= 12; n++) {
+    // Only the small batches are followed by preallocated zeros.
+    const bytes = Buffer.alloc(n % 2 === 0 ? 1 : 100_000, n);
+    await registers.promise(buildKeyAt(n), 'key', ballot(n), { bodyId: bodyId(n), bytes });
+  }
   const closed = [...disk.snapshot(SEGMENT_SUFFIX).values()].slice(0, -1);
   const endsInZeros = closed.map((segment) => segment.subarray(-256).every((byte) => byte === 0));
-  expect(endsInZeros).toEqual([false, false, false]);
+  expect(endsInZeros).toEqual([false, false]);
 });

@@ -66,11 +66,13 @@ test.each<[string, (disk: RetainingDisk) => Promise<unknown>]>([
   ['link', (disk) => disk.link(OTHER, BODY)],
   ['rename', (disk) => disk.rename(OTHER, BODY)],
 ])('a file that %s puts in the place of a retained one survives the release', async (_, create) => {
-  const { disk, listFiles } = await createDisk(BODY, OTHER);
-  await disk.remove(BODY);
-  await Promise.all([disk.release(BODY), create(disk)]);
-  await disk.release(BODY);
-  expect([listFiles().includes(BODY), disk.retainedBytes]).toEqual([true, 0]);
+  for (const isReleaseInFlight of [false, true]) {
+    const { disk, listFiles } = await createDisk(BODY, OTHER);
+    await disk.remove(BODY);
+    await Promise.all([isReleaseInFlight && disk.release(BODY), create(disk)]);
+    await disk.release(BODY);
+    expect([listFiles().includes(BODY), disk.retainedBytes]).toEqual([true, 0]);
+  }
 });
 
 test('a file stays retained until its release succeeds', async () => {
