@@ -66,6 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a restarted member counts', "return 'down at the start, or restarted since';", 'return null;'],
     ['too few copies are restorable', 'lostShare + atRiskShare + undecodableShare > 0', 'false'],
     ['a layout change goes unnoticed', "isMoving || layout.phase !== 'stable'", 'false'],
+    ['a copy without a new member is restorable', 'describeAbsence(id, replies.get(nodeId)) !== null', 'false'],
     ['a hook ends the backup of a wrapper', 'newest?.isManual === true', 'newest !== undefined'],
   ]),
 ];

@@ -150,8 +150,9 @@ export class BackupService implements BackupCoordinator {
       );
     if (own.every(({ backup }) => backup?.state === 'ended'))
       throw new DhtError('DHT_ERR_NOT_FOUND', `Backup ${id} has already been ended. A later copy is not restorable.`);
-    const isMoving = own.some((reply) => reply.layout?.epoch !== this.#deps.getView()?.layout.epoch);
-    return assessBackup(id, layout, replies, isMoving || layout.phase !== 'stable');
+    const current = this.#deps.getView()?.layout ?? layout;
+    const isMoving = own.some((reply) => reply.layout?.epoch !== current.epoch);
+    return assessBackup(id, layout, replies, isMoving || layout.phase !== 'stable' ? current : null);
   }
 }
 
@@ -169,8 +170,11 @@ function describeFailedBegin(replies: Replies): string {
   return `No member is ready for a backup: ${failure ?? 'they are starting, being restored, or not upgraded'}.`;
 }
 
-/** @param layout - At the start of the backup. */
-function assessBackup(id: string, layout: Layout, replies: Replies, hasLayoutChanged: boolean): BackupJson {
+/**
+ * @param layout - At the start of the backup.
+ * @param changedLayout - The current layout, or null if it has been the same and stable throughout.
+ */
+function assessBackup(id: string, layout: Layout, replies: Replies, changedLayout: Layout | null): BackupJson {
   const members = layout.members.filter(({ state }) => state !== 'lost');
   const absent = members.flatMap((member) => {
     const reason = describeAbsence(id, replies.get(member.nodeId));
@@ -178,8 +182,13 @@ function assessBackup(id: string, layout: Layout, replies: Replies, hasLayoutCha
   });
   const lostIds = [...absent, ...layout.members.filter(({ state }) => state === 'lost')].map(({ nodeId }) => nodeId);
   const { lostShare, atRiskShare, undecodableShare } = assessRecovery(layout, new Set(lostIds));
-  // A rebalance replaces shard files under their names, which no retention prevents.
-  const restorable = hasLayoutChanged && layout.code !== undefined ? 'unknown' : 'yes';
+  // A rebalance replaces shard files under their names, which no retention prevents. Also, complete copies are
+  // restored to the changed layout, which may need any of its members.
+  const isUncertain =
+    changedLayout !== null &&
+    (layout.code !== undefined ||
+      changedLayout.members.some(({ nodeId }) => describeAbsence(id, replies.get(nodeId)) !== null));
+  const restorable = isUncertain ? 'unknown' : 'yes';
   return {
     id,
     hosts: [...new Set(members.map(({ machine, name }) => machine || name))].sort(),
@@ -188,7 +197,7 @@ function assessBackup(id: string, layout: Layout, replies: Replies, hasLayoutCha
         Map.groupBy(absent, ({ reason }) => reason),
         ([reason, group]) => `${group.map(({ name }) => name).join(', ')}: ${reason}`,
       ),
-      ...(hasLayoutChanged ? ['the layout of the cluster has changed'] : []),
+      ...(changedLayout !== null ? ['the layout of the cluster has changed'] : []),
     ],
     isRestorable: lostShare + atRiskShare + undecodableShare > 0 ? 'no' : restorable,
     restoreWithout: absent.map(({ name }) => name),

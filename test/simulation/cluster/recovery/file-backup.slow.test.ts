@@ -14,6 +14,7 @@ const HOUR_MS = 3_600_000;
 const MIB = 2 ** 20;
 /** Longer than volume snapshots may be apart. */
 const SLOW_COPY_MS = 400_000;
+const LAYOUT_CHANGE = 'the layout of the cluster has changed';
 const RESTORE = { id: 'restore', without: [] };
 const STORE = {
   ...NODE_TUNING.store,
@@ -309,17 +310,33 @@ describe('the verdict', () => {
       expect(await end(backup, id)).toMatchObject({ problems, isRestorable: 'yes', restoreWithout: ['node:1'] });
     }));
 
-  test.each([
-    ['replicated', 'yes'],
-    ['coded', 'unknown'],
-  ] as const)('reports a layout change in a %s cluster, with the verdict "%s"', (kind, isRestorable) =>
+  // The copies may be complete, and would then be restored to a layout that needs the drive of the new member.
+  test.each(['one node', 'replicated'] as const)('is "unknown" after a join: %s', (kind) =>
     runOn(kind, async (backup) => {
       const id = await begin(backup);
       backup.scenario.join('node:4');
       await backup.scenario.waitUntilQuiescent();
-      const problems = ['the layout of the cluster has changed'];
-      expect(await end(backup, id)).toMatchObject({ problems, isRestorable });
+      expect(await end(backup, id)).toMatchObject({ problems: [LAYOUT_CHANGE], isRestorable: 'unknown' });
     }),
+  );
+
+  test.each([
+    ['yes', 'replicated', false],
+    ['unknown', 'replicated', true],
+    ['unknown', 'coded', false],
+  ] as const)(
+    'is "%s" after a change of weights in a %s cluster (with a restart: %s)',
+    (isRestorable, kind, restarts) =>
+      runOn(kind, async (backup) => {
+        const id = await begin(backup);
+        if (restarts) await backup.scenario.restartAll([getNode(backup)]);
+        await backup.getService().changeTopology({ weights: { 'node:1': 2 } });
+        await backup.scenario.waitUntilQuiescent();
+        const copies = await copyWhileChanging(backup);
+        const verdict = await end(backup, id);
+        expect([verdict.problems.at(-1), verdict.isRestorable]).toEqual([LAYOUT_CHANGE, isRestorable]);
+        if (isRestorable === 'yes') expect(await restore(backup, copies)).toEqual(AT_START);
+      }),
   );
 });
 
