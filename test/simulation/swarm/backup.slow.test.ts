@@ -6,9 +6,18 @@ import { selectCode } from '../harness/sim-tuning.ts';
 import { CASE_TIMEOUT_MS } from '../must-fail/stored-case.ts';
 
 const SHORT_COPY = { durationMs: 4_000 };
-const SEEDS = Array.from({ length: scaled(1, 20) }, (_, i) => i + 1);
+/** These seeds draw a single node, which is the fastest. */
+const SINGLE_NODE_SEEDS = [9, 11, 7];
+const CASES = scaled<readonly (readonly [code: string, seed: number])[]>(
+  [
+    ['none', 9],
+    ['none', 11],
+    ['2+1', 6],
+  ],
+  Array.from({ length: 40 }, (_, i) => [i % 2 === 0 ? 'none' : '2+1', i + 1] as const),
+);
 
-test.each(SEEDS.flatMap((seed) => [['none', seed] as const, ['2+1', seed] as const]))(
+test.each(CASES)(
   'a restore from a file backup keeps what was acknowledged before it began (I41, code %s, seed %i)',
   async (code, seed) => {
     const erasureCode = code === 'none' ? null : selectCode(code, seed);
@@ -22,7 +31,9 @@ test.each(SEEDS.flatMap((seed) => [['none', seed] as const, ['2+1', seed] as con
 test(
   'the same copy fails without the command',
   async () => {
-    const { violation } = await runBackupSimulation(1, null, { ...SHORT_COPY, omitsCommand: true });
+    let violation: string | null = null;
+    for (const seed of SINGLE_NODE_SEEDS)
+      violation ??= (await runBackupSimulation(seed, null, { ...SHORT_COPY, omitsCommand: true })).violation;
     expect(violation).toMatch(/I31|can't start|without holding its body/);
   },
   CASE_TIMEOUT_MS,

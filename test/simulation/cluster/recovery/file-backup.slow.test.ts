@@ -3,6 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { computeReserveBytes } from '../../../../src/common/domain/drives/space-level.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
+import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import { Backup, runWithBackup } from '../../../support/coded-backup.ts';
 import { SEGMENT_SUFFIX, type DiskSnapshot } from '../../harness/sim-disk.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
@@ -364,7 +365,7 @@ describe('on a drive that is short of space', () => {
   test('an idle store that rejects uploads can still be backed up', () =>
     runOn('one node', async (backup) => {
       await leaveSpareBytes(backup, -MIB);
-      expect(backup.getService().store.space.view().level).toBe('full');
+      expect((backup.getService().store as LocalStore).space.view().level).toBe('full');
       await begin(backup);
       await backup.scenario.sleep(30_000);
       const copies = takeSnapshots(backup);
