@@ -41,7 +41,7 @@ const COMPONENT_SEEDS: Readonly<Record<Component, number>> = {
   's3-ring': 200,
   damage: 1000,
   hosts: 2000,
-  backup: 300,
+  backup: 100,
   restore: 100,
   notifications: 2000,
   offsite: 500,
