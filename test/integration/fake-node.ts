@@ -50,7 +50,7 @@ const NODE_ID = 'ab'.repeat(16) as NodeId;
 /** An outcome for `nextUpdate`. Its status, 507, is distinct from the gateway's own rejections. */
 export const DISK_FULL: UpdateOutcome = { kind: 'not-applied', code: 'DHT_ERR_DISK_FULL', detail: 'full' };
 
-const GOOD_BACKUP: BackupJson = { id: 'backup', hosts: [], problems: [], isRestorable: 'yes', restoreWithout: [] };
+const GOOD_BACKUP: BackupJson = { id: 'backup', drives: [], problems: [], isRestorable: 'yes', restoreWithout: [] };
 
 export class FakeNode implements NodeService {
   readonly events = new EventLog(1);

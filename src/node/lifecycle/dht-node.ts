@@ -312,10 +312,14 @@ export class DhtNode implements NodeService {
   }
 
   get backups(): BackupCoordinator {
-    const { member, caller } = this.#components;
-    const { clock, random } = this.#deps;
-    const getView = () => member.driver.current();
-    return (this.#backups ??= new BackupService({ caller, clock, random: random.fork('backups'), getView }));
+    const { member, caller, drives } = this.#components;
+    return (this.#backups ??= new BackupService({
+      caller,
+      clock: this.#deps.clock,
+      random: this.#deps.random.fork('backups'),
+      getView: () => member.driver.current(),
+      listDrives: () => drives?.list(),
+    }));
   }
 
   /** This node's own registers, for the object model's background jobs. */

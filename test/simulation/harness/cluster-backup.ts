@@ -71,7 +71,7 @@ class ClusterBackup {
     sim.note('backup', `ends with ${JSON.stringify(verdict)}`);
     if (verdict?.isRestorable !== 'yes') return null;
     const isUsable = ({ name }: SimNode): boolean =>
-      verdict.hosts.includes(name) && !verdict.restoreWithout.includes(name);
+      verdict.drives.includes(name) && !verdict.restoreWithout.includes(name);
     return { volumes: new Map([...this.#copies].filter(([node]) => isUsable(node))), without: verdict.restoreWithout };
   }
 

@@ -19,6 +19,7 @@ import { printNotice, printResult } from '../output.ts';
 const LEASE_SECONDS = 120;
 const RENEWAL_INTERVAL_MS = 15_000;
 const MAX_EXIT_CODE = 255;
+const MAX_NAMED_DRIVES = 16;
 
 const SECRET_NOTICES: Readonly<Record<BackupStartJson['secret'], string | null>> = {
   none: null,
@@ -140,10 +141,11 @@ function startRenewals(
   };
 }
 
-function describeStart({ id, hosts, problems, secret }: BackupStartJson): string[] {
+function describeStart({ id, drives, problems, secret }: BackupStartJson): string[] {
+  const names = drives.slice(0, MAX_NAMED_DRIVES).join(', ') + (drives.length > MAX_NAMED_DRIVES ? ', ...' : '');
   return [
     `Backup ${id} has begun.`,
-    ...(hosts.length > 1 ? [`The copy must include the drives of all hosts: ${hosts.join(', ')}.`] : []),
+    ...(drives.length > 1 ? [`The copy must include all ${drives.length} drives: ${names}`] : []),
     ...(SECRET_NOTICES[secret] === null ? [] : [SECRET_NOTICES[secret]]),
     ...problems.map((problem) => `Warning: ${problem}`),
   ];
@@ -156,7 +158,7 @@ function describeEnd({ id, problems, isRestorable, restoreWithout }: BackupJson)
   const verdict = {
     yes: `The copy is restorable${restoreWithout.length > 0 ? without : ''}.`,
     no: 'The copy is not restorable. Repeat the backup.',
-    unknown: 'The copy may lack shards, and may not be restorable. Repeat the backup after the rebalance.',
+    unknown: 'The copy may lack data, and may not be restorable. Repeat the backup after the rebalance.',
   };
   return `Backup ${id} has failed (${problems.join('; ')}). ${verdict[isRestorable]}`;
 }

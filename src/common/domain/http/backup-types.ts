@@ -5,7 +5,7 @@ const strings = z.array(z.string()).readonly();
 
 export const backupSchema = z.object({
   id: z.string(),
-  hosts: strings.describe('The copy must include the drives of all these hosts.'),
+  drives: strings.describe('What the copy must include, named as in the status.'),
   problems: strings.describe('Empty unless the backup has failed.'),
   isRestorable: z.enum(['yes', 'no', 'unknown']).describe('Of a copy that has been made since the backup began.'),
   restoreWithout: strings.describe('The members whose copies are not usable.'),

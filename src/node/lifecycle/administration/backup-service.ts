@@ -14,6 +14,7 @@ import type { Random } from '../../../common/ports/random.ts';
 import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { BackupReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../../storage/local-store.ts';
+import { DriveNames, type DriveNamesInput } from '../../status/drive-names.ts';
 import type { BackupCoordinator } from '../../status/node-service.ts';
 import { findUnfinishedRestore } from '../startup/pending-restore.ts';
 
@@ -23,6 +24,7 @@ export interface BackupServiceDeps {
   readonly random: Random;
   /** Returns null if the node has no cluster. */
   readonly getView: () => ClusterView | null;
+  readonly listDrives: () => DriveNamesInput['drives'];
 }
 
 type BackupRequest = RequestOf<'backup'>;
@@ -152,7 +154,11 @@ export class BackupService implements BackupCoordinator {
       throw new DhtError('DHT_ERR_NOT_FOUND', `Backup ${id} has already been ended. A later copy is not restorable.`);
     const current = this.#deps.getView()?.layout ?? layout;
     const isMoving = own.some((reply) => reply.layout?.epoch !== current.epoch);
-    return assessBackup(id, layout, replies, isMoving || layout.phase !== 'stable' ? current : null);
+    const names = new DriveNames({ layout, reports: new Map(), drives: this.#deps.listDrives() });
+    return {
+      ...assessBackup(id, layout, replies, isMoving || layout.phase !== 'stable' ? current : null),
+      drives: layout.members.flatMap(({ name, state }) => (state === 'lost' ? [] : names.locate(name).name)).sort(),
+    };
   }
 }
 
@@ -174,7 +180,12 @@ function describeFailedBegin(replies: Replies): string {
  * @param layout - At the start of the backup.
  * @param changedLayout - The current layout, or null if it has been the same and stable throughout.
  */
-function assessBackup(id: string, layout: Layout, replies: Replies, changedLayout: Layout | null): BackupJson {
+function assessBackup(
+  id: string,
+  layout: Layout,
+  replies: Replies,
+  changedLayout: Layout | null,
+): Omit<BackupJson, 'drives'> {
   const members = layout.members.filter(({ state }) => state !== 'lost');
   const absent = members.flatMap((member) => {
     const reason = describeAbsence(id, replies.get(member.nodeId));
@@ -191,7 +202,6 @@ function assessBackup(id: string, layout: Layout, replies: Replies, changedLayou
   const restorable = isUncertain ? 'unknown' : 'yes';
   return {
     id,
-    hosts: [...new Set(members.map(({ machine, name }) => machine || name))].sort(),
     problems: [
       ...Array.from(
         Map.groupBy(absent, ({ reason }) => reason),

@@ -7,6 +7,7 @@
 import { hasNodeMoved } from '../../../common/domain/cluster/address-change.ts';
 import { selectRestorePoint, type DirectoryReport, type RestorePoint } from '../../../common/domain/cluster/backup.ts';
 import { findRestore } from '../../../common/domain/cluster/restore.ts';
+import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import { MAX_MEMBERS } from '../../../common/domain/limits.ts';
@@ -105,7 +106,14 @@ class RestorePointAgreement {
   async run(): Promise<RestorePoint> {
     const { deps, options, port } = this.#context;
     try {
-      await this.#peers.server.listen(options.listenHost, port);
+      await this.#peers.server.listen(options.listenHost, port).catch((error: unknown) => {
+        // The store would report any other error as a failure of the disk.
+        throw new DhtError(
+          'DHT_ERR_SETTING_INVALID',
+          `${getErrorMessage(error)}. The copy keeps the ports of its original. Stop that, or start the copy in a ` +
+            'network of its own. See docs/operations/backup.md#rehearse',
+        );
+      });
       for (const sleeper = new Sleeper(deps.clock); ; await sleeper.wait(POLL_MS)) {
         const point = this.#decide(await this.#poll());
         if (point !== null) return point;

@@ -5,7 +5,7 @@ import { EXIT } from '../../../../../src/common/domain/errors/exit-codes.ts';
 import type { BackupJson } from '../../../../../src/common/domain/http/backup-types.ts';
 import { FakeAdapters, jsonResponse, PROGRAM_OPTIONS, type FakeChild, type FakeResponse } from '../fake-adapters.ts';
 
-const GOOD: BackupJson = { id: 'b1', hosts: ['a'], problems: [], isRestorable: 'yes', restoreWithout: [] };
+const GOOD: BackupJson = { id: 'b1', drives: ['a:/d1'], problems: [], isRestorable: 'yes', restoreWithout: [] };
 const CONFLICT = { title: 'Conflict', status: 409, code: 'DHT_ERR_CONFLICT', detail: 'Backup b0 is running.' };
 
 type Step = 'begin' | 'renew' | 'end';
@@ -105,12 +105,12 @@ describe('dht backup begin and end', () => {
     },
   );
 
-  test('begin passes its duration, and names all hosts', async () => {
-    const begin = jsonResponse(200, { ...GOOD, hosts: ['a', 'b'], secret: 'none' });
+  test('begin passes its duration, and names all drives', async () => {
+    const begin = jsonResponse(200, { ...GOOD, drives: ['a:/d1', 'b:/d1'], secret: 'none' });
     const backup = new Backup(['begin', '--duration', '2h'], { begin });
     expect(await backup.exitCode).toBe(EXIT.OK);
     expect(backup.steps).toEqual([{ step: 'begin', body: { durationSeconds: 7200 } }]);
-    expect(backup.adapters.stdout).toContain('the drives of all hosts: a, b.');
+    expect(backup.adapters.stdout).toContain('all 2 drives: a:/d1, b:/d1\n');
   });
 
   test('end fails after a problem, unless it only cancels the backup', async () => {
