@@ -9,6 +9,7 @@ import { promisify } from 'node:util';
 import { quotaSchema } from '../../src/common/domain/http/api-types.ts';
 import { readPeakRssMiB, readRssMiB } from '../support/process-memory.ts';
 import type { RealNode } from '../support/real-cluster.ts';
+import { measureBackupLatency } from './million-backup.ts';
 import {
   ACCESS_KEY,
   BATCH_SIZE,
@@ -48,6 +49,7 @@ const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
   listing: measureListings,
   latency: (dataset, report) => measureLatency(dataset, report),
   checkpoint: measureCheckpointLatency,
+  backup: measureBackupLatency,
   status: measureStatus,
   restart: measureRestarts,
   scan: async (dataset, report) => {

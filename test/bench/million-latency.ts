@@ -41,7 +41,7 @@ export async function measureScanLatency(dataset: Dataset, report: Report): Prom
   report({ label: 'scan: records per second', value: perSecond });
 }
 
-function runMixedLoad(dataset: Dataset, signal: AbortSignal): Promise<[LoadResult, LoadResult]> {
+export function runMixedLoad(dataset: Dataset, signal: AbortSignal): Promise<[LoadResult, LoadResult]> {
   return Promise.all([dataset.putNewObjects(PUT_CONCURRENCY, signal), listPages(dataset, signal)]);
 }
 
