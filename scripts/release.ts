@@ -221,6 +221,11 @@ const SUITES: Readonly<Record<string, Suite>> = {
     checkPrerequisites: () => (['aws', 'mc', 'minio'] as const).forEach(requireProgram),
     commands: [['test/e2e/drill/main.ts']],
   },
+  backup: {
+    description: 'restores copies of one and four drives that were made under load; needs rsync, GNU tar and restic',
+    checkPrerequisites: requireBackupTools,
+    commands: [[...JEST, 'backup/file-copy.release']],
+  },
   'bit-flips': {
     description: 'flips one bit at a time in the data directory of a single node, 300 times',
     commands: [['test/e2e/bit-flips/main.ts']],
@@ -264,6 +269,17 @@ const SUITES: Readonly<Record<string, Suite>> = {
       requireCommand('kubectl', 'version', '--client');
     },
     commands: [['test/deploy/kube/drill-main.ts']],
+  },
+  'kube-backup': {
+    description: 'the backup suite on three pods; also needs root, Helm, kubectl, and local volumes on this machine',
+    usesKubernetes: true,
+    checkPrerequisites: () => {
+      requireRoot();
+      requireCommand('helm', 'version');
+      requireCommand('kubectl', 'version', '--client');
+      requireBackupTools();
+    },
+    commands: [[...JEST, 'kube/file-copy.release']],
   },
   'kube-guide': {
     description: 'the commands of the Kubernetes guide; needs Helm, kubectl, aws, k6, Prometheus and three hosts',
@@ -448,6 +464,10 @@ function requireClone(variable: string, markerFile: string, repository: string):
 
 function requireCommand(program: string, ...args: readonly string[]): void {
   if (spawnSync(program, args).status !== 0) throw new Error(`${program} is not on the PATH.`);
+}
+
+function requireBackupTools(): void {
+  (['rsync', 'tar', 'restic'] as const).forEach(requireProgram);
 }
 
 function requireRoot(): void {

@@ -19,7 +19,9 @@ const PROGRAMS = {
   nginx: { args: ['-v'], version: /nginx\//, source: 'nginx (Debian: nginx-light)' },
   rclone: { args: ['version'], version: /rclone v/, source: 'rclone (conda-forge: rclone)' },
   restic: { args: ['version'], version: /restic \d/, source: 'restic (conda-forge: restic)' },
+  rsync: { args: ['--version'], version: /^rsync +version 3/, source: 'rsync (Debian: rsync)' },
   samtools: { args: ['--version'], version: /^samtools \d/, source: 'samtools (Debian: samtools)' },
+  tar: { args: ['--version'], version: /GNU tar/, source: 'GNU tar (Debian: tar)' },
   vault: { args: ['version'], version: /Vault v/, source: 'Vault (conda-forge: vault)' },
 } as const;
 

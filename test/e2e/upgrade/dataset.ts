@@ -10,6 +10,8 @@ import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import type { RealNode } from '../../support/real-cluster.ts';
 import type { SigningKey } from '../../support/sign-request.ts';
 
+export type Gateway = Pick<RealNode, 'url'>;
+
 export interface OpenUpload {
   readonly target: { readonly Bucket: string; readonly Key: string; readonly UploadId: string };
   readonly parts: readonly CompletedPart[];
@@ -49,7 +51,7 @@ const ENCRYPTIONS = {
 } as const;
 const TAGS = { TagSet: [{ Key: 'color', Value: 'green' }] };
 
-export function connect(node: RealNode, { id, secret }: SigningKey = ROOT_KEY): S3 {
+export function connect(node: Gateway, { id, secret }: SigningKey = ROOT_KEY): S3 {
   const credentials = { accessKeyId: id, secretAccessKey: secret };
   return new S3({ endpoint: node.url, region: 'us-east-1', forcePathStyle: true, credentials, maxAttempts: 8 });
 }
@@ -63,29 +65,29 @@ export function getUserKey(name: string): SigningKey {
   return { id: `${name}-key`, secret: `${name}-secret-key` };
 }
 
-export function fetchV1(node: RealNode, route: string, init: RequestInit = {}, key = ROOT_KEY): Promise<Response> {
+export function fetchV1(node: Gateway, route: string, init: RequestInit = {}, key = ROOT_KEY): Promise<Response> {
   const headers = { authorization: `Bearer ${key.id}:${key.secret}`, ...(init.headers as object) };
   return fetch(`${node.url}/v1/${route}`, { ...init, headers });
 }
 
-export async function requestV1(node: RealNode, route: string, init: RequestInit = {}): Promise<Response> {
+export async function requestV1(node: Gateway, route: string, init: RequestInit = {}): Promise<Response> {
   const response = await fetchV1(node, route, init);
   if (!response.ok) assert.fail(`${route}: ${response.status} ${await response.text()}`);
   return response;
 }
 
-export async function sendJson(node: RealNode, method: string, route: string, body: object): Promise<void> {
+export async function sendJson(node: Gateway, method: string, route: string, body: object): Promise<void> {
   await requestV1(node, route, { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) });
 }
 
-export async function createUser(node: RealNode, name: string, access: object): Promise<void> {
+export async function createUser(node: Gateway, name: string, access: object): Promise<void> {
   const { id: accessKey, secret: secretKey } = getUserKey(name);
   await sendJson(node, 'PUT', `users/${name}`, access);
   await sendJson(node, 'POST', `users/${name}/keys`, { accessKey, secretKey });
 }
 
 /** Returns the uploads that it leaves open. */
-export async function writeDataset(node: RealNode): Promise<readonly OpenUpload[]> {
+export async function writeDataset(node: Gateway): Promise<readonly OpenUpload[]> {
   const s3 = connect(node);
   await writeConfiguration(node);
   await writeBuckets(s3);
@@ -123,7 +125,7 @@ export async function completeUpload(s3: S3, { target, parts }: Omit<OpenUpload,
 }
 
 /** Returns everything that must be the same after the upgrade, by a description of the request. */
-export async function describeDataset(node: RealNode): Promise<Map<string, unknown>> {
+export async function describeDataset(node: Gateway): Promise<Map<string, unknown>> {
   const s3 = connect(node);
   const seen = new Map<string, unknown>();
   const record: Recorder = async (name, request) => void seen.set(name, await normalize(request));
@@ -148,7 +150,7 @@ export async function describeDataset(node: RealNode): Promise<Map<string, unkno
   return seen;
 }
 
-async function describeAccess(node: RealNode, record: Recorder): Promise<void> {
+async function describeAccess(node: Gateway, record: Recorder): Promise<void> {
   const getStatus = async (request: Promise<Response>): Promise<number> => (await request).status;
   for (const suffix of SUFFIXES)
     for (const name of [`plain${suffix}/public`, `plain${suffix}/bulk/0`, `versioned${suffix}/by-policy`])
@@ -163,7 +165,7 @@ async function describeAccess(node: RealNode, record: Recorder): Promise<void> {
       await record(`${user} ${route}`, getStatus(fetchV1(node, route, {}, getUserKey(user))));
 }
 
-async function describeConfiguration(node: RealNode, record: Recorder): Promise<void> {
+async function describeConfiguration(node: Gateway, record: Recorder): Promise<void> {
   const users = Object.keys(USERS).map((name) => `users/${name}`);
   const routes = ['policies/policy-030', 'groups/group-030', 'webhooks', 'targets', 'kms/keys'];
   for (const route of [...users, ...routes]) {
@@ -236,7 +238,7 @@ async function normalize(request: Promise<unknown>): Promise<unknown> {
   return JSON.parse(JSON.stringify(reply ?? null, (key, value: unknown) => (key === '$metadata' ? undefined : value)));
 }
 
-async function writeConfiguration(node: RealNode): Promise<void> {
+async function writeConfiguration(node: Gateway): Promise<void> {
   await sendJson(node, 'PUT', 'kms/keys/key-030', {});
   await sendJson(node, 'PUT', 'policies/policy-030', { document: POLICY });
   await sendJson(node, 'PUT', 'groups/group-030', { policies: ['policy-030'] });

@@ -1,0 +1,84 @@
+/** `dht server` on the drives of one host, in the directory of the current test. */
+import assert from 'node:assert/strict';
+import * as fs from 'node:fs';
+import path from 'node:path';
+import { directory, Program } from '../../support/program.ts';
+import { Host, reservePorts } from '../../support/server-hosts.ts';
+import { ROOT } from '../platforms/tools.ts';
+import { ROOT_KEY } from '../upgrade/dataset.ts';
+import { REJECTION, type Deployment } from './drill.ts';
+import { buildSmallSizesOption } from './small-sizes.ts';
+
+/** The small sizes apply only to the bundle. */
+const LAUNCHER = path.join(ROOT, 'bin/dht.js');
+
+export class Server implements Deployment {
+  readonly url: string;
+  /** The parent of the drives, so that one command copies them all. */
+  readonly volumes = [path.join(directory, 'drives')] as const;
+  readonly #port: number;
+  readonly #adminPort: number;
+  readonly #drives: readonly string[];
+  #host: Host;
+
+  static async start(driveCount: number): Promise<Server> {
+    const [port = 0, adminPort = 0] = await reservePorts(2);
+    const server = new Server(port, adminPort, driveCount);
+    await server.#waitUntilHealthy();
+    return server;
+  }
+
+  private constructor(port: number, adminPort: number, driveCount: number) {
+    this.url = `http://127.0.0.1:${port}`;
+    this.#port = port;
+    this.#adminPort = adminPort;
+    this.#drives = Array.from({ length: driveCount }, (_, i) => path.join(this.volumes[0], `d${i + 1}`));
+    for (const drive of this.#drives) fs.mkdirSync(drive, { recursive: true });
+    this.#host = this.#startHost();
+  }
+
+  async runCommand(...args: readonly string[]): Promise<string> {
+    const variables = {
+      DHT_ADMIN_URL: `http://127.0.0.1:${this.#adminPort}`,
+      DHT_TOKEN: `${ROOT_KEY.id}:${ROOT_KEY.secret}`,
+    };
+    const command = new Program(args, variables, null, LAUNCHER);
+    if ((await command.exit) !== 0) throw new Error(`dht ${args.join(' ')}: ${command.stdout}${command.stderr}`);
+    return command.stdout;
+  }
+
+  async backUp([command = []]: readonly (readonly string[])[], acceptedExit?: number): Promise<void> {
+    const options = acceptedExit === undefined ? [] : ['--accept-exit', String(acceptedExit)];
+    await this.runCommand('backup', ...options, '--', ...command);
+  }
+
+  readLog(): Promise<string> {
+    return Promise.resolve(this.#host.program.stderr);
+  }
+
+  async stop(): Promise<void> {
+    await this.#host.stop('SIGTERM');
+  }
+
+  async restore(id: string): Promise<void> {
+    this.#host = this.#startHost('--restore', id);
+    await this.#waitUntilHealthy();
+  }
+
+  #startHost(...options: readonly string[]): Host {
+    // The dataset has ACLs, which the default profile lacks.
+    const variables = { MINIO_ROOT_USER: ROOT_KEY.id, DHT_S3_PROFILE: 'aws', NODE_OPTIONS: buildSmallSizesOption() };
+    const args = ['--admin-port', String(this.#adminPort), ...options, ...this.#drives];
+    return new Host(this.#port, args, ROOT_KEY.secret, variables, { main: LAUNCHER });
+  }
+
+  async #waitUntilHealthy(): Promise<void> {
+    const host = this.#host;
+    await host.waitFor(async () => {
+      const rejection = REJECTION.exec(host.program.stderr);
+      assert(rejection === null, rejection?.[0]);
+      return (await host.check('cluster')) === 200;
+    });
+    await this.runCommand('status', '--wait', '120');
+  }
+}
