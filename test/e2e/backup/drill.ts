@@ -163,12 +163,15 @@ export class Drill {
 export async function runFullDrill(store: Deployment, directory: string): Promise<void> {
   const drill = new Drill(store, directory, { keys: 200, copySeconds: 8 });
   await drill.fill(true);
-  const backups: Backup[] = [];
-  for (const tool of [RSYNC, TAR, RESTIC]) backups.push(await drill.copyUnderLoad(tool, 'with the command'));
+  const rsync = await drill.copyUnderLoad(RSYNC, 'with the command');
+  const tar = await drill.copyUnderLoad(TAR, 'with the command');
+  const restic = await drill.copyUnderLoad(RESTIC, 'with the command');
   const control = await drill.copyUnderLoad(RSYNC, 'without the command');
   await sleep(SETTLE_MS);
-  for (const base of backups.filter(({ tool }) => 'update' in tool)) backups.push(await drill.copyIncrementally(base));
-  for (const backup of backups) {
+  await drill.copyIncrementally(restic);
+  // Unlike a later snapshot of restic, a mirror is updated in place.
+  const mirror = await drill.copyIncrementally(rsync);
+  for (const backup of [rsync, tar, restic, mirror]) {
     await drill.restore(backup);
     await drill.verify(backup);
   }

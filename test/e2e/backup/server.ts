@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
 import path from 'node:path';
-import { directory, Program } from '../../support/program.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { directory, Program, waitUntil } from '../../support/program.ts';
 import { Host, reservePorts } from '../../support/server-hosts.ts';
 import { ROOT } from '../platforms/tools.ts';
 import { ROOT_KEY } from '../upgrade/dataset.ts';
@@ -11,6 +12,8 @@ import { buildSmallSizesOption } from './small-sizes.ts';
 
 /** The small sizes apply only to the bundle. */
 const LAUNCHER = path.join(ROOT, 'bin/dht.js');
+const START_TIMEOUT_MS = 300_000;
+const POLL_MS = 200;
 
 export class Server implements Deployment {
   readonly url: string;
@@ -74,11 +77,13 @@ export class Server implements Deployment {
 
   async #waitUntilHealthy(): Promise<void> {
     const host = this.#host;
-    await host.waitFor(async () => {
+    const isReady = async (): Promise<boolean> => {
+      await sleep(POLL_MS);
       const rejection = REJECTION.exec(host.program.stderr);
       assert(rejection === null, rejection?.[0]);
       return (await host.check('cluster')) === 200;
-    });
+    };
+    await waitUntil(isReady, () => host.program.stderr, START_TIMEOUT_MS);
     await this.runCommand('status', '--wait', '120');
   }
 }
