@@ -90,7 +90,7 @@ class Pods implements Deployment {
       // A pod has no log until its container starts.
       const log = await this.readLog().catch(() => '');
       const rejection = REJECTION.exec(log);
-      assert(rejection === null, rejection?.[0]);
+      if (rejection !== null) assert.fail(rejection[0]);
       if (performance.now() > deadline) throw new Error(`The pods did not become ready:\n${log}`);
     }
   }

@@ -80,7 +80,7 @@ export class Server implements Deployment {
     const isReady = async (): Promise<boolean> => {
       await sleep(POLL_MS);
       const rejection = REJECTION.exec(host.program.stderr);
-      assert(rejection === null, rejection?.[0]);
+      if (rejection !== null) assert.fail(rejection[0]);
       return (await host.check('cluster')) === 200;
     };
     await waitUntil(isReady, () => host.program.stderr, START_TIMEOUT_MS);
