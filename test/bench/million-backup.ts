@@ -9,6 +9,8 @@ import type { Report } from './report.ts';
 
 const BUDGET_MS = 100;
 const ROUNDS = 10;
+/** More would queue on a small machine, and hide a pause. */
+const PUT_CONCURRENCY = 2;
 const WARM_UP_MS = 5_000;
 /** The load runs this long before and after the begin. */
 const MARGIN_MS = 500;
@@ -47,7 +49,7 @@ async function measureSlowestRequest(dataset: Dataset, action: () => Promise<voi
     .then(action)
     .then(() => sleep(MARGIN_MS))
     .finally(() => controller.abort());
-  const [results] = await Promise.all([runMixedLoad(dataset, controller.signal), window]);
+  const [results] = await Promise.all([runMixedLoad(dataset, controller.signal, PUT_CONCURRENCY), window]);
   return Math.max(...results.map(({ maxMs }) => maxMs));
 }
 

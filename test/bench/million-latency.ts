@@ -41,8 +41,12 @@ export async function measureScanLatency(dataset: Dataset, report: Report): Prom
   report({ label: 'scan: records per second', value: perSecond });
 }
 
-export function runMixedLoad(dataset: Dataset, signal: AbortSignal): Promise<[LoadResult, LoadResult]> {
-  return Promise.all([dataset.putNewObjects(PUT_CONCURRENCY, signal), listPages(dataset, signal)]);
+export function runMixedLoad(
+  dataset: Dataset,
+  signal: AbortSignal,
+  putConcurrency = PUT_CONCURRENCY,
+): Promise<[LoadResult, LoadResult]> {
+  return Promise.all([dataset.putNewObjects(putConcurrency, signal), listPages(dataset, signal)]);
 }
 
 /** Starts each page at a random key, so that its records are not in the node's cache. */
