@@ -19,6 +19,8 @@ import { printNotice, printResult } from '../output.ts';
 const LEASE_SECONDS = 120;
 const RENEWAL_INTERVAL_MS = 15_000;
 const MAX_EXIT_CODE = 255;
+/** rsync's exit code for files that have vanished. During a backup, only temporary ones do. */
+const RSYNC_VANISHED = 24;
 const MAX_NAMED_DRIVES = 16;
 
 const SECRET_NOTICES: Readonly<Record<BackupStartJson['secret'], string | null>> = {
@@ -113,7 +115,8 @@ async function runCopy(
   });
   const status = await Promise.race([interruption, child.exited]);
   await child.exited;
-  return ['exit code 0', `exit code ${acceptedCode}`].includes(status) ? null : `${command}: ${status}`;
+  const codes = [0, acceptedCode, ...(command.split('/').at(-1) === 'rsync' ? [RSYNC_VANISHED] : [])];
+  return codes.some((code) => status === `exit code ${code}`) ? null : `${command}: ${status}`;
 }
 
 /** Prints each new problem, because the copy may run for hours. Returns a function that stops the renewals. */

@@ -61,6 +61,12 @@ describe('dht backup -- COMMAND', () => {
     expect(backup.adapters.stdout).toBe('');
   });
 
+  test('accepts that a temporary file has vanished under rsync', async () => {
+    expect(await new Backup(['--', '/usr/bin/rsync']).finish('exit code 24')).toBe(EXIT.OK);
+    expect(await new Backup(['--', 'rsync']).finish('exit code 23')).toBe(EXIT.ERROR);
+    expect(await new Backup(['--', 'restic']).finish('exit code 24')).toBe(EXIT.ERROR);
+  });
+
   test('stops the command on a signal, and fails even if that exits with 0', async () => {
     const backup = new Backup(['--', 'restic']);
     const child = await backup.waitForChild();
