@@ -18,11 +18,11 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/storage/backup/local-backup.ts', STORE_TESTS, [
     ['nothing is retained', 'disk.isRetaining = true;', ''],
-    ['retained files are never deleted', 'void this.#queue.run(() => this.#releaseFiles());', ''],
+    ['retained files are never deleted', 'this.#queue.run(() => this.#releaseFiles())', 'labelRemoval'],
     ['a backup never expires', "() => this.abort('expired')", '() => undefined'],
     ['a failed backup counts as good', '...(isGood && {', '...(true && {'],
-    ['retained files fill the drive', 'disk.retainedBytes >= MIN_USEFUL_BYTES', 'false'],
-    ['a full drive has no backup', 'disk.retainedBytes >= MIN_USEFUL_BYTES', 'true'],
+    ['retained files fill the drive', 'heldBytes >= MIN_USEFUL_BYTES', 'false'],
+    ['a full drive has no backup', 'heldBytes >= MIN_USEFUL_BYTES', 'true'],
   ]),
   ...createMutants('src/storage/maintenance/log-maintenance.ts', STORE_TESTS, [
     [
@@ -42,21 +42,24 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['the rewind keeps the later batches', 'await file.truncate(SEGMENT_HEADER_BYTES + last.end - last.position);', ''],
     ['an interrupted rewind is not resumed', 'identity.backup.restorePoint ?? (await', '(await'],
+    ['the original is taken for a copy', 'isCopy ? deps.selectRestorePoint : undefined', 'deps.selectRestorePoint'],
   ]),
   ...createMutants('src/common/domain/cluster/backup.ts', SELECTION_TESTS, [
     ['different backups are mixed', "backupId !== '' && backupId !== backup.id", 'false'],
     ['members decide differently', 'decided ?? (', '('],
-    ['a slow copy counts as snapshots', 'gapMs <= MAX_SNAPSHOT_GAP_MS && ', ''],
-    ['copies of different layouts count as snapshots', ' && peer.latest.epoch >= latest.epoch', ''],
+    ['a slow copy counts as snapshots', '<= MAX_SNAPSHOT_GAP_MS', '<= Infinity'],
     ['a member that was down causes a rewind', 'peer.latest.position >= position || ', ''],
     ['a drive without a label joins a rewind', "all.every(({ backupId }) => backupId !== '')", 'true'],
   ]),
   ...createMutants('src/storage/backup/backup-copy.ts', CLUSTER_TESTS, [
     ['a copy without its new bodies counts as complete', 'hasAllFiles = footer !== null;', ''],
   ]),
+  ...createMutants('src/storage/backup/local-backup.ts', CLUSTER_TESTS, [
+    ['a layout change goes unnoticed', 'this.#backup !== null && !hasSamePlacement', 'false && !hasSamePlacement'],
+    ['pinned shards fill the drive', 'state.staged.getPinTotals().pinnedBytes', '0'],
+  ]),
   ...createMutants('src/node/lifecycle/startup/restore-point.ts', CLUSTER_TESTS, [
-    ['a copy starts without --restore', 'copy.isOriginal || (await', 'true || (await'],
-    ['a damaged original is taken for a copy', 'copy.isOriginal || (await', '(await'],
+    ['a copy starts without --restore', '(await copy.findLatestState()) !== null', 'true'],
     ['a used restore ID rewinds', ' || findRestore(layout, id) !== null', ''],
     ['a copy without its log is rewound', 'await rejectIfFilesAreMissing(context, copy);', ''],
   ]),
@@ -65,8 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['an aborted backup counts', 'aborted: failure', 'aborted: null'],
     ['a restarted member counts', "return 'down at the start, or restarted since';", 'return null;'],
     ['too few copies are restorable', 'lostShare + atRiskShare + undecodableShare > 0', 'false'],
-    ['a layout change goes unnoticed', "isMoving || layout.phase !== 'stable'", 'false'],
-    ['a copy without a new member is restorable', 'describeAbsence(id, replies.get(nodeId)) !== null', 'false'],
+    ['a missed end blocks the next backup', "await this.#send({ action: 'cancel', id: endedId });", ';'],
     ['a hook ends the backup of a wrapper', 'newest?.isManual === true', 'newest !== undefined'],
   ]),
 ];

@@ -328,7 +328,10 @@ export class LocalStore implements Store {
       promiseCeiling: this.#promiseCeiling,
       options,
     };
-    const onLayoutAdopted = (): void => this.#discardCleaner.start();
+    const onLayoutAdopted = (): void => {
+      this.backup.onLayoutAdopted();
+      this.#discardCleaner.start();
+    };
     this.#changes = new ChangeWriter({ ...shared, maintenance: this.maintenance, onLayoutAdopted });
     const partDeps = { ...shared, changes: this.#changes };
     this.#discardCleaner = new DiscardCleaner(partDeps);

@@ -83,8 +83,13 @@ export interface Disk {
    * and EPERM or ENOTSUP if the file system has no hard links.
    */
   link(from: string, to: string): Promise<void>;
-  /** Returns an ID that is equal for two paths if they are hard links to the same file. */
-  getFileId(path: string): Promise<string>;
+  /**
+   * Returns an ID that is equal for two paths if they are hard links to the same file.
+   *
+   * @param scope - With `image`, the ID stays the same in every block-level image of the volume, for as long as the
+   *   file is unchanged. No copy of the file has it, even if that reuses its inode.
+   */
+  getFileId(path: string, scope?: 'image'): Promise<string>;
   remove(path: string): Promise<void>;
   /** Rejects with ENOTEMPTY unless the directory is empty. */
   removeDirectory(path: string): Promise<void>;

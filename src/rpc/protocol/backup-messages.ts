@@ -62,9 +62,7 @@ export const BACKUP_MESSAGES = defineMessages({
       // The fields of `DirectoryReport`.
       backupId: id,
       restorePoint: field.optional(field.oneOf(RESTORE_POINTS)),
-      latest: field.optional(
-        field.struct({ epoch: field.u64, position: field.u64, lastWriteMs: field.u64, peerPositions }),
-      ),
+      latest: field.optional(field.struct({ position: field.u64, lastWriteMs: field.u64, peerPositions })),
     },
   },
 });

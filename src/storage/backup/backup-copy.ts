@@ -1,7 +1,7 @@
 /**
- * Prepares the start of a data directory that has a backup label. It is the original after a crash, a volume snapshot,
- * or a file copy. The first two are *complete*: they have every file that their log names, and so have a consistent
- * latest state. A file copy may be complete too, but otherwise only the state in its label is consistent.
+ * Prepares the start of a data directory that has a backup label. The original and its block-level snapshots only drop
+ * the label. A copy is *complete* if it has every file that its log names, as a copy of a snapshot does. Its latest
+ * state is then consistent. Otherwise only the state in its label is.
  *
  * Source: protocol#backup.
  */
@@ -28,7 +28,14 @@ import { catchDamaged, readWithRetry } from '../io/unreadable.ts';
 import { formatSegmentName, parseSegmentName, SEGMENT_HEADER_BYTES } from '../log/log-format.ts';
 import type { LogRecord } from '../log/log-record.ts';
 import { replaceManifests } from '../tables/manifest-copies.ts';
-import { getLabelPath, listMissingFiles, readLabel, removeLabels, type BackupLabel } from './backup-label.ts';
+import {
+  getLabelPath,
+  hasSamePlacement,
+  listMissingFiles,
+  readLabel,
+  removeLabels,
+  type BackupLabel,
+} from './backup-label.ts';
 
 /** The latest state of a complete directory. */
 export interface LatestState {
@@ -41,8 +48,6 @@ export interface BackupCopy {
   readonly nodeId: NodeId;
   readonly label: BackupLabel;
   readonly labelPath: string;
-  /** True for the directory that wrote the label, and for its block-level snapshots. */
-  readonly isOriginal: boolean;
   /** Returns the log and index files that the label needs and the directory lacks. */
   listMissingFiles(): Promise<readonly string[]>;
   /** Returns null unless the directory is complete. Reads the log that was written during the backup. */
@@ -63,17 +68,17 @@ export async function resolveBackup(
 ): Promise<Identity> {
   const { disk, log } = deps;
   if (identity.backup === undefined) return identity;
-  const { id } = identity.backup;
+  const { id, labelFileId } = identity.backup;
   const label = await readLabel(disk, directory, id);
   if (label === null) {
     if (identity.backup.restorePoint !== undefined) return identity;
     log.warn('The label of a backup is missing or damaged; the directory may be an inconsistent copy', { directory });
     return { ...identity, backup: undefined };
   }
+  const isCopy = (await disk.getFileId(getLabelPath(directory, id), 'image')) !== labelFileId;
+  const select = isCopy ? deps.selectRestorePoint : undefined;
   const restorePoint =
-    identity.backup.restorePoint ??
-    (await deps.selectRestorePoint?.(await openCopy(deps, directory, identity, label, options))) ??
-    null;
+    identity.backup.restorePoint ?? (await select?.(openCopy(deps, directory, identity, label, options))) ?? null;
   const resolved: Identity = {
     ...identity,
     backup: restorePoint === null ? undefined : { id, restorePoint },
@@ -86,21 +91,22 @@ export async function resolveBackup(
   return resolved;
 }
 
-async function openCopy(
+function openCopy(
   deps: BackupCopyDeps,
   directory: string,
   identity: Identity,
   label: BackupLabel,
   options: StoreRecoveryOptions,
-): Promise<BackupCopy> {
-  const labelPath = getLabelPath(directory, label.id);
+): BackupCopy {
   const listMissing = async (manifest: Buffer | null): Promise<string[]> => {
     const missing = await listMissingFiles(deps.disk, directory, identity, { segments: label.segments, manifest });
     return missing.filter((path) => !label.damagedFiles.includes(path));
   };
   const findLatestState = async (): Promise<LatestState | null> => {
     const recovered = await recoverWithoutRebuild(deps, label, options);
-    if (recovered === null || (await listMissing(recovered.state.index.tables.manifestBytes)).length > 0) return null;
+    // A change of the placement removes the label, so this log was copied later than that.
+    if (recovered === null || !hasSamePlacement(label.layout, recovered.state.node.layout)) return null;
+    if ((await listMissing(recovered.state.index.tables.manifestBytes)).length > 0) return null;
     const { position } = recovered.end;
     const isComplete = (await verifyLogSince(deps.disk, directory, label, options)) === position;
     return isComplete ? { node: recovered.state.node, position } : null;
@@ -108,8 +114,7 @@ async function openCopy(
   return {
     nodeId: identity.nodeId,
     label,
-    labelPath,
-    isOriginal: (await deps.disk.getFileId(labelPath)) === label.fileId,
+    labelPath: getLabelPath(directory, label.id),
     listMissingFiles: () => listMissing(label.manifest),
     findLatestState: () => catchDamaged(readWithRetry(findLatestState)),
   };
@@ -152,7 +157,7 @@ async function verifyLogSince(
   );
   if (log.kind !== 'recovered') return null;
   await log.segments.close();
-  return hasAllFiles && log.corruptBodies.size === 0 ? log.end.position : null;
+  return hasAllFiles ? log.end.position : null;
 }
 
 /** Discards the log after the label's position. The start then deletes the later index files and bodies as leftovers. */

@@ -7,7 +7,9 @@
  *
  * Source: protocol#backup.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { MAX_BACKUP_ID_LENGTH } from '../../common/domain/cluster/backup.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
@@ -31,8 +33,6 @@ const bytes: codec.Codec<Buffer> = {
 const labelCodec = codec.struct({
   id: codec.text(MAX_BACKUP_ID_LENGTH),
   beganAtMs: codec.u64,
-  /** Of the label itself. It differs in a copy. */
-  fileId: codec.text(),
   position: codec.u64,
   sequence: codec.u64,
   segments: codec.list(codec.struct({ number: codec.u32, position: codec.u64, end: codec.u64 }), UNLIMITED, 1),
@@ -44,23 +44,34 @@ const labelCodec = codec.struct({
 });
 export type BackupLabel = codec.ValueOf<typeof labelCodec>;
 
+/** Whether two layouts have the same members and replicas. Other changes, as of the voters, do not affect a backup. */
+export function hasSamePlacement(a: Layout, b: Layout | null): boolean {
+  const describe = ({ members, ranges, code }: Layout): unknown[] => [
+    members.map(({ nodeId }) => nodeId),
+    ranges,
+    code,
+  ];
+  return b !== null && isDeepStrictEqual(describe(a), describe(b));
+}
+
 export function getLabelPath(directory: string, id: string): string {
   return `${directory}/${LABEL_PREFIX}${id}`;
 }
 
-/** Resolves when the label is durable. Disk errors propagate. */
-export async function writeLabel(disk: Disk, directory: string, label: Omit<BackupLabel, 'fileId'>): Promise<void> {
+/** Resolves with the label's file ID once it is durable. Disk errors propagate. */
+export async function writeLabel(disk: Disk, directory: string, label: BackupLabel): Promise<string> {
   const path = getLabelPath(directory, label.id);
   const file = await disk.open(path, 'create');
   try {
     const writer = new BinaryWriter();
-    labelCodec.write(writer, { ...label, fileId: await disk.getFileId(path) });
+    labelCodec.write(writer, label);
     writer.u32(crc32(writer.view(0)));
     await file.writeDurably(0, [writer.finish()]);
   } finally {
     await file.close();
   }
   await disk.syncDirectory(directory);
+  return await disk.getFileId(path, 'image');
 }
 
 /** Returns null if the label is missing, unreadable or corrupt. */

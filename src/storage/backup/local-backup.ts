@@ -1,13 +1,12 @@
 /**
  * This store's part in a backup. Beginning one writes a label (backup-label.ts) and postpones all deletions
  * (retaining-disk.ts). It copies nothing and takes no checkpoint. The store comes first: the backup ends when it
- * expires, when clients need the space that it holds, and with the process.
+ * expires, when clients need the space that it holds, when the placement changes, and with the process.
  *
  * Source: protocol#backup.
  */
 import { BACKUP_HEARTBEAT_MS, type BackupState } from '../../common/domain/cluster/backup.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
-import { isAtLeast } from '../../common/domain/drives/space-level.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -23,7 +22,7 @@ import type { WriteAheadLog } from '../log/write-ahead-log.ts';
 import type { BackupHold } from '../maintenance/log-maintenance.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
 import { SerialQueue } from '../tables/serial-queue.ts';
-import { listMissingFiles, removeLabels, writeLabel } from './backup-label.ts';
+import { hasSamePlacement, listMissingFiles, removeLabels, writeLabel } from './backup-label.ts';
 import type { RetainingDisk } from './retaining-disk.ts';
 
 export interface LocalBackupDeps {
@@ -62,6 +61,7 @@ const MIN_INTERVAL_MS = 1_100;
 const CHECK_INTERVAL_MS = 1_000;
 
 export class LocalBackup implements BackupHold {
+  release: Promise<void> | null = null;
   readonly #deps: LocalBackupDeps;
   readonly #sleeper: Sleeper;
   /** Serializes the changes of the label and the identity file. */
@@ -126,7 +126,7 @@ export class LocalBackup implements BackupHold {
     if (!wasRunning || this.#sleeper.isStopped) return;
     this.#endedAt = clock.monotonicNow();
     operatorLog.info('Backup ended', { id: backup.id, isGood });
-    await this.#queue.run(async () => {
+    const labelRemoval = this.#queue.run(async () => {
       // A snapshot that has the label must have the retained files too.
       await identity
         .update({ backup: undefined, ...(isGood && { lastBackupMs: backup.beganAtMs }) })
@@ -134,7 +134,10 @@ export class LocalBackup implements BackupHold {
         .catch((error: unknown) => operatorLog.warn('Failed to remove a backup label', { detail: String(error) }));
       disk.isRetaining = false;
     });
-    void this.#queue.run(() => this.#releaseFiles());
+    const release = this.#queue.run(() => this.#releaseFiles());
+    this.release = release;
+    void release.then(() => this.release === release && (this.release = null));
+    await labelRemoval;
   }
 
   abort(reason: string): void {
@@ -146,17 +149,31 @@ export class LocalBackup implements BackupHold {
     backup.failure = reason;
   }
 
+  /** A restore could not tell which members a directory with both a label and a later placement belongs with. */
+  onLayoutAdopted(): void {
+    if (this.#backup !== null && !hasSamePlacement(this.#backup.layout, this.#deps.state.node.layout))
+      this.abort('aborted, because the layout of the cluster changed');
+  }
+
   giveWay(): void {
     this.abort('aborted, because the drive ran short of space');
   }
 
   giveWayIfShort(): void {
     if (!this.isRunning) return;
-    const { disk, space } = this.#deps;
+    const { disk, space, state } = this.#deps;
     if (disk.retainedCount > MAX_RETAINED_FILES)
       return this.abort(`aborted, because over ${MAX_RETAINED_FILES} files were deleted`);
-    const isUseful = disk.retainedBytes >= MIN_USEFUL_BYTES;
-    if (space.isStalled || (isUseful && (isAtLeast(space.level, 'full') || space.requestRoom('file')))) this.giveWay();
+    const { level, limitingResource } = space.view();
+    // Without the backup, a volume that is low would release its pins too (shard-sweeper.ts).
+    const heldBytes = disk.retainedBytes + (level === 'ample' ? 0 : state.staged.getPinTotals().pinnedBytes);
+    // Deleting takes time, so the more there is to delete, the earlier it starts.
+    const marginBytes = Math.min(heldBytes, space.ledger.getFloor('upload'));
+    const lacksBytes =
+      heldBytes >= MIN_USEFUL_BYTES &&
+      (space.ledger.getSpareBytes('upload') < marginBytes || space.requestRoom('file'));
+    const lacksInodes = level !== 'ample' && limitingResource === 'inodes' && disk.retainedCount > 0;
+    if (lacksBytes || lacksInodes || space.isStalled) this.giveWay();
   }
 
   /** Leaves the label and the retained files, so that a copy in progress stays restorable until the next start. */
@@ -182,8 +199,8 @@ export class LocalBackup implements BackupHold {
     const damagedFiles = await listMissingFiles(disk, directory, identity.current, files);
     await space.makeRoom((bytes) => space.ledger.getSpareBytes('checkpoint', bytes) >= LABEL_ROOM_BYTES);
     await removeLabels(disk, directory);
-    await writeLabel(disk, directory, { ...backup, ...files, position, sequence, damagedFiles });
-    await identity.update({ backup: { id: backup.id } });
+    const labelFileId = await writeLabel(disk, directory, { ...backup, ...files, position, sequence, damagedFiles });
+    await identity.update({ backup: { id: backup.id, labelFileId } });
     await space.waitUnlessStalled(this.#writeHeartbeat());
   }
 

@@ -75,8 +75,8 @@ export class RetainingDisk implements Disk {
     return this.#useExisting(path, () => this.#disk.readFile(path));
   }
 
-  getFileId(path: string): Promise<string> {
-    return this.#useExisting(path, () => this.#disk.getFileId(path));
+  getFileId(path: string, scope?: 'image'): Promise<string> {
+    return this.#useExisting(path, () => this.#disk.getFileId(path, scope));
   }
 
   rename(from: string, to: string): Promise<void> {

@@ -62,7 +62,7 @@ export class DirectoryGuard {
     return {
       list: (path) => disk.list(path),
       readFile: (path) => disk.readFile(path),
-      getFileId: (path) => disk.getFileId(path),
+      getFileId: (path, scope) => disk.getFileId(path, scope),
       getSpace: (path) => disk.getSpace(path),
       syncDirectory: (path) => disk.syncDirectory(path),
       makeDirectory: (path, apartFrom) => this.#modify(() => disk.makeDirectory(path, apartFrom)),

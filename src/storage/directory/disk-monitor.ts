@@ -403,8 +403,8 @@ class TimedDisk implements Disk {
       throw error;
     }
   }
-  getFileId(path: string): Promise<string> {
-    return this.#hooks.track(path, () => this.#disk.getFileId(path));
+  getFileId(path: string, scope?: 'image'): Promise<string> {
+    return this.#hooks.track(path, () => this.#disk.getFileId(path, scope));
   }
   remove(path: string): Promise<void> {
     return this.#hooks.track(path, () => this.#disk.remove(path));

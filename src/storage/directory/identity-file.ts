@@ -71,8 +71,12 @@ export interface Identity {
   readonly restore?: RestoreProgress | undefined;
   /** Set once the log is known to be rolled back (R16), to the value that --restore had then, or ''. */
   readonly rolledBackAfter?: string | undefined;
-  /** Set during a backup. In a copy, it stays until the other members cannot need this one's `restorePoint`. */
-  readonly backup?: { readonly id: string; readonly restorePoint?: RestorePoint } | undefined;
+  /**
+   * Set during a backup, with the file ID of its label, by which a start tells the original from a copy. In a copy that
+   * is being restored, it stays until the other members cannot need this one's `restorePoint`.
+   */
+  readonly backup?:
+    { readonly id: string; readonly labelFileId?: string; readonly restorePoint?: RestorePoint } | undefined;
   /** When the last good backup began, in Unix milliseconds. */
   readonly lastBackupMs?: number | undefined;
 }

@@ -47,6 +47,8 @@ export interface LogMaintenanceTuning extends LogCleanerOptions {
 /** A running backup keeps all files, so no round starts until it has ended. */
 export interface BackupHold {
   readonly isRunning: boolean;
+  /** Set while the files of an ended backup are being deleted. Never rejects. */
+  readonly release: Promise<void> | null;
   /** Aborts the backup, if any. */
   giveWay(): void;
   /** Aborts it if uploads need the space of the files that it retains. */
@@ -209,6 +211,8 @@ export class LogMaintenance {
   paceUpload(where: RecordBody['where']): Promise<unknown> | null {
     const { space, backup } = this.#deps;
     backup.giveWayIfShort();
+    if (backup.release !== null && space.requestRoom(where))
+      return this.#sleeper.withTimeout(backup.release, MAX_CATCH_UP_WAIT_MS);
     if (this.usableGarbageBytes === 0 || !space.requestRoom(where)) return null;
     backup.giveWay();
     this.#startReclaim();

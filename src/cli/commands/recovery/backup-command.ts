@@ -42,14 +42,13 @@ export function registerBackupCommand(program: Command, context: CommandContext)
     );
   command
     .command('begin')
-    .description('begin a backup, for a hook or for copies on several hosts')
+    .description('begin a backup and print its ID, for a hook or for copies on several hosts')
     .requiredOption('--duration <time>', 'when it expires if it is not ended, such as 30m or 6h', parseBackupDuration)
     .action(async ({ duration }: { readonly duration: number }) => {
       const backup = await new NodeClient(context).call(BeginBackup, { body: { durationSeconds: duration } });
-      printResult(context, backup, [
-        ...describeStart(backup),
-        `Copy the drives, and run "dht backup end" within ${formatDuration(duration)}.`,
-      ]);
+      const next = `Copy the drives, and run "dht backup end ${backup.id}" within ${formatDuration(duration)}.`;
+      for (const line of [...describeStart(backup), next]) printNotice(context.deps.terminal, line);
+      printResult(context, backup, [backup.id]);
     });
   command
     .command('end [id]')
@@ -161,7 +160,7 @@ function describeEnd({ id, problems, isRestorable, restoreWithout }: BackupJson)
   const verdict = {
     yes: `The copy is restorable${restoreWithout.length > 0 ? without : ''}.`,
     no: 'The copy is not restorable. Repeat the backup.',
-    unknown: 'The copy may lack data, and may not be restorable. Repeat the backup after the rebalance.',
+    unknown: 'The copy may lack shards, and may not be restorable. Repeat the backup after the rebalance.',
   };
   return `Backup ${id} has failed (${problems.join('; ')}). ${verdict[isRestorable]}`;
 }

@@ -24,7 +24,6 @@ export interface DirectoryReport {
   readonly restorePoint: RestorePoint | null;
   /** Null unless the directory has every file that its log names. */
   readonly latest: {
-    readonly epoch: number;
     readonly position: number;
     /** Unix milliseconds. */
     readonly lastWriteMs: number;
@@ -57,8 +56,7 @@ function areSnapshots(reports: ReadonlyMap<NodeId, DirectoryReport>, beganAtMs: 
       const peer = reports.get(nodeId);
       if (!peer?.latest || peer.latest.position >= position || (backupId === '' && peer.backupId === '')) return true;
       // A directory without a label has no heartbeats, and its snapshot may directly precede the backup.
-      const gapMs = latest.lastWriteMs - Math.max(peer.latest.lastWriteMs, beganAtMs);
-      return gapMs <= MAX_SNAPSHOT_GAP_MS && peer.latest.epoch >= latest.epoch;
+      return latest.lastWriteMs - Math.max(peer.latest.lastWriteMs, beganAtMs) <= MAX_SNAPSHOT_GAP_MS;
     }),
   );
 }

@@ -70,6 +70,9 @@ export class BackupService implements BackupCoordinator {
     const { clock, random } = this.#deps;
     const beganAtMs = Math.floor(clock.wallNow());
     const id = `${new Date(beganAtMs).toISOString().replaceAll(/[-:]|\.\d+/g, '')}-${random.hex(3)}`;
+    // A member that was unreachable at the end of the last backup is still running it.
+    for (const endedId of listEndedIds(await this.#send({ action: 'query' })))
+      await this.#send({ action: 'cancel', id: endedId });
     rejectIfBusy(await this.#send({ action: 'query' }), id);
     const prepared = await this.#send({ action: 'begin', id, beganAtMs, isManual, durationMs: STEP_MS });
     try {
@@ -150,16 +153,18 @@ export class BackupService implements BackupCoordinator {
         'DHT_ERR_NOT_FOUND',
         `Backup ${id} is not running, so the copy is not restorable. A restart of all nodes ends a backup.`,
       );
-    if (own.every(({ backup }) => backup?.state === 'ended'))
+    if (own.some(({ backup }) => backup?.state === 'ended'))
       throw new DhtError('DHT_ERR_NOT_FOUND', `Backup ${id} has already been ended. A later copy is not restorable.`);
-    const current = this.#deps.getView()?.layout ?? layout;
-    const isMoving = own.some((reply) => reply.layout?.epoch !== current.epoch);
     const names = new DriveNames({ layout, reports: new Map(), drives: this.#deps.listDrives() });
     return {
-      ...assessBackup(id, layout, replies, isMoving || layout.phase !== 'stable' ? current : null),
+      ...assessBackup(id, layout, replies),
       drives: layout.members.flatMap(({ name, state }) => (state === 'lost' ? [] : names.locate(name).name)).sort(),
     };
   }
+}
+
+function listEndedIds(replies: Replies): ReadonlySet<string> {
+  return new Set(replies.values().flatMap(({ backup }) => (backup?.state === 'ended' ? [backup.id] : [])));
 }
 
 function rejectIfBusy(replies: Replies, id: string): void {
@@ -176,16 +181,8 @@ function describeFailedBegin(replies: Replies): string {
   return `No member is ready for a backup: ${failure ?? 'they are starting, being restored, or not upgraded'}.`;
 }
 
-/**
- * @param layout - At the start of the backup.
- * @param changedLayout - The current layout, or null if it has been the same and stable throughout.
- */
-function assessBackup(
-  id: string,
-  layout: Layout,
-  replies: Replies,
-  changedLayout: Layout | null,
-): Omit<BackupJson, 'drives'> {
+/** @param layout - At the start of the backup. */
+function assessBackup(id: string, layout: Layout, replies: Replies): Omit<BackupJson, 'drives'> {
   const members = layout.members.filter(({ state }) => state !== 'lost');
   const absent = members.flatMap((member) => {
     const reason = describeAbsence(id, replies.get(member.nodeId));
@@ -193,12 +190,8 @@ function assessBackup(
   });
   const lostIds = [...absent, ...layout.members.filter(({ state }) => state === 'lost')].map(({ nodeId }) => nodeId);
   const { lostShare, atRiskShare, undecodableShare } = assessRecovery(layout, new Set(lostIds));
-  // A rebalance replaces shard files under their names, which no retention prevents. Also, complete copies are
-  // restored to the changed layout, which may need any of its members.
-  const isUncertain =
-    changedLayout !== null &&
-    (layout.code !== undefined ||
-      changedLayout.members.some(({ nodeId }) => describeAbsence(id, replies.get(nodeId)) !== null));
+  // A rebalance replaces shard files under their names, which no retention prevents.
+  const isUncertain = layout.code !== undefined && layout.phase !== 'stable';
   const restorable = isUncertain ? 'unknown' : 'yes';
   return {
     id,
@@ -207,7 +200,7 @@ function assessBackup(
         Map.groupBy(absent, ({ reason }) => reason),
         ([reason, group]) => `${group.map(({ name }) => name).join(', ')}: ${reason}`,
       ),
-      ...(changedLayout !== null ? ['the layout of the cluster has changed'] : []),
+      ...(isUncertain ? ['a rebalance is moving shards'] : []),
     ],
     isRestorable: lostShare + atRiskShare + undecodableShare > 0 ? 'no' : restorable,
     restoreWithout: absent.map(({ name }) => name),

@@ -1,5 +1,5 @@
 /**
- * Decides how a data directory with a backup label starts, before anything in it is changed. For a restore, the members
+ * Decides how the copy of a data directory with a backup label starts, before anything in it is changed. For a restore, the members
  * compare their directories and agree on a restore point. The ordinary restore from snapshots follows.
  *
  * Source: protocol#backup.
@@ -39,7 +39,7 @@ export async function agreeOnRestorePoint(
   const { id: backupId, layout, beganAtMs } = copy.label;
   const id = options.restore?.id;
   if (id === undefined || findRestore(layout, id) !== null) {
-    if (copy.isOriginal || (await copy.findLatestState()) !== null) return null;
+    if ((await copy.findLatestState()) !== null) return null;
     throw new DhtError(
       'DHT_ERR_ROLLED_BACK',
       `${directory} is a copy from backup ${backupId}, and was left unchanged. Start every node with --restore and a ` +
@@ -49,8 +49,9 @@ export async function agreeOnRestorePoint(
   context.onProgress(`restore ${id}: checking the copy from backup ${backupId}`);
   await rejectIfFilesAreMissing(context, copy);
   const point = await new RestorePointAgreement(context, copy, id, await describeCopy(copy)).run();
-  const outcome = point === 'latest' ? 'The copy is complete; restoring its latest state' : 'Restoring a backup';
-  deps.log.info(outcome, { backupId, beganAt: new Date(beganAtMs).toISOString() });
+  const fields = { backupId, beganAt: new Date(beganAtMs).toISOString() };
+  if (point === 'latest') deps.log.info('The copy is complete; restoring its latest state', fields);
+  else deps.log.warn('Restoring the state at the start of the backup; later writes are discarded', fields);
   return point;
 }
 
@@ -70,7 +71,6 @@ async function rejectIfFilesAreMissing({ directory }: RestorePointContext, copy:
 async function describeCopy(copy: BackupCopy): Promise<DirectoryReport> {
   const state = await copy.findLatestState();
   const latest = state && {
-    epoch: state.node.layout?.epoch ?? 0,
     position: state.position,
     lastWriteMs: Number.isFinite(state.node.lastBatchMs) ? state.node.lastBatchMs : 0,
     peerPositions: state.node.listPeerPositions(),

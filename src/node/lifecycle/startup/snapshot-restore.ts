@@ -311,8 +311,8 @@ class SnapshotRestore {
     const { identity, node } = this.#context.store;
     const { id: backupId = '', restorePoint = null } = identity.current.backup ?? {};
     const { lastWriteMs } = this.#progress;
-    const latest = { epoch: this.#layout.epoch, position: node.recoveredPosition, lastWriteMs };
-    return { backupId, restorePoint, latest: { ...latest, peerPositions: node.listPeerPositions() } };
+    const latest = { position: node.recoveredPosition, lastWriteMs, peerPositions: node.listPeerPositions() };
+    return { backupId, restorePoint, latest };
   }
 
   #describeMembers(members: Layout['members']): string {

@@ -272,9 +272,9 @@ export class NodeDisk implements Disk {
     return flushVolume(directory);
   }
 
-  async getFileId(file: string): Promise<string> {
-    const { dev, ino } = await retryOnResourceShortage(() => fs.stat(file, { bigint: true }));
-    return `${dev}:${ino}`;
+  async getFileId(file: string, scope?: 'image'): Promise<string> {
+    const { dev, ino, ctimeNs } = await retryOnResourceShortage(() => fs.stat(file, { bigint: true }));
+    return scope === 'image' ? `${ino}@${ctimeNs}` : `${dev}:${ino}`;
   }
 
   remove(file: string): Promise<void> {

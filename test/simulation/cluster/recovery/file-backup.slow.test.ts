@@ -15,7 +15,7 @@ const HOUR_MS = 3_600_000;
 const MIB = 2 ** 20;
 /** Longer than volume snapshots may be apart. */
 const SLOW_COPY_MS = 400_000;
-const LAYOUT_CHANGE = 'the layout of the cluster has changed';
+const LAYOUT_CHANGE = 'the layout of the cluster changed';
 const RESTORE = { id: 'restore', without: [] };
 const STORE = {
   ...NODE_TUNING.store,
@@ -258,6 +258,17 @@ describe('volume snapshots restore their latest state', () => {
       expect(await restore(backup, takeSnapshots(backup).with(0, first))).toEqual(LATEST);
     }));
 
+  test('if a member has left during the backup', () =>
+    runOn('replicated', async (backup) => {
+      const fourth = backup.scenario.join('node:4');
+      await backup.scenario.waitUntilQuiescent();
+      await begin(backup);
+      await fourth.instance()?.service.leave();
+      await backup.scenario.waitUntilQuiescent();
+      await changeObjects(backup);
+      expect(await restore(backup, takeSnapshots(backup))).toEqual(LATEST);
+    }));
+
   test('if a member has crashed during the backup, and has been down since', () =>
     runOn('replicated', async (backup) => {
       await begin(backup);
@@ -311,56 +322,48 @@ describe('the verdict', () => {
       expect(await end(backup, id)).toMatchObject({ problems, isRestorable: 'yes', restoreWithout: ['node:1'] });
     }));
 
-  // The copies may be complete, and would then be restored to a layout that needs the drive of the new member.
-  test.each(['one node', 'replicated'] as const)('is "unknown" after a join: %s', (kind) =>
+  test('is good for the next backup if a member has missed the end of this one', () =>
+    runOn('replicated', async (backup) => {
+      const id = await begin(backup);
+      const hold = backup.scenario.hold((message, _from, to) => to === 'node:1' && message.kind === 'backup');
+      expect(await end(backup, id)).toMatchObject({ isRestorable: 'yes', restoreWithout: ['node:1'] });
+      hold.drop();
+      expect(await end(backup, await begin(backup))).toMatchObject({ problems: [] });
+    }));
+
+  test.each(['one node', 'replicated'] as const)('is "no" after a join: %s', (kind) =>
     runOn(kind, async (backup) => {
       const id = await begin(backup);
       backup.scenario.join('node:4');
       await backup.scenario.waitUntilQuiescent();
-      expect(await end(backup, id)).toMatchObject({ problems: [LAYOUT_CHANGE], isRestorable: 'unknown' });
+      const problems = [expect.stringContaining(LAYOUT_CHANGE)];
+      expect(await end(backup, id)).toMatchObject({ problems, isRestorable: 'no' });
     }),
-  );
-
-  test.each([
-    ['yes', 'replicated', false],
-    ['unknown', 'replicated', true],
-    ['unknown', 'coded', false],
-  ] as const)(
-    'is "%s" after a change of weights in a %s cluster (with a restart: %s)',
-    (isRestorable, kind, restarts) =>
-      runOn(kind, async (backup) => {
-        const id = await begin(backup);
-        if (restarts) await backup.scenario.restartAll([getNode(backup)]);
-        await backup.getService().changeTopology({ weights: { 'node:1': 2 } });
-        await backup.scenario.waitUntilQuiescent();
-        const copies = await copyWhileChanging(backup);
-        const verdict = await end(backup, id);
-        expect([verdict.problems.at(-1), verdict.isRestorable]).toEqual([LAYOUT_CHANGE, isRestorable]);
-        if (isRestorable === 'yes') expect(await restore(backup, copies)).toEqual(AT_START);
-      }),
   );
 });
 
 describe('on a drive that is short of space', () => {
   async function leaveSpareBytes(backup: Backup, spareBytes: number): Promise<void> {
-    const { disk } = getNode(backup);
-    const { totalBytes, freeBytes } = disk.space();
-    disk.foreignBytes = Math.floor(freeBytes - computeReserveBytes(totalBytes) - spareBytes);
+    for (const { disk } of backup.nodes) {
+      const { totalBytes, freeBytes } = disk.space();
+      disk.foreignBytes = Math.floor(freeBytes - computeReserveBytes(totalBytes) - spareBytes);
+    }
     await backup.scenario.sleep(20_000);
   }
 
-  test('a backup gives way, and no upload or delete fails', () =>
-    runOn('one node', async (backup) => {
-      await leaveSpareBytes(backup, 3 * MIB);
+  test.each(['one node', 'coded'] as const)('a backup gives way, and no upload or delete fails: %s', (kind) =>
+    runOn(kind, async (backup) => {
+      await leaveSpareBytes(backup, kind === 'coded' ? 2.5 * MIB : 3 * MIB);
       await begin(backup);
       for (let i = 0; i < 24; i++) {
         await backup.put('large', `v${i}`, MIB / 4);
         await backup.delete('large');
         await backup.scenario.sleep(1_000);
       }
-      const problems = ['node:1: aborted, because the drive ran short of space'];
+      const problems = [expect.stringContaining('aborted, because the drive ran short of space')];
       expect(await end(backup)).toMatchObject({ problems, isRestorable: 'no' });
-    }));
+    }),
+  );
 
   test('an idle store that rejects uploads can still be backed up', () =>
     runOn('one node', async (backup) => {

@@ -773,7 +773,6 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     restorePoint: orNull(fc.constantFrom(...RESTORE_POINTS)),
     latest: orNull(
       fc.record({
-        epoch: u64,
         position: u64,
         lastWriteMs: u64,
         peerPositions: list(fc.record({ nodeId, position: u64 })),

@@ -187,9 +187,17 @@ describe('when another program fills the drive, a backup', () => {
   });
 });
 
+test('the original is never rewound', async () => {
+  const drive = await startDrive();
+  await drive.begin();
+  await drive.overwriteAll(1);
+  const expected = await dumpStore(drive.store);
+  expect(await dumpStore((await drive.start(REWIND)).store)).toEqual(expected);
+});
+
 test('the rewind of a copy survives a crash at each step', async () => {
   const original = await startDrive();
-  for (const last = original.listFiles(/\.seg$/).at(-1); original.listFiles(/\.seg$/).at(-1) === last; )
+  for (const last = original.listFiles(/\.seg$/).at(-1); original.listFiles(/\.seg$/).at(-1) === last;)
     await original.put(1, 'inline', 1);
   await original.begin();
   const expected = await dumpStore(original.store);

@@ -116,7 +116,8 @@ describe('dht backup begin and end', () => {
     const backup = new Backup(['begin', '--duration', '2h'], { begin });
     expect(await backup.exitCode).toBe(EXIT.OK);
     expect(backup.steps).toEqual([{ step: 'begin', body: { durationSeconds: 7200 } }]);
-    expect(backup.adapters.stdout).toContain('all 2 drives: a:/d1, b:/d1\n');
+    expect(backup.adapters.stdout).toBe('b1\n');
+    expect(backup.adapters.stderr).toContain('all 2 drives: a:/d1, b:/d1\n');
   });
 
   test('end fails after a problem, unless it only cancels the backup', async () => {

@@ -6,16 +6,16 @@ const MINUTE_MS = 60_000;
 const BEGAN_AT_MS = 1_000 * MINUTE_MS;
 
 /** Reports a complete directory whose last write is `minutes` after the start of the backup. */
-function buildReport(minutes: number, { backupId = 'id', epoch = 1, seesFirstAt = 100 } = {}): DirectoryReport {
+function buildReport(minutes: number, { backupId = 'id', seesFirstAt = 100 } = {}): DirectoryReport {
   const peerPositions = [{ nodeId: node(0), position: seesFirstAt }];
   const lastWriteMs = BEGAN_AT_MS + minutes * MINUTE_MS;
-  return { backupId, restorePoint: null, latest: { epoch, position: 100, lastWriteMs, peerPositions } };
+  return { backupId, restorePoint: null, latest: { position: 100, lastWriteMs, peerPositions } };
 }
 
 const COMPLETE = buildReport(0);
 const INCOMPLETE = { ...COMPLETE, latest: null };
 const UNLABELED = buildReport(-600, { backupId: '' });
-const buildLater = (minutes: number, epoch = 1): DirectoryReport => buildReport(minutes, { epoch, seesFirstAt: 200 });
+const buildLater = (minutes: number): DirectoryReport => buildReport(minutes, { seesFirstAt: 200 });
 
 test.each<[string, DirectoryReport[], string | null]>([
   ['one complete directory', [COMPLETE], 'latest'],
@@ -23,8 +23,7 @@ test.each<[string, DirectoryReport[], string | null]>([
   ['an incomplete one among complete ones', [COMPLETE, INCOMPLETE], 'backup-start'],
   ['complete ones that are five minutes and two heartbeats apart', [COMPLETE, buildLater(6)], 'latest'],
   ['complete ones that are further apart', [COMPLETE, buildLater(6.1)], 'backup-start'],
-  ['complete ones with a layout change between them', [COMPLETE, buildLater(1, 2)], 'backup-start'],
-  ['an old one whose member has been down since', [COMPLETE, buildReport(600, { epoch: 2 })], 'latest'],
+  ['an old one whose member has been down since', [COMPLETE, buildReport(600)], 'latest'],
   ['an idle one from just before the backup', [UNLABELED, buildLater(1)], 'latest'],
   ['one from before the backup and a much later one', [UNLABELED, buildLater(7)], null],
   ['one without a label and an incomplete one', [UNLABELED, INCOMPLETE], null],
