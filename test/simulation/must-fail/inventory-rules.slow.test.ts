@@ -17,8 +17,9 @@ function listFiles(node: SimNode): string[] {
   return node.disk.files().flatMap(([path]) => (path.includes('/bodies/') ? path : []));
 }
 
-function restartWithoutFiles(node: SimNode): void {
-  node.crash();
+/** After a crash, the scrub would check the newest files at once, and the promise ceiling would make repair use ACCEPT. */
+async function restartWithoutFiles(node: SimNode): Promise<void> {
+  await node.stop();
   node.expectLostBodies();
   for (const path of listFiles(node)) node.disk.loseFile(path);
   startAged(node);
@@ -35,7 +36,7 @@ const cleanup: Script = async (scenario, [a, , leaving]) => {
   void scenario.getInstance(leaving).service.leave();
   await scenario.sleep(3_000);
   const others = scenario.cluster.nodes().filter((node) => node !== leaving);
-  for (const node of others) restartWithoutFiles(node);
+  await Promise.all(others.map(restartWithoutFiles));
   hold.release();
   await scenario.waitUntil(() => leaving.isGone(), 'the node has left');
   return others.some((node) => listFiles(node).length > 0);
@@ -47,9 +48,7 @@ function acceptThrough(source: 'accept' | 'records'): Script {
     scenario.hold(({ kind }) => kind === 'records' && source === 'accept');
     const hold = scenario.hold(({ kind }, _from, to) => kind === 'accept' && to === b.name);
     await scenario.put(a, NAME, TEXT);
-    // After a crash, the promise ceiling would make repair use an ACCEPT too.
-    await b.stop();
-    restartWithoutFiles(b);
+    await restartWithoutFiles(b);
     await scenario.sleep(2_000);
     if (source === 'accept') {
       hold.release();
@@ -64,7 +63,7 @@ function acceptThrough(source: 'accept' | 'records'): Script {
 const status: Script = async (scenario, [a, b]) => {
   await scenario.put(a, NAME, TEXT);
   await scenario.sleep(1_000);
-  restartWithoutFiles(b);
+  await restartWithoutFiles(b);
   await scenario.sleep(1_000);
   while (!(await scenario.getStatus(a)).isSafe) await scenario.sleep(5_000);
   return listFiles(b).length > 0;

@@ -346,7 +346,8 @@ test('a run removes the log that a killed one has left, and no log that was ever
 });
 
 test('each kind of evidence removes deleted keys that the log alone brings back', async () => {
-  const { random, files, model } = await createHistory(0);
+  // In this history, merges have left a removal marker.
+  const { random, files, model } = await createHistory(2);
   const listReturned = async (...parts: Part[]) => (await compare(files, model, parts, random)).returned;
   const fromLog = await listReturned('manifests', 'checkpoint', 'runs');
   expect((await openStore(mount(files, (copies) => damage(copies, 'manifests', random)).boot())).kind).toBe('corrupt');
