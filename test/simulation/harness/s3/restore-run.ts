@@ -53,7 +53,7 @@ const LABEL_GAP_MS = 15_000;
 /** The clients slow down in a longer copy. */
 const FULL_LOAD_MS = 15_000;
 const BACKUP_EVENTS = {
-  rewinds: 'Restoring a backup',
+  rewinds: 'Restoring the state at the start of the backup',
   latestStates: 'The copy is complete',
   interruptedRewinds: 'rewind is interrupted',
   repeatedBackups: 'is repeated',
