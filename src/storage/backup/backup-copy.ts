@@ -160,7 +160,7 @@ async function verifyLogSince(
   return hasAllFiles ? log.end.position : null;
 }
 
-/** Discards the log after the label's position. The start then deletes the later index files and bodies as leftovers. */
+/** Discards the log after the label's position. The later index files and bodies become leftovers. */
 async function rewind(disk: Disk, directory: string, logDirectory: string, label: BackupLabel): Promise<void> {
   const last = assertDefined(label.segments.at(-1), 'the last segment of a backup');
   await replaceManifests(disk, getIndexDirectory(logDirectory), label.manifest);

@@ -69,7 +69,10 @@ export class LocalNodeState implements NodeStateStore {
     return this.#deps.identity.current.restore ?? null;
   }
 
-  /** Null finishes the restore. A restore supersedes a detected rollback. All members have their restore point by now. */
+  /**
+   * Null finishes the restore. A restore supersedes a detected rollback. The copy's backup is forgotten too, because
+   * all members have their restore point by now.
+   */
   saveRestoreProgress(progress: RestoreProgress | null): Promise<void> {
     return this.#deps.identity.update({
       restore: progress ?? undefined,

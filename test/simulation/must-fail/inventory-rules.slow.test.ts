@@ -17,7 +17,7 @@ function listFiles(node: SimNode): string[] {
   return node.disk.files().flatMap(([path]) => (path.includes('/bodies/') ? path : []));
 }
 
-/** After a crash, the scrub would check the newest files at once, and the promise ceiling would make repair use ACCEPT. */
+/** After a crash, the scrub would find the loss at once, and the promise ceiling would make repair use an ACCEPT. */
 async function restartWithoutFiles(node: SimNode): Promise<void> {
   await node.stop();
   node.expectLostBodies();

@@ -1,4 +1,4 @@
-/** Shared vocabulary of file backups, and the choice of the state that their restore returns to. Source: protocol#backup. */
+/** Shared vocabulary of file backups, and the choice of their restore point. Source: protocol#backup. */
 import type { NodeId } from '../ids.ts';
 
 export const MAX_BACKUP_ID_LENGTH = 63;

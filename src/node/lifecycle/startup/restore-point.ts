@@ -1,6 +1,6 @@
 /**
- * Decides how the copy of a data directory with a backup label starts, before anything in it is changed. For a restore, the members
- * compare their directories and agree on a restore point. The ordinary restore from snapshots follows.
+ * Decides how the copy of a data directory with a backup label starts, before anything in it is changed. For a restore,
+ * the members compare their directories and agree on a restore point. The ordinary restore from snapshots follows.
  *
  * Source: protocol#backup.
  */
@@ -151,7 +151,8 @@ class RestorePointAgreement {
     const holder = present.find(({ name }) => without.includes(name));
     if (holder !== undefined)
       return this.#block(
-        `${holder.name} is in --restore-without, but is running and has data. Remove it from the list, or empty its drive`,
+        `${holder.name} is in --restore-without, but is running and has data. Remove it from the list, or ` +
+          'empty its drive',
       );
     const missing = members.filter(({ nodeId, name }) => !replies.has(nodeId) && !without.includes(name));
     if (missing.length > 0)
