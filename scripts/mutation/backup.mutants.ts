@@ -52,7 +52,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['a drive without a label joins a rewind', "all.every(({ backupId }) => backupId !== '')", 'true'],
   ]),
   ...createMutants('src/storage/backup/backup-copy.ts', CLUSTER_TESTS, [
-    ['a copy without its new bodies counts as complete', 'hasAllFiles = footer !== null;', ''],
+    ['a copy without its new bodies counts as complete', 'isComplete = footer !== null;', ''],
+    ['the log of the original continues a copy', 'record.epoch === END_OF_BACKUP.epoch', 'false'],
   ]),
   ...createMutants('src/storage/backup/local-backup.ts', CLUSTER_TESTS, [
     ['a layout change goes unnoticed', 'this.#backup !== null && !hasSamePlacement', 'false && !hasSamePlacement'],

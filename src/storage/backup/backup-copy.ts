@@ -29,6 +29,7 @@ import { formatSegmentName, parseSegmentName, SEGMENT_HEADER_BYTES } from '../lo
 import type { LogRecord } from '../log/log-record.ts';
 import { replaceManifests } from '../tables/manifest-copies.ts';
 import {
+  END_OF_BACKUP,
   getLabelPath,
   hasSamePlacement,
   listMissingFiles,
@@ -140,24 +141,25 @@ async function recoverWithoutRebuild(
   return recovered;
 }
 
-/** Returns the end of the log, or null if it has a gap after the label's position or names a missing body file. */
+/** Returns the end of the log, or null if it has a gap, names a missing body file, or goes on beyond the backup. */
 async function verifyLogSince(
   disk: Disk,
   directory: string,
   label: BackupLabel,
   options: StoreRecoveryOptions,
 ): Promise<number | null> {
-  let hasAllFiles = true;
+  let isComplete = true;
   const verifyFile = async ({ bodyId }: Extract<LogRecord, { kind: 'body-file' }>): Promise<void> => {
     const footer = await withFile(disk, getBodyPath(directory, bodyId), (file) => readBodyMetadata(file, bodyId));
-    hasAllFiles = footer !== null;
+    isComplete = footer !== null;
   };
-  const log = await recoverLog({ disk, retryDelay: () => Promise.resolve() }, options, label, (record) =>
-    record.kind === 'body-file' && hasAllFiles ? verifyFile(record) : undefined,
-  );
+  const log = await recoverLog({ disk, retryDelay: () => Promise.resolve() }, options, label, (record) => {
+    if (record.kind === END_OF_BACKUP.kind && record.epoch === END_OF_BACKUP.epoch) isComplete = false;
+    return record.kind === 'body-file' && isComplete ? verifyFile(record) : undefined;
+  });
   if (log.kind !== 'recovered') return null;
   await log.segments.close();
-  return hasAllFiles ? log.end.position : null;
+  return isComplete ? log.end.position : null;
 }
 
 /** Discards the log after the label's position. The later index files and bodies become leftovers. */

@@ -20,6 +20,7 @@ import type { Identity } from '../directory/identity-file.ts';
 import { getIndexDirectory } from '../index/index-tables.ts';
 import { removeIfExists, withFile } from '../io/disk-errors.ts';
 import { formatSegmentName, SEGMENT_HEADER_BYTES } from '../log/log-format.ts';
+import type { LogRecord } from '../log/log-record.ts';
 import { listIncompleteFiles } from '../tables/manifest-copies.ts';
 
 const LABEL_PREFIX = 'backup-';
@@ -43,6 +44,12 @@ const labelCodec = codec.struct({
   layout: { write: writeLayout, read: readLayout },
 });
 export type BackupLabel = codec.ValueOf<typeof labelCodec>;
+
+/**
+ * Logged once the label is gone. A labeled directory that has it is a copy that was restored over its original, whose
+ * later segments can continue the copied ones. No layout has this epoch, so release 0.6.0 ignores the record too.
+ */
+export const END_OF_BACKUP = { kind: 'caught-up', epoch: 0, rangeEnds: [] } as const satisfies LogRecord;
 
 /** Whether two layouts have the same members and replicas. Other changes, as of the voters, do not affect a backup. */
 export function hasSamePlacement(a: Layout, b: Layout | null): boolean {

@@ -17,12 +17,12 @@ import { parseBodyFileName } from '../bodies/body-format.ts';
 import type { IdentityWriter } from '../directory/identity-writer.ts';
 import type { StoreState } from '../index/store-state.ts';
 import { formatDiskError } from '../io/disk-errors.ts';
-import { NO_OP_RECORD } from '../log/log-record.ts';
+import { NO_OP_RECORD, type LogRecord } from '../log/log-record.ts';
 import type { WriteAheadLog } from '../log/write-ahead-log.ts';
 import type { BackupHold } from '../maintenance/log-maintenance.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
 import { SerialQueue } from '../tables/serial-queue.ts';
-import { hasSamePlacement, listMissingFiles, removeLabels, writeLabel } from './backup-label.ts';
+import { END_OF_BACKUP, hasSamePlacement, listMissingFiles, removeLabels, writeLabel } from './backup-label.ts';
 import type { RetainingDisk } from './retaining-disk.ts';
 
 export interface LocalBackupDeps {
@@ -119,7 +119,7 @@ export class LocalBackup implements BackupHold {
   async end(isGood: boolean): Promise<void> {
     const backup = this.#backup;
     if (backup === null) return;
-    const { identity, operatorLog, disk, directory, clock } = this.#deps;
+    const { identity, operatorLog, disk, directory, clock, space } = this.#deps;
     const wasRunning = this.isRunning;
     backup.state = 'ended';
     this.#expiryTimer?.cancel();
@@ -131,6 +131,7 @@ export class LocalBackup implements BackupHold {
       await identity
         .update({ backup: undefined, ...(isGood && { lastBackupMs: backup.beganAtMs }) })
         .then(() => removeLabels(disk, directory))
+        .then(() => space.waitUnlessStalled(this.#commit(END_OF_BACKUP)))
         .catch((error: unknown) => operatorLog.warn('Failed to remove a backup label', { detail: String(error) }));
       disk.isRetaining = false;
     });
@@ -164,7 +165,7 @@ export class LocalBackup implements BackupHold {
     const { disk, space, state } = this.#deps;
     if (disk.retainedCount > MAX_RETAINED_FILES)
       return this.abort(`aborted, because over ${MAX_RETAINED_FILES} files were deleted`);
-    const { level, limitingResource } = space.view();
+    const { level, limitingResource, totalInodes, freeInodes } = space.view();
     // Without the backup, a volume that is low would release its pins too (shard-sweeper.ts).
     const heldBytes = disk.retainedBytes + (level === 'ample' ? 0 : state.staged.getPinTotals().pinnedBytes);
     // Deleting takes time, so the more there is to delete, the earlier it starts.
@@ -172,7 +173,8 @@ export class LocalBackup implements BackupHold {
     const lacksBytes =
       heldBytes >= MIN_USEFUL_BYTES &&
       (space.ledger.getSpareBytes('upload') < marginBytes || space.requestRoom('file'));
-    const lacksInodes = level !== 'ample' && limitingResource === 'inodes' && disk.retainedCount > 0;
+    const spareInodes = level !== 'ample' && limitingResource === 'inodes' ? 0 : freeInodes;
+    const lacksInodes = totalInodes > 0 && disk.retainedCount > spareInodes;
     if (lacksBytes || lacksInodes || space.isStalled) this.giveWay();
   }
 
@@ -206,7 +208,12 @@ export class LocalBackup implements BackupHold {
 
   /** Dates the end of the log, by which a restore tells whether the directories of a cluster are equally old. */
   #writeHeartbeat(): Promise<void> {
-    this.#deps.log.append(NO_OP_RECORD, null, 'none');
+    return this.#commit(NO_OP_RECORD);
+  }
+
+  /** For a record that changes no state. */
+  #commit(record: LogRecord): Promise<void> {
+    this.#deps.log.append(record, null, 'none');
     return this.#deps.log.commit();
   }
 

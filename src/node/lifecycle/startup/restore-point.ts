@@ -64,7 +64,8 @@ async function rejectIfFilesAreMissing({ directory }: RestorePointContext, copy:
     'DHT_ERR_DATA_DAMAGED',
     `${directory} is an incomplete copy from backup ${copy.label.id}, and was left unchanged. These files of its log ` +
       `or index are missing or too short: ${names}. Copy the whole directory again, or use another backup. In a ` +
-      'cluster, --restore-without omits this drive. As a last resort, "dht salvage" recovers what the copy contains',
+      `cluster, --restore-without omits this drive. As a last resort, delete ${copy.labelPath} and run ` +
+      '"dht salvage", which recovers what the copy contains',
   );
 }
 

@@ -118,6 +118,18 @@ describe('a file copy', () => {
       expect(await restore(backup, takeSnapshots(backup).with(0, first))).toEqual(AT_START);
     }));
 
+  test('is rewound if it is restored over the later log of its original', () =>
+    runOn('one node', async (backup) => {
+      await begin(backup);
+      const [copy] = takeSnapshots(backup) as [DiskSnapshot];
+      await end(backup);
+      await changeObjects(backup);
+      const [original] = takeSnapshots(backup) as [DiskSnapshot];
+      const copied = omitFiles(copy, (path) => path.endsWith(SEGMENT_SUFFIX)).files;
+      const files = [...new Map([...original.files, ...copied])];
+      expect(await restore(backup, [{ ...original, files }])).toEqual(AT_START);
+    }));
+
   test('is refused without --restore', () =>
     runOn('one node', async (backup) => {
       await expectRefusal(backup, await takeBackup(backup), undefined, /is a copy from backup .* with --restore/);

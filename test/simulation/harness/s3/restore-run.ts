@@ -171,8 +171,8 @@ class RestoreRun {
 
   #countEvent(text: string): void {
     if (text.includes('Rolled back a write')) this.counts.rollbacks++;
-    for (const [name, start] of Object.entries(BACKUP_EVENTS))
-      if (text.startsWith(start)) this.backupCounts[name] = (this.backupCounts[name] ?? 0) + 1;
+    for (const [name, phrase] of Object.entries(BACKUP_EVENTS))
+      if (text.includes(phrase)) this.backupCounts[name] = (this.backupCounts[name] ?? 0) + 1;
   }
 
   /** A deep check also compares the shards that the restore has rebuilt. */
