@@ -51,7 +51,7 @@ export function selectRestorePoint(
 
 /** An old directory is a valid snapshot if its member was down, in which case no other has seen its log grow since. */
 function areSnapshots(reports: ReadonlyMap<NodeId, DirectoryReport>, beganAtMs: number): boolean {
-  return reports.values().every(({ backupId, latest }) =>
+  return [...reports.values()].every(({ backupId, latest }) =>
     latest?.peerPositions.every(({ nodeId, position }) => {
       const peer = reports.get(nodeId);
       if (!peer?.latest || peer.latest.position >= position || (backupId === '' && peer.backupId === '')) return true;
