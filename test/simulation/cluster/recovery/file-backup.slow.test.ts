@@ -2,7 +2,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { computeReserveBytes } from '../../../../src/common/domain/drives/space-level.ts';
-import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
+import { NODE_TUNING, type NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import { Backup, runWithBackup } from '../../../support/coded-backup.ts';
 import { SEGMENT_SUFFIX, type DiskSnapshot } from '../../harness/sim-disk.ts';
@@ -25,8 +25,16 @@ const STORE = {
   space: { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastChunkBytes: 1024 },
 };
 
-function runOn(kind: 'one node' | 'replicated' | 'coded', steps: Steps): Promise<void> {
-  const options = { nodeCount: kind === 'one node' ? 1 : 3, isReplicated: kind !== 'coded', tuning: { store: STORE } };
+function runOn(
+  kind: 'one node' | 'replicated' | 'coded',
+  steps: Steps,
+  tuning: Partial<NodeTuning> = {},
+): Promise<void> {
+  const options = {
+    nodeCount: kind === 'one node' ? 1 : 3,
+    isReplicated: kind !== 'coded',
+    tuning: { store: STORE, ...tuning },
+  };
   return runWithBackup(
     '2+1',
     async (backup) => {
@@ -364,17 +372,21 @@ describe('on a drive that is short of space', () => {
   }
 
   test.each(['one node', 'coded'] as const)('a backup gives way, and no upload or delete fails: %s', (kind) =>
-    runOn(kind, async (backup) => {
-      await leaveSpareBytes(backup, kind === 'coded' ? 2.5 * MIB : 3 * MIB);
-      await begin(backup);
-      for (let i = 0; i < 24; i++) {
-        await backup.put('large', `v${i}`, MIB / 4);
-        await backup.delete('large');
-        await backup.scenario.sleep(1_000);
-      }
-      const problems = [expect.stringContaining('aborted, because the drive ran short of space')];
-      expect(await end(backup)).toMatchObject({ problems, isRestorable: 'no' });
-    }),
+    runOn(
+      kind,
+      async (backup) => {
+        await leaveSpareBytes(backup, kind === 'coded' ? 2.5 * MIB : 3 * MIB);
+        await begin(backup);
+        for (let i = 0; i < 24; i++) {
+          await backup.put('large', `v${i}`, MIB / 4);
+          await backup.delete('large');
+          await backup.scenario.sleep(1_000);
+        }
+        const problems = [expect.stringContaining('aborted, because the drive ran short of space')];
+        expect(await end(backup)).toMatchObject({ problems, isRestorable: 'no' });
+      },
+      { shardSweeper: NODE_TUNING.shardSweeper },
+    ),
   );
 
   test('an idle store that rejects uploads can still be backed up', () =>
