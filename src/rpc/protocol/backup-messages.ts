@@ -29,7 +29,7 @@ export const BACKUP_MESSAGES = defineMessages({
     type: 0xf1,
     minVersion: BACKUP_VERSION,
     fields: {
-      /** The running backup or else the last one, whichever the request has named. */
+      /** The running backup or else the last one, regardless of the ID in the request. */
       backup: field.optional(
         field.struct({
           id,

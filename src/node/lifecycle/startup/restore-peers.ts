@@ -52,7 +52,7 @@ const UNTHROTTLED = { throttle: () => Promise.resolve(), onBytes: () => undefine
 /**
  * Creates the client and the server of a node that has not started.
  *
- * @param getDirectoryReport - Answers the members that are selecting a restore point (restore-point.ts).
+ * @param getDirectoryReport - Replies to the members that are selecting a restore point (restore-point.ts).
  * @param dispatch - Handles all other requests. A DhtError becomes a fault.
  */
 export function createDetachedPeers(
