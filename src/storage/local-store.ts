@@ -307,6 +307,10 @@ export class LocalStore implements Store {
           this.#changes.apply(record, null, 'none');
           await this.#log.commit();
         },
+        logShard: (record, bytes, origin, isDeferred) =>
+          isDeferred
+            ? this.#changes.defer(record, bytes, origin)
+            : this.#changes.commit(record, bytes, record.key, origin),
         logBodyFile: (record, isDeferred) =>
           isDeferred ? this.#changes.defer(record) : this.#changes.commit(record, null, record.key),
       },

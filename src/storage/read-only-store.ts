@@ -7,7 +7,7 @@ import { BODY_LIMITS } from '../common/domain/bodies/body-limits.ts';
 import { getShardSize } from '../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
-import type { ObjectRecord, RecordBody } from '../common/domain/registers/stored-object.ts';
+import { UNKNOWN_DIGEST, type ObjectRecord, type RecordBody } from '../common/domain/registers/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
@@ -23,7 +23,7 @@ import { BodyVerifier } from './bodies/body-verifier.ts';
 import { isOutOfSpace, openIfExists, withFile } from './io/disk-errors.ts';
 import { openDisplacedFiles } from './bodies/displaced-shards.ts';
 import { listBodyFiles, type StoredFile } from './bodies/stored-files.ts';
-import type { IndexEntry } from './index/entry-format.ts';
+import { getStoredSize, type IndexEntry } from './index/entry-format.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
 import { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
@@ -51,6 +51,7 @@ import {
   type StoreRecoveryOptions,
   type StoreRecoveryOutcome,
 } from './directory/store-recovery.ts';
+import type { BodyLocation } from './index/staged-bodies.ts';
 import { StoreState } from './index/store-state.ts';
 import { SystemCopyFile } from './directory/system-copy-file.ts';
 import { catchDamaged, readWithRetry } from './io/unreadable.ts';
@@ -213,10 +214,10 @@ export class ReadOnlyStore {
     return ((await catchDamaged(this.readEntry(key)))?.recordAt ?? 0) < this.gapEnd;
   }
 
-  /** Returns the body of the key's accepted record, or null unless it is intact and stored in the log. */
+  /** Returns the body or shard of the key's accepted record, or null unless it is intact and stored in the log. */
   async readInlineBody(key: ObjectKey): Promise<Buffer | null> {
-    const { bodyAt = 0, size = 0 } = (await this.readEntry(key)) ?? {};
-    return await this.readInlineBodyAt(bodyAt, size);
+    const entry = await this.readEntry(key);
+    return entry && (await this.readInlineBodyAt(entry.bodyAt, getStoredSize(entry)));
   }
 
   async readInlineBodyAt(bodyAt: number, size: number): Promise<Buffer | null> {
@@ -254,29 +255,26 @@ export class ReadOnlyStore {
   async *listCopies(key: ObjectKey, body: RecordBody): AsyncGenerator<OpenCopy, void, void> {
     const { disk, directory, state } = this;
     const now = this.#deps.clock.monotonicNow();
-    const { bodyId, size, digest } = body;
+    const { bodyId, digest } = body;
     const location = await catchDamaged(state.index.hold(key, () => state.bodies.locateBody(key, bodyId, now)));
     if (location !== null && location.at !== BODY_IN_FILE) {
-      const label = `the body at log position ${location.at}`;
-      return yield async () => {
-        const bytes = await this.readInlineBodyAt(location.at, size);
-        if (bytes === null) throw createDamageError(`checksum mismatch in ${label}`);
-        return toMemoryCopy(`${label} of ${directory}`, bytes);
-      };
+      yield () => this.#openInline(location);
+      // Other shards of the body may be in files.
+      if (location.shard === undefined) return;
     }
     if (location === null && body.where !== 'file') return;
     this.#displacedFiles ??= openDisplacedFiles(disk, directory);
     const listDisplaced = await this.#displacedFiles;
     const files = listBodyFiles(disk, directory, {
       bodyId,
-      shard: location?.shard,
+      shard: location?.at === BODY_IN_FILE ? location.shard : undefined,
       displaced: await listDisplaced(bodyId),
       findLinks: async () => ({ linkIds: await listLinkIds(disk, directory, bodyId), digest }),
     });
     for await (const file of files)
       yield async () => {
         const copy = await this.#openFile(file, body);
-        if (copy === null && file.place === 'own' && location !== null)
+        if (copy === null && file.place === 'own' && location?.at === BODY_IN_FILE)
           throw createDamageError(`${file.path} is missing`);
         return copy;
       };
@@ -292,6 +290,24 @@ export class ReadOnlyStore {
   async close(): Promise<void> {
     await closeRecovered({ state: this.state, segments: this.#segments });
     if (this.#scratch !== null) await removeScratch(this.#scratch);
+  }
+
+  /** A damaged shard is still offered, because the body's digest may show that only its checksum is wrong. */
+  async #openInline({ at, size, shard }: BodyLocation): Promise<BodyCopy> {
+    const label = `the body at log position ${at}`;
+    const bytes = await this.readInlineBodyAt(at, size);
+    const index = shard?.index ?? 0;
+    if (bytes !== null) return { ...toMemoryCopy(`${label} of ${this.directory}`, bytes), index };
+    const error = createDamageError(`checksum mismatch in ${label}`);
+    if (shard === undefined) throw error;
+    const remains = await readSurvivingBytes(this.#segments, at + BODY_PREFIX_BYTES, size);
+    return {
+      label: `${label} of ${this.directory}`,
+      index,
+      chunkBytes: size,
+      read: () => Promise.reject(error),
+      readDamaged: () => Promise.resolve({ bytes: remains, checksum: null, recoveredChecksums: [], shard }),
+    };
   }
 
   /** Returns null if there is no file. */
@@ -364,6 +380,8 @@ async function replay(
 }
 
 function describesBody(metadata: BodyFileMetadata, { size, digest }: BodyIdentity): boolean {
+  // The file of a shard that was inline has neither.
+  if (metadata.shard !== undefined && metadata.digest === UNKNOWN_DIGEST) return true;
   return getWholeSize(metadata) === size && metadata.digest === digest;
 }
 

@@ -11,7 +11,7 @@ import { ALL_RULES, type Rules } from '../../src/common/domain/rules.ts';
 import type { NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
 import type { RegisterSummary } from '../../src/storage/io/store.ts';
 import { findGarbage } from '../simulation/harness/checkers/orphaned-files.ts';
-import { FAST_SWEEPERS, SIM_BODIES, toRingOptions } from '../simulation/harness/sim-tuning.ts';
+import { FAST_SWEEPERS, NEW_CLUSTER, SIM_BODIES, toRingOptions } from '../simulation/harness/sim-tuning.ts';
 import { MessageFilter, type MessageHold, type MessageMatcher } from '../simulation/harness/message-filter.ts';
 import { findShardFile, listShardFiles, type ShardFile } from '../simulation/harness/shard-files.ts';
 import type { SimNode } from '../simulation/harness/sim-node.ts';
@@ -29,6 +29,8 @@ export interface CodedScenarioOptions {
   /** Defaults to 1. */
   readonly tokensPerNode?: number;
   readonly outAfterMs?: number;
+  /** By default, the cluster stands for an upgraded one, whose shards are all files. */
+  readonly hasInlineShards?: boolean;
 }
 
 /** Returns a body that is large enough to be coded. The default size gives 2+1 a full stripe and a padded one. */
@@ -51,7 +53,12 @@ export class CodedScenario extends Scenario {
     super(
       { ...ALL_RULES, ...rules },
       { bodies: SIM_BODIES, ...FAST_SWEEPERS, ...tuning },
-      { ...ring, tokensPerNode, candidatesPerToken: tokensPerNode },
+      {
+        ...ring,
+        ...(options.hasInlineShards === true && NEW_CLUSTER),
+        tokensPerNode,
+        candidatesPerToken: tokensPerNode,
+      },
       outAfterMs,
     );
     this.code = code;
@@ -95,7 +102,7 @@ export class CodedScenario extends Scenario {
     return listShardFiles(node.disk);
   }
 
-  /** Returns the intact shard of the record that the node has accepted, if any. */
+  /** Returns the intact shard file of the record that the node has accepted, if any. */
   findShard(node: SimNode, name: string): ShardFile | null {
     const bodyId = this.getSummary(node, name)?.bodyId ?? null;
     return bodyId === null ? null : findShardFile(node.disk, bodyId);
@@ -104,7 +111,10 @@ export class CodedScenario extends Scenario {
   /** Waits until each replica has its own shard of the same body. */
   async waitUntilComplete(name: string): Promise<void> {
     const isComplete = (): boolean => {
-      const shards = this.listReplicas(name).map((node) => node.instance() && this.findShard(node, name));
+      const shards = this.listReplicas(name).map((node) => {
+        const bodyId = node.instance() && this.getSummary(node, name)?.bodyId;
+        return bodyId ? node.findShard(bodyId, objectKey(name, KEY_BITS)) : null;
+      });
       return shards.every((shard, i) => shard?.index === i && shard.bodyId === shards[0]?.bodyId);
     };
     await this.waitUntil(isComplete, `every replica of "${name}" has its shard`);

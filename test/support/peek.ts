@@ -4,6 +4,9 @@ import type { BodyStore, RegisterStore, NamedEntry, ScanEntry, Store } from '../
 import type { StoreState } from '../../src/storage/index/store-state.ts';
 import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import type { Disk } from '../../src/common/ports/disk.ts';
+import type { BodyId } from '../../src/common/domain/ids.ts';
+import { toBodyLocation } from '../../src/storage/index/body-locator.ts';
+import type { BodyLocation } from '../../src/storage/index/staged-bodies.ts';
 import { toNamedEntry } from '../../src/storage/index/name-walk.ts';
 import { toRegisterSummary } from '../../src/storage/index/range-walk.ts';
 import { EntryView, WORK_PREFIX, type StoredEntry } from '../../src/storage/index/row-format.ts';
@@ -55,6 +58,14 @@ export function peek(store: KeyReader | null | undefined): StoreView | undefined
       ),
     listNames: (prefix = '') => listNames(state, read, prefix),
   };
+}
+
+/** Returns where the store has the body, damaged or not. A staged body counts until it is dropped. */
+export function peekLocation(store: KeyReader, key: ObjectKey, bodyId: BodyId): BodyLocation | null {
+  const { state } = store as KeyReader & { readonly state?: StoreState };
+  if (state === undefined) return null;
+  const entry = state.index.peek(createReader(store), () => state.index.findStored(key));
+  return state.staged.peek(bodyId) ?? (entry?.bodyId === bodyId && entry.bodyAt !== 0 ? toBodyLocation(entry) : null);
 }
 
 /** Returns the rows of one part of the index, including discarded ones. */

@@ -271,7 +271,7 @@ export class BodyDownloads {
   }
 
   async #rebuild(task: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
-    const { views, sleeper, throttle, onRebuild } = this.#deps;
+    const { store, views, sleeper, throttle, onRebuild } = this.#deps;
     const { key, body } = task;
     const shard = findOwnShard(views.current(), key, body);
     if (shard === null) return 'failed';
@@ -289,6 +289,11 @@ export class BodyDownloads {
     const decode = async (): Promise<BodyDownloadResult> =>
       download.hasReleasedSlot ? 'failed' : ((await this.#probeLostChunk(task, download)) ?? (await search()));
     const result = isCopied ? 'stored' : await decode();
+    // This node may have the missing shard in its log, as part of another version.
+    if (result === 'lost' && (await store.bodies.linkIdenticalBody(key, body, getOrigin(task), 'all')) === true) {
+      onRebuild?.('linked');
+      return 'stored';
+    }
     if (result === 'stored') onRebuild?.(isCopied ? 'copied' : 'decoded');
     else onRebuild?.('failed');
     return result;
@@ -339,7 +344,9 @@ export class BodyDownloads {
   ): Promise<RebuildOutcome> {
     const { store } = this.#deps;
     const { bodyId, size, digest } = task.body;
-    const writer = await store.bodies.openBody(task.key, bodyId, 'shard', getOrigin(task)).catch(() => 'busy' as const);
+    const writer = await store.bodies
+      .openBody(task.key, bodyId, 'shard', getOrigin(task), size)
+      .catch(() => 'busy' as const);
     if (writer === 'busy') {
       transfer.stream.cancel();
       return 'failed';

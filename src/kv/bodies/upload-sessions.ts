@@ -29,7 +29,7 @@ import type {
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/cluster/hasher.ts';
-import type { BodyWriter, WriteOrigin, Store } from '../../storage/io/store.ts';
+import type { BodyWriter, Store } from '../../storage/io/store.ts';
 import { BatchQueue } from './batch-queue.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -178,7 +178,7 @@ export class UploadSessions {
     if (store.bodies.hasBody(key, bodyId)) return;
     const rejection = store.admission.checkCapacity('client');
     if (rejection !== null) throw rejection;
-    const writer = await store.bodies.openBody(key, bodyId, 'single-chunk', 'replica');
+    const writer = await store.bodies.openBody(key, bodyId, 'single-chunk', 'replica', size);
     if (writer === 'busy') return;
     // `finish` reports a failed write, once the writer is closed.
     writer.append(body).catch(() => undefined);
@@ -255,11 +255,10 @@ export class UploadSessions {
    * the upload, the next step may start before this one completes.
    */
   #enqueue(request: StageRequest, step: (session: Session) => Promise<ReplyOf<'stage'>>): Promise<ReplyOf<'stage'>> {
-    const { name, bodyId, freesSpace, end } = request;
+    const { name, bodyId, end } = request;
     const layout = this.#deps.views.current()?.layout;
     if (layout === undefined || this.#deps.sleeper.isStopped) return Promise.resolve(REJECTED);
-    const origin = freesSpace ? 'frees-space' : 'client';
-    const session = this.#sessions.get(bodyId) ?? this.#createSession(objectKey(name, layout.keyBits), bodyId, origin);
+    const session = this.#sessions.get(bodyId) ?? this.#createSession(objectKey(name, layout.keyBits), request);
     if (session === null) return Promise.resolve(REJECTED);
     // A rejection would drop this replica from the upload. The next session resumes the partial file instead.
     if (session.isSuspended) return session.whenClosed.then(() => this.#enqueue(request, step));
@@ -280,9 +279,9 @@ export class UploadSessions {
     return completion;
   }
 
-  #createSession(key: ObjectKey, bodyId: BodyId, origin: WriteOrigin): Session | null {
+  #createSession(key: ObjectKey, request: StageRequest): Session | null {
     if (this.#sessions.size >= this.#options.sessionsMax) return null;
-    const { store, sleeper } = this.#deps;
+    const { sleeper } = this.#deps;
     const { promise: whenClosed, resolve: resolveClosed } = Promise.withResolvers<void>();
     const session: Session = {
       key,
@@ -297,20 +296,19 @@ export class UploadSessions {
       whenClosed,
       resolveClosed,
     };
-    this.#sessions.set(bodyId, session);
-    session.tail = this.#openWriter(store, bodyId, session, origin);
+    this.#sessions.set(request.bodyId, session);
+    session.tail = this.#openWriter(session, request);
     this.#idleTimer ??= sleeper.clock.after(IDLE_CHECK_INTERVAL_MS, () => {
       this.#closeIdleSessions();
     });
     return session;
   }
 
-  async #openWriter(
-    store: Pick<Store, 'registers' | 'bodies' | 'admission'>,
-    bodyId: BodyId,
-    session: Session,
-    origin: WriteOrigin,
-  ): Promise<void> {
+  async #openWriter(session: Session, { bodyId, freesSpace, end }: StageRequest): Promise<void> {
+    const { store } = this.#deps;
+    const origin = freesSpace ? 'frees-space' : 'client';
+    // The shard of a small body arrives in one request.
+    const codedSize = end?.shard ? end.size : undefined;
     // A body that was admitted must not fail because it has filled the disk itself.
     const writeOrigin = origin === 'client' ? 'replica' : origin;
     const open = async (): Promise<Session['writer']> => {
@@ -319,7 +317,7 @@ export class UploadSessions {
       if (store.bodies.hasBody(session.key, bodyId)) return 'stored';
       return (
         store.admission.checkCapacity(origin) ??
-        (await store.bodies.openBody(session.key, bodyId, 'upload', writeOrigin))
+        (await store.bodies.openBody(session.key, bodyId, 'upload', writeOrigin, codedSize))
       );
     };
     session.writer = await store.registers.hold(session.key, open).catch(requireDhtError);

@@ -28,7 +28,8 @@ import type { Random } from '../../common/ports/random.ts';
 import { setBodiesAside } from '../../storage/bodies/set-aside.ts';
 import { isOutOfSpace } from '../../storage/io/disk-errors.ts';
 import { BODY_IN_FILE, SALT_BYTES } from '../../storage/log/log-format.ts';
-import type { LogRecord } from '../../storage/log/log-record.ts';
+import { isInlineShard, type BodyLocation } from '../../storage/index/staged-bodies.ts';
+import { NO_KEY, type LogRecord } from '../../storage/log/log-record.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
 import type { NamedEntry } from '../../storage/io/store.ts';
 import { buildLostRecord } from '../../storage/directory/salvage/lossy-replay.ts';
@@ -185,9 +186,7 @@ class NodeSalvage {
     for (const record of state.node.toLogRecords()) await this.#output.append(record);
     await this.#output.appendWatermarks(state.watermarks);
     await this.#copyRegisters(soleLayout === null ? new Set() : await this.#restoreSystemRecords(soleLayout));
-    for (const pin of state.snapshotPins())
-      if (pin.shard !== undefined && !this.#replayedPins.has(pin.bodyId))
-        await this.#output.append({ ...pin, recordAt: 0, recordBytes: 0 });
+    await this.#copyStagedShards();
     const logEnd = await this.#output.commit();
     await this.#setUnexplainedBodiesAside();
     if (!this.#options.isDryRun) {
@@ -251,9 +250,10 @@ class NodeSalvage {
     const isUnlocated = storedAt === 0 && record?.kind === 'object' && record.body.where === 'file';
     const footer = isUnlocated ? await store.readFooter(record.body) : null;
     let bodyAt = storedAt === BODY_IN_FILE || footer !== null ? BODY_IN_FILE : 0;
-    const shard = storedAt === BODY_IN_FILE ? indexed : footer?.shard;
     const bytes = await store.readInlineBody(key);
-    if (bodyId !== null && bytes !== null) bodyAt = await this.#output.append({ kind: 'stage', key, bodyId }, bytes);
+    const shard = storedAt === BODY_IN_FILE || bytes !== null ? indexed : footer?.shard;
+    if (bodyId !== null && bytes !== null)
+      bodyAt = await this.#output.append({ kind: 'stage', key, bodyId, shard }, bytes);
     const copy: LogRecord =
       record === null
         ? { ...buildLostRecord(key, name, { ...entry, bodyId, dataShards: indexed?.dataShards }), bodyAt, shard }
@@ -277,15 +277,34 @@ class NodeSalvage {
   async #replayPinnedRecords(key: ObjectKey): Promise<void> {
     const store = this.#store;
     for (const pin of store.state.staged.listPinnedRecords(key).toReversed()) {
-      const { name, ballot, bodyId, shard, at } = pin;
+      const { name, ballot, bodyId } = pin;
       const record = await store.loadAt(pin.recordAt, pin.recordBytes);
       if (record === null) continue;
-      const bytes = await store.readInlineBodyAt(at, pin.size);
-      let bodyAt = at === BODY_IN_FILE ? at : 0;
-      if (bytes !== null) bodyAt = await this.#output.append({ kind: 'stage', key, bodyId }, bytes);
+      const bodyAt = await this.#copyStagedBody(key, bodyId, pin);
+      const shard = bodyAt === 0 ? undefined : pin.shard;
       await this.#output.append({ kind: 'accept', key, name, ballot, bodyAt, shard, record });
       this.#replayedPins.add(bodyId);
     }
+  }
+
+  /** Copies the remaining pins of shards, and the unreferenced inline shards, which may be among the last k (C8). */
+  async #copyStagedShards(): Promise<void> {
+    const { state } = this.#store;
+    for (const pin of state.snapshotPins()) {
+      if (pin.shard === undefined || this.#replayedPins.has(pin.bodyId)) continue;
+      const at = await this.#copyStagedBody(pin.key, pin.bodyId, pin);
+      if (at !== 0) await this.#output.append({ ...pin, at, recordAt: 0, recordBytes: 0 });
+    }
+    for (const [bodyId, location] of state.staged.entries())
+      if (isInlineShard(location) && state.staged.getPin(bodyId) === null)
+        await this.#copyStagedBody(NO_KEY, bodyId, location);
+  }
+
+  /** Returns the body's position for the new log, which is 0 if an inline body is unreadable. */
+  async #copyStagedBody(key: ObjectKey, bodyId: BodyId, { at, size, shard }: BodyLocation): Promise<number> {
+    if (at === BODY_IN_FILE) return at;
+    const bytes = await this.#store.readInlineBodyAt(at, size);
+    return bytes === null ? 0 : await this.#output.append({ kind: 'stage', key, bodyId, shard }, bytes);
   }
 
   /** The index has all of a tombstone but its operation history. */

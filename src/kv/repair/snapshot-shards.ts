@@ -149,7 +149,7 @@ export class SnapshotSource {
     const { store } = this.#deps;
     await store.bodies.confirmBody(key, bodyId);
     if (!store.bodies.hasBody(key, bodyId) && !this.#links.has(bodyId)) {
-      const link = store.bodies.linkIdenticalBody(key, { bodyId, size, digest, dataShards }, 'frees-space');
+      const link = store.bodies.linkIdenticalBody(key, { bodyId, size, digest, dataShards }, 'frees-space', 'all');
       this.#links.set(
         bodyId,
         link.finally(() => this.#links.delete(bodyId)),

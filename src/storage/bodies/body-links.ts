@@ -14,7 +14,7 @@ import { UNKNOWN_DIGEST } from '../../common/domain/registers/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
-import type { BodyContent, BodyIdentity, LinkOutcome, BodyStore } from '../io/store.ts';
+import type { BodyContent, BodyIdentity, LinkOutcome, BodyStore, WriteOrigin } from '../io/store.ts';
 import type { StoreState } from '../index/store-state.ts';
 import { catchUnreadable, readWithRetry } from '../io/unreadable.ts';
 import type { BodyFiles } from './body-files.ts';
@@ -24,7 +24,8 @@ import { BodyVerifier } from './body-verifier.ts';
 import { CORRUPT, type DamageMark, type DamageMarks } from './damage-marks.ts';
 import { isOutOfSpace, withFile } from '../io/disk-errors.ts';
 import type { SharedFiles } from './shared-files.ts';
-import type { BodyLocation } from '../index/staged-bodies.ts';
+import type { InlineShards } from './inline-shards.ts';
+import { isInlineShard, type BodyLocation } from '../index/staged-bodies.ts';
 
 export interface BodyLinksDeps {
   readonly disk: Disk;
@@ -42,14 +43,14 @@ export interface BodyLinksDeps {
     readonly getMark: (key: ObjectKey, bodyId: BodyId) => DamageMark | undefined;
     readonly clearMark: (key: ObjectKey, bodyId: BodyId) => void;
     readonly has: BodyStore['hasBody'];
-    readonly hasPartial: BodyStore['hasPartialBody'];
     readonly read: BodyStore['readBody'];
-    readonly readDamaged: BodyStore['readDamagedChunk'];
     readonly openWriter: (
       key: ObjectKey,
       bodyId: BodyId,
-      check: 'partial' | 'size',
+      check: 'size',
+      origin: WriteOrigin,
     ) => ReturnType<BodyStore['openBody']>;
+    readonly inline: Pick<InlineShards, 'copy'>;
   };
   /** Logs that the body's file is at its final path. Resolves when that is durable. */
   readonly logFile: (key: ObjectKey, bodyId: BodyId, content: BodyContent) => Promise<void>;
@@ -167,6 +168,8 @@ export class BodyLinks {
     if (content.shard !== undefined && this.mayMismatch(sourceId)) return false;
     const isUsable = async (path: string): Promise<boolean> =>
       this.#deps.files.isSettled(sourceId) &&
+      // A link could not keep it as a displaced shard.
+      !isInlineShard(this.#deps.bodies.locate(key, bodyId)) &&
       (await withFile(this.#deps.disk, path, async (file) => {
         const source = await readBodyMetadata(file, bodyId);
         if (source === null || !hasContent(source, content)) return false;
@@ -214,7 +217,8 @@ export class BodyLinks {
       shard: content.shard,
       isUsable: async (path) => {
         const metadata = await withFile(this.#deps.disk, path, (file) => readBodyMetadata(file, bodyId));
-        return hasContent(metadata, content) && (await this.#deps.files.getFileId(bodyId)) === null;
+        const isAbsent = this.#deps.bodies.locate(key, bodyId) === null;
+        return isAbsent && hasContent(metadata, content) && (await this.#deps.files.getFileId(bodyId)) === null;
       },
       onCommit: async () => {
         this.#deps.marks.reset(bodyId, true);
@@ -248,13 +252,19 @@ export class BodyLinks {
   }
 
   /** Stages a body that is not stored yet as a hard link, or else as a copy. Disk errors propagate. */
-  async link(key: ObjectKey, sourceKey: ObjectKey, sourceId: BodyId, bodyId: BodyId): Promise<LinkOutcome> {
+  async link(
+    key: ObjectKey,
+    sourceKey: ObjectKey,
+    sourceId: BodyId,
+    bodyId: BodyId,
+    origin: WriteOrigin,
+  ): Promise<LinkOutcome> {
     assert(getLinkPrefix(bodyId) === getLinkPrefix(sourceId), 'the ID of a link must be derived from its source');
     const isSourceStored = (): boolean => this.#deps.bodies.locate(sourceKey, sourceId)?.at === BODY_IN_FILE;
     const location = this.#deps.bodies.locate(sourceKey, sourceId);
     if (location === null) return 'missing';
     if (location.at !== BODY_IN_FILE)
-      return this.#copyCorruptInline(key, sourceKey, { bodyId: sourceId, size: location.size }, bodyId);
+      return this.#deps.bodies.inline.copy({ key: sourceKey, bodyId: sourceId }, { key, bodyId }, 'upload', origin);
     const { size, shard } = location;
     const sourceMark = this.#deps.bodies.getMark(sourceKey, sourceId);
     const metadata = await readWithRetry(() => this.#deps.files.readMetadata(sourceId));
@@ -286,30 +296,9 @@ export class BodyLinks {
     return metadata === null || digest === undefined ? 'missing' : this.#copy(key, sourceKey, metadata, bodyId);
   }
 
-  /** The bytes of a corrupt inline body must outlive its record too. An intact one is copied by the coordinator. */
-  async #copyCorruptInline(
-    key: ObjectKey,
-    sourceKey: ObjectKey,
-    { bodyId: sourceId, size }: Omit<BodyIdentity, 'digest'>,
-    bodyId: BodyId,
-  ): Promise<LinkOutcome> {
-    const chunk = this.#deps.bodies.hasPartial(sourceKey, sourceId)
-      ? await this.#deps.bodies.readDamaged(sourceKey, sourceId, 0, size)
-      : null;
-    if (chunk?.bytes.length !== size || size > this.#deps.chunkBytes) return 'missing';
-    const writer = await this.#deps.bodies.openWriter(key, bodyId, 'partial');
-    if (writer === 'busy') return writer;
-    try {
-      await writer.append(chunk.bytes, chunk);
-      return (await writer.finish({ size, digest: UNKNOWN_DIGEST })) === 'stored' ? 'stored' : 'missing';
-    } finally {
-      await writer.abort('drop');
-    }
-  }
-
   /** Every replica reaches the link limit at the same time, so downloading the body instead is not an option. */
   async #copy(key: ObjectKey, sourceKey: ObjectKey, source: BodyFileMetadata, bodyId: BodyId): Promise<LinkOutcome> {
-    const writer = await this.#deps.bodies.openWriter(key, bodyId, 'size');
+    const writer = await this.#deps.bodies.openWriter(key, bodyId, 'size', 'frees-space');
     if (writer === 'busy') return writer;
     try {
       while (writer.length < source.size) {

@@ -15,7 +15,7 @@ import { getShardSize, isSameShard, type ShardId } from '../../common/domain/bod
 import type { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
+import { UNKNOWN_DIGEST, type RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { BodyHasher, computeBodyDigest, matchesDigest } from '../../common/encoding/body-digest.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -31,6 +31,7 @@ import { BodyReferences, type BodyReference } from './body-references.ts';
 import { BodyLinks } from './body-links.ts';
 import { CORRUPT, DamageMarks, MARKS, type DamageMark } from './damage-marks.ts';
 import { DisplacedShards } from './displaced-shards.ts';
+import { InlineShards, type InlineShardsDeps } from './inline-shards.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
 import type { DamageKind, LogRecord } from '../log/log-record.ts';
@@ -45,7 +46,7 @@ import type {
   WriteOrigin,
 } from '../io/store.ts';
 import { SharedFiles } from './shared-files.ts';
-import type { BodyLocation } from '../index/staged-bodies.ts';
+import { isInlineShard, type BodyLocation } from '../index/staged-bodies.ts';
 import { listBodyFiles, StoredFileReader, type BodyFilesQuery, type StoredFile } from './stored-files.ts';
 import type { StoreState } from '../index/store-state.ts';
 import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../io/unreadable.ts';
@@ -53,6 +54,7 @@ import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../i
 export interface LocalBodiesDeps
   extends
     Pick<BodyFilesDeps, 'space' | 'paceUpload'>,
+    Pick<InlineShardsDeps, 'logShard'>,
     Pick<BodyInventoryDeps, 'random' | 'onInventoryComplete' | 'clearTornWrite'> {
   readonly disk: Disk;
   readonly clock: Clock;
@@ -112,6 +114,7 @@ export async function findInlineBodies(
 export class LocalBodies {
   readonly files: BodyFiles;
   readonly displaced: DisplacedShards;
+  readonly inline: InlineShards;
   readonly links: BodyLinks;
   readonly inventory: BodyInventory;
   readonly references: BodyReferences;
@@ -160,6 +163,7 @@ export class LocalBodies {
       chunkBytes,
       options.displacedBodiesMax,
     );
+    this.inline = new InlineShards({ ...deps, bodies: this }, options.bodies.inlineBytesMax);
     this.links = new BodyLinks({
       ...deps,
       chunkBytes,
@@ -316,10 +320,12 @@ export class LocalBodies {
     if (at === BODY_IN_FILE) {
       const metadata = await this.files.readMetadata(bodyId);
       if (metadata === null || !isSameShard(metadata.shard, shard)) return null;
+      // A shard that was inline has lost the size of its body along with the digest.
+      if (shard !== undefined && metadata.digest === UNKNOWN_DIGEST) return null;
       const coding = shard && { size: getWholeSize(metadata), dataShards: shard.dataShards };
       return { bodyId, size, digest: metadata.digest, where: 'file', chunkCrcs: [], ...coding };
     }
-    const stored = await this.read(key, bodyId, 0, size);
+    const stored = shard === undefined ? await this.read(key, bodyId, 0, size) : null;
     if (stored === null) return null;
     // Only the record tells the algorithm of an inline body.
     const digest = computeBodyDigest('SHA256', stored.bytes);
@@ -352,10 +358,10 @@ export class LocalBodies {
       return isCopy ? this.#readOtherFiles(key, bodyId, location, offset, length) : null;
     }
     if (location === null) return this.#readUnlocated(key, bodyId, offset, length, knownSize);
-    const { at, size } = location;
+    const { at, size, shard } = location;
     if (at === BODY_IN_FILE) return this.#readFile(key, bodyId, location, offset, length);
     const cached = this.#cache.read(at, offset, offset + length);
-    if (cached !== null) return { bytes: cached, size };
+    if (cached !== null) return { bytes: cached, size, ...(shard && { shard }) };
     const report = (problem: string): void => {
       if (this.#markInline(key, bodyId, at, CORRUPT))
         this.#deps.onCorruption(`${problem} in the body at log position ${at}`, key);
@@ -370,7 +376,7 @@ export class LocalBodies {
       return null;
     }
     this.#cache.put(at, body);
-    return { bytes: body.subarray(offset, offset + length), size };
+    return { bytes: body.subarray(offset, offset + length), size, ...(shard && { shard }) };
   }
 
   /** Like `read`, but falls back on the full copies that `shareRemains` has offered for this body. */
@@ -391,6 +397,7 @@ export class LocalBodies {
     const { key, bodyId } = source;
     const listSources = (): readonly BodyReference[] => this.#remains.get(link.bodyId) ?? [];
     if (listSources().some((known) => known.bodyId === bodyId)) return true;
+    await this.inline.moveToFile(source);
     const hasDisplaced = (await this.displaced.listFiles(bodyId)).length > 0;
     if (!hasDisplaced && this.#deps.state.bodies.hasAcceptedBody(link.key, link.bodyId)) {
       const fileId = await this.files.getFileId(bodyId);
@@ -464,16 +471,20 @@ export class LocalBodies {
       bytes: stored?.subarray(offset, offset + length) ?? Buffer.alloc(0),
       checksum: null,
       recoveredChecksums: [],
+      ...(location.shard && { shard: location.shard }),
     };
   }
 
+  /** Like `openFile`, but first moves an inline shard to the file that the writer will replace (C8). */
+  openWriter(key: ObjectKey, bodyId: BodyId, check: BodyCheck, origin: WriteOrigin): Promise<BodyWriter | 'busy'> {
+    return this.#deps.state.index.hold(key, async () => {
+      if (isInlineShard(this.locate(key, bodyId))) await this.inline.moveToFile({ key, bodyId });
+      return await this.openFile(key, bodyId, check, origin);
+    });
+  }
+
   /** Holds the key by itself, until the writer has finished or aborted. */
-  openWriter(
-    key: ObjectKey,
-    bodyId: BodyId,
-    check: BodyCheck,
-    origin: WriteOrigin = 'frees-space',
-  ): Promise<BodyWriter | 'busy'> {
+  openFile(key: ObjectKey, bodyId: BodyId, check: BodyCheck, origin: WriteOrigin): Promise<BodyWriter | 'busy'> {
     return new Promise((resolve, reject) => {
       const write = async (): Promise<void> => {
         const released = Promise.withResolvers<void>();
@@ -531,6 +542,11 @@ export class LocalBodies {
       this.inventory.onReference(key, bodyId);
     };
     this.#deps.state.onShardOverflow = () => this.inventory.requestRound();
+    // After a failure, the next shard or the next start tries again.
+    const moveExcess = (): void => void this.inline.moveExcess().catch(() => undefined);
+    this.#deps.state.onExcessShard = moveExcess;
+    this.#deps.state.onInlineShardDrop = (bodyId) => this.#marks.delete(bodyId);
+    moveExcess();
     this.displaced.restore(listing.repairFiles);
     const marks = new Map(listing.marks);
     for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);
@@ -553,7 +569,8 @@ export class LocalBodies {
       // The search skips discarded registers, whose bodies have yet to become staged.
       if (hasGap || state.index.discards.spans.length > 0) return;
       const isUnchanged = this.#marks.get(bodyId) === marks.get(bodyId);
-      if (isUnchanged && !state.bodies.isBodyAt(null, bodyId, BODY_IN_FILE)) this.#marks.delete(bodyId);
+      const staged = state.staged.peek(bodyId);
+      if (isUnchanged && staged?.at !== BODY_IN_FILE && !isInlineShard(staged)) this.#marks.delete(bodyId);
     };
     const references = hasGap
       ? await this.references.findReadable(marks)
@@ -649,20 +666,27 @@ export class LocalBodies {
   }
 
   markWrongShard(key: ObjectKey, bodyId: BodyId): void {
-    this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'does not match the other shards');
+    const mark = { kind: 'mismatch', offset: 0 } as const;
+    const at = this.locate(key, bodyId)?.at ?? BODY_IN_FILE;
+    if (at === BODY_IN_FILE) this.#markCorrupt(key, bodyId, mark, 'does not match the other shards');
+    else if (this.#markInline(key, bodyId, at, mark))
+      this.#deps.onCorruption(`the body at log position ${at} does not match the other shards`, key);
   }
 
   /** Reads the whole body from disk and checks its digest, or a shard's CRCs. Decides whether it counts as stored. */
   async verify(key: ObjectKey, recordBody: RecordBody, throttle: (bytes?: number) => Promise<void>): Promise<boolean> {
-    const { bodyId, size, digest } = recordBody;
+    const { bodyId, digest } = recordBody;
     const location = this.locate(key, bodyId);
-    if (location === null) return size === 0;
-    const { at } = location;
+    if (location === null) return recordBody.size === 0;
+    const { at, size, shard } = location;
+    if (this.#deps.state.bodies.isForeignShard(this.#deps.self, key, shard)) return false;
     if (at !== BODY_IN_FILE) {
       const stored = await readWithRetry(() => this.#deps.readLog(at, BODY_PREFIX_BYTES + size), throttle);
       const body = stored === null ? null : verifyInlineBody(stored, size);
       if (this.locate(key, bodyId)?.at !== at) return true;
-      if (body !== null && matchesDigest(body, digest)) {
+      // Only the other shards can verify this one.
+      if (shard !== undefined && this.getMark(key, bodyId)?.kind === 'mismatch') return false;
+      if (body !== null && (shard !== undefined || matchesDigest(body, digest))) {
         this.clearMark(key, bodyId);
         return true;
       }
@@ -738,16 +762,18 @@ export class LocalBodies {
     if (isNew) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
   }
 
-  /** Returns whether the damage is new. A staged copy is dropped instead, because no record needs its bytes. */
+  /** Returns whether the damage is new. A staged full copy is dropped instead, because no record needs its bytes. */
   #markInline(key: ObjectKey, bodyId: BodyId, at: number, mark: DamageMark): boolean {
     const { state } = this.#deps;
-    if (this.locate(key, bodyId)?.at !== at) return false;
-    if (state.index.find(key)?.bodyAt !== at) {
+    const location = this.locate(key, bodyId);
+    if (location?.at !== at) return false;
+    if (location.shard === undefined && state.index.find(key)?.bodyAt !== at) {
       state.markBodyLost(key, bodyId, at);
       return true;
     }
     const isNew = this.#addMark(key, bodyId, mark);
     if (this.#marks.get(bodyId) !== undefined) this.#corruptInline.set(key, bodyId);
+    this.#trackIfCorruptShard(key, bodyId);
     return isNew;
   }
 

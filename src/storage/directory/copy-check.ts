@@ -13,6 +13,7 @@ import type { Disk } from '../../common/ports/disk.ts';
 import { SAMPLE_FILES } from '../bodies/body-inventory.ts';
 import { walkPages, type BodyReference } from '../bodies/body-references.ts';
 import type { LocalBodies } from '../bodies/local-bodies.ts';
+import { getStoredSize } from '../index/entry-format.ts';
 import { ALL_POSITIONS, type EntryView, type KeyIndex } from '../index/key-index.ts';
 import { withFile } from '../io/disk-errors.ts';
 import { isZeros } from '../log/damaged-batch.ts';
@@ -44,8 +45,8 @@ export async function* findSuspectKeys(deps: CopyCheckDeps): AsyncGenerator<Obje
   const suspects: ObjectKey[] = [];
   const files: (BodyReference & { readonly recordAt: number })[] = [];
   const visit = (entry: EntryView): void => {
-    const { recordAt, recordBytes, bodyAt, size } = entry;
-    const bodyEnd = bodyAt > BODY_IN_FILE ? bodyAt + BODY_PREFIX_BYTES + size : 0;
+    const { recordAt, recordBytes, bodyAt } = entry;
+    const bodyEnd = bodyAt > BODY_IN_FILE ? bodyAt + BODY_PREFIX_BYTES + getStoredSize(entry) : 0;
     if (isSuspect(recordAt + recordBytes - 1) || isSuspect(bodyEnd - 1)) suspects.push(entry.key);
     if (bodyAt === BODY_IN_FILE && entry.bodyId !== null)
       files.push({ key: entry.key, bodyId: entry.bodyId, recordAt });

@@ -55,9 +55,15 @@ export class BodyLocator {
 
   /** Returns whether the staged bodies or the key's accepted record reference the body at this log position. */
   isBodyAt(key: ObjectKey | null, bodyId: BodyId, at: number): boolean {
-    if (this.#staged.peek(bodyId)?.at === at) return true;
+    return this.findBodyAt(key, bodyId, at) !== null;
+  }
+
+  /** Returns the location for which `isBodyAt` holds, if any. */
+  findBodyAt(key: ObjectKey | null, bodyId: BodyId, at: number): BodyLocation | null {
+    const staged = this.#staged.peek(bodyId);
+    if (staged?.at === at) return staged;
     const entry = key === null ? null : this.#index.findStored(key);
-    return entry !== null && entry.bodyId === bodyId && entry.bodyAt === at;
+    return entry?.bodyId === bodyId && entry.bodyAt === at ? toBodyLocation(entry) : null;
   }
 
   /** Returns whether the register no longer references the body. */

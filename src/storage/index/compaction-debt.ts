@@ -6,7 +6,7 @@
  *
  * Source: protocol#checkpoints.
  */
-import type { AcceptedEntry } from './entry-format.ts';
+import { getStoredSize, type AcceptedEntry } from './entry-format.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
 
 export class CompactionDebt {
@@ -36,6 +36,6 @@ function getObjectBytes(entry: AcceptedEntry | null): number {
   return entry?.kind === 'object' ? entry.recordBytes + getInlineBodyBytes(entry) : 0;
 }
 
-function getInlineBodyBytes({ bodyAt, size }: AcceptedEntry): number {
-  return bodyAt > BODY_IN_FILE ? BODY_PREFIX_BYTES + size : 0;
+function getInlineBodyBytes(entry: AcceptedEntry): number {
+  return entry.bodyAt > BODY_IN_FILE ? BODY_PREFIX_BYTES + getStoredSize(entry) : 0;
 }

@@ -6,17 +6,18 @@
  *                 body ID 16 | size 6 | kind 1
  *
  * A Paxos ballot is epoch 4 | hybrid logical clock timestamp 7 | interned node number 2. Log position 0 means "none".
- * The kind byte has two bits for the kind, two for the damage, and four flags. A coded body is never in the log, so the
- * last three bytes of its body distance or position are k, the shard number, and 0 or BODY_IN_FILE.
+ * The kind byte has two bits for the kind, two for the damage, and four flags. Unless a shard is in the log, the last
+ * three bytes of its body distance or position are k, the shard number, and 0 or BODY_IN_FILE. An inline shard needs its
+ * position, but its body is small. It therefore has a kind of its own, and k and its number are the high bits of the size.
  *
  * An entry is compact if its three ballots are equal and its values fit, which is typical unless a write is in flight.
  */
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
-import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
+import { getShardSize, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
-import { BODY_IN_FILE } from '../log/log-format.ts';
+import { BODY_IN_FILE, packShardId, unpackShardId } from '../log/log-format.ts';
 import type { DamageKind } from '../log/log-record.ts';
 import type { NodeIdTable } from './node-id-table.ts';
 
@@ -89,7 +90,10 @@ const FULL_RECORD_LENGTH_OFFSET = 45;
 const FULL_BODY_POSITION_OFFSET = 49;
 const FULL_SIZE_OFFSET = 71;
 
-const KINDS: readonly RegisterKind[] = ['none', 'object', 'tombstone'];
+const KINDS: readonly RegisterKind[] = ['none', 'object', 'tombstone', 'object'];
+const INLINE_SHARD_KIND = 3;
+/** Exceeds the size of any inline body. */
+const INLINE_SIZE_LIMIT = 2 ** 19;
 const KIND_MASK = 0x03;
 const DAMAGES: readonly (DamageKind | undefined)[] = [undefined, 'corrupt', 'mismatch'];
 const DAMAGE_SHIFT = 2;
@@ -99,6 +103,11 @@ const HAS_BODY_ID = 0x10;
 const HAS_WORK = 0x20;
 const IS_HIDDEN = 0x40;
 const IS_CODED = 0x80;
+
+/** Returns the bytes that a node stores of the entry's body: all of them, or one shard. */
+export function getStoredSize({ size, shard }: Pick<AcceptedEntry, 'size' | 'shard'>): number {
+  return getShardSize(size, shard?.dataShards);
+}
 
 export function selectEntryFormat(entry: IndexEntry): EntryFormat {
   const { promised, accepted, version, recordAt, recordBytes, bodyAt, size } = entry;
@@ -119,13 +128,16 @@ export function writeEntry(
   entry: IndexEntry,
   nodeIds: NodeIdTable,
 ): void {
-  const { recordAt, recordBytes, bodyAt, bodyId, size, shard } = entry;
+  const { recordAt, recordBytes, bodyAt, bodyId } = entry;
+  const inlineShard = bodyAt > BODY_IN_FILE ? entry.shard : undefined;
+  const shard = inlineShard === undefined ? entry.shard : undefined;
+  const size = entry.size + (inlineShard === undefined ? 0 : packShardId(inlineShard) * INLINE_SIZE_LIMIT);
   writeBallot(bytes, offset + format.accepted, entry.accepted, nodeIds);
   bytes.writeUIntBE(recordAt, offset + format.recordAt, 6);
   if (bodyId === null) for (let i = 0; i < BODY_ID_BYTES; i++) bytes[offset + format.bodyId + i] = 0;
   else setHex(bytes, offset + format.bodyId, bodyId, BODY_ID_BYTES);
   bytes[offset + format.kind] =
-    KINDS.indexOf(entry.kind) |
+    (inlineShard === undefined ? KINDS.indexOf(entry.kind) : INLINE_SHARD_KIND) |
     (DAMAGES.indexOf(entry.damage) << DAMAGE_SHIFT) |
     (bodyId === null ? 0 : HAS_BODY_ID) |
     (entry.hasWork ? HAS_WORK : 0) |
@@ -200,7 +212,13 @@ function isEntryCoded(format: EntryFormat, bytes: Buffer, offset: number): boole
   return ((bytes[offset + format.kind] ?? 0) & IS_CODED) !== 0;
 }
 
-function readEntryShard(format: EntryFormat, bytes: Buffer, offset: number): ShardId | undefined {
+function hasInlineShard(format: EntryFormat, bytes: Buffer, offset: number): boolean {
+  return ((bytes[offset + format.kind] ?? 0) & KIND_MASK) === INLINE_SHARD_KIND;
+}
+
+export function readEntryShard(format: EntryFormat, bytes: Buffer, offset: number): ShardId | undefined {
+  if (hasInlineShard(format, bytes, offset))
+    return unpackShardId(Math.floor(readSizeField(format, bytes, offset) / INLINE_SIZE_LIMIT));
   if (!isEntryCoded(format, bytes, offset)) return undefined;
   return { dataShards: bytes.readUInt8(offset + format.shard), index: bytes.readUInt8(offset + format.shard + 1) };
 }
@@ -213,6 +231,11 @@ export function readEntryBodyPosition(format: EntryFormat, bytes: Buffer, offset
 }
 
 export function readEntrySize(format: EntryFormat, bytes: Buffer, offset: number): number {
+  const field = readSizeField(format, bytes, offset);
+  return hasInlineShard(format, bytes, offset) ? field % INLINE_SIZE_LIMIT : field;
+}
+
+function readSizeField(format: EntryFormat, bytes: Buffer, offset: number): number {
   return format === COMPACT_FORMAT
     ? getU32(bytes, offset + COMPACT_SIZE_OFFSET)
     : readU48(bytes, offset + FULL_SIZE_OFFSET);

@@ -70,11 +70,11 @@ export class IndexTotals {
     const storedBytes = getShardSize(size, dataShards);
     this.bodyBytes += sign * storedBytes;
     if (bodyAt === 0 && size > 0) this.missingBodies += sign;
-    if (bodyAt > BODY_IN_FILE) this.logBytes += sign * (BODY_PREFIX_BYTES + size);
+    if (bodyAt > BODY_IN_FILE) this.logBytes += sign * (BODY_PREFIX_BYTES + storedBytes);
     if (bodyAt === BODY_IN_FILE) this.fileBytes += sign * storedBytes;
-    else if (dataShards > 1) this.missingShards += sign;
-    else if (bodyAt === 0 || size < this.#codedBytesMin) return;
-    if (isSystem) return;
+    if (bodyAt === 0 && dataShards > 1) this.missingShards += sign;
+    const isCodable = dataShards > 1 || bodyAt === BODY_IN_FILE || (bodyAt !== 0 && size >= this.#codedBytesMin);
+    if (isSystem || !isCodable) return;
     const totals = (this.#fileBodies[dataShards] ??= { count: 0, bytes: 0 });
     totals.count += sign;
     totals.bytes += sign * size;

@@ -9,6 +9,7 @@
  *
  * Only an accepted register has a name. Its row in the name table is not updated for a promise or a moved body.
  */
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
@@ -26,6 +27,7 @@ import {
   readEntryBodyPosition,
   readEntryBodyTag,
   readEntryKind,
+  readEntryShard,
   readEntrySize,
   readEntryVersion,
   readRecordBytes,
@@ -151,6 +153,9 @@ export class EntryView {
   }
   get size(): number {
     return readEntrySize(this.#format, this.#row.bytes, this.#entryAt);
+  }
+  get shard(): ShardId | undefined {
+    return readEntryShard(this.#format, this.#row.bytes, this.#entryAt);
   }
   get bodyId(): BodyId | null {
     return readEntryBodyId(this.#format, this.#row.bytes, this.#entryAt);

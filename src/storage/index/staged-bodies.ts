@@ -9,7 +9,8 @@
  * That does not hold for a shard that a Paxos round has counted, so such a shard is *pinned*: it is exempt from the TTL
  * and from eviction, and cannot be discarded. A shard from an earlier membership may still be one of the last k, so it
  * is *retained*: it is exempt too, but the body sweeper can delete it. Beyond the limit, such a shard loses its entry
- * but keeps its file, which is then protected and swept like any file that the log does not name.
+ * but keeps its file, which is then protected and swept like any file that the log does not name. An inline shard keeps
+ * its entry until it has been moved to a file.
  *
  * A pin can also hold a replaced record, whose body need not be a shard.
  *
@@ -49,6 +50,12 @@ export interface StagedBodiesOptions {
   readonly onEvict: (bodyId: BodyId, location: BodyLocation) => void;
   /** Called instead of retaining a shard beyond the limit. Its file must be kept. */
   readonly onOverflow: (bodyId: BodyId) => void;
+  /** Called when an inline shard is retained beyond the limit. See `listExcessShards`. */
+  readonly onExcess: () => void;
+}
+
+export function isInlineShard(location: Pick<BodyLocation, 'at' | 'shard'> | null): boolean {
+  return location?.shard !== undefined && location.at > BODY_IN_FILE;
 }
 
 const NO_PINS: readonly PinnedShard[] = [];
@@ -95,9 +102,19 @@ export class StagedBodies {
       return this.pin({ ...pin, at, size, shard, pinnedAt: now });
     const isRetained = shard !== undefined && (retainsShard || this.#retained.has(bodyId));
     this.delete(bodyId);
-    if (isRetained && this.#retained.size >= this.#options.countMax) return this.#options.onOverflow(bodyId);
+    const isExcess = isRetained && this.#retained.size >= this.#options.countMax;
+    if (isExcess && at === BODY_IN_FILE) return this.#options.onOverflow(bodyId);
     (isRetained ? this.#retained : this.#bodies).set(bodyId, { at, size, shard, key, stagedAt: now });
+    if (isExcess) this.#options.onExcess();
     if (this.#bodies.size > this.#options.countMax) this.#evictBatch(now);
+  }
+
+  /** Yields retained inline shards for as long as the limit is exceeded. The caller must move each to a file. */
+  *listExcessShards(): Generator<UnreferencedBody, void> {
+    for (const [bodyId, { key, at }] of this.#retained) {
+      if (this.#retained.size <= this.#options.countMax) return;
+      if (at !== BODY_IN_FILE) yield { bodyId, key };
+    }
   }
 
   pin(pin: PinnedShard): void {
@@ -177,8 +194,10 @@ export class StagedBodies {
 
   /** Updates the log position without resetting the TTL. */
   move(bodyId: BodyId, at: number): void {
-    const body = this.#bodies.get(bodyId);
-    if (body !== undefined) this.#bodies.set(bodyId, { ...body, at });
+    for (const bodies of [this.#bodies, this.#retained]) {
+      const body = bodies.get(bodyId);
+      if (body !== undefined) bodies.set(bodyId, { ...body, at });
+    }
   }
 
   /** Returns the location even if the entry has expired, or null if the body is not staged. A change replaces it. */

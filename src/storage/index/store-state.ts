@@ -48,7 +48,7 @@ import { KeyIndex } from './key-index.ts';
 import type { AppendResult } from '../log/write-ahead-log.ts';
 import { CompactionDebt } from './compaction-debt.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
-import { type DamageKind, listRecordKeys, type LogRecord } from '../log/log-record.ts';
+import { type DamageKind, listRecordKeys, NO_KEY, type LogRecord } from '../log/log-record.ts';
 import { toRegisterSummary } from './range-walk.ts';
 import { NodeState } from './node-state.ts';
 import type { RegisterSummary, ShardPin, StoreTotals } from '../io/store.ts';
@@ -58,7 +58,7 @@ import { StagedBodies, type BodyLocation, type PinnedShard } from './staged-bodi
 export type PinRules = Pick<Rules, 'retainShard' | 'retainRecord' | 'noExpiry' | 'abortUnproposed' | 'keepPrevious'>;
 type PinRecord = Extract<LogRecord, { kind: 'pin' }>;
 type AcceptRecord = Extract<LogRecord, { kind: 'accept' | 'lost-record' }>;
-type FileEntry = IndexEntry & { readonly bodyId: BodyId };
+type StoredBodyEntry = IndexEntry & { readonly bodyId: BodyId };
 
 export interface StoreStateOptions {
   readonly keyBits: number;
@@ -70,7 +70,7 @@ export interface StoreStateOptions {
 /** Keys per `drop-discarded` record. */
 const DISCARD_BATCH_SIZE = 500;
 const NO_BODIES: readonly BodyId[] = [];
-const FILE_WITHOUT_RECORD = { at: BODY_IN_FILE, recordAt: 0, recordBytes: 0 };
+const WITHOUT_RECORD = { recordAt: 0, recordBytes: 0 };
 
 export class StoreState {
   readonly index: KeyIndex;
@@ -101,6 +101,10 @@ export class StoreState {
   onBodyReference: ((key: ObjectKey, bodyId: BodyId) => void) | null = null;
   /** Called when a shard to retain has become a file that the state does not name. */
   onShardOverflow: (() => void) | null = null;
+  /** See `StagedBodies.listExcessShards`. It must not use the store synchronously. */
+  onExcessShard: (() => void) | null = null;
+  /** Called when a staged or pinned inline shard is deleted. */
+  onInlineShardDrop: ((bodyId: BodyId) => void) | null = null;
 
   constructor(options: StoreStateOptions, tables: TableSet) {
     this.#keyBits = options.keyBits;
@@ -119,9 +123,11 @@ export class StoreState {
         this.#forgottenBodyFiles.add(hashBodyId(bodyId));
         this.onShardOverflow?.();
       },
-      onDrop: (bodyId, { at }) => {
+      onExcess: () => this.onExcessShard?.(),
+      onDrop: (bodyId, { at, shard }) => {
         this.stagedMarks.delete(bodyId);
         if (at === BODY_IN_FILE) this.#unreferencedBodyFiles.add(bodyId);
+        else if (shard !== undefined) this.onInlineShardDrop?.(bodyId);
       },
     });
     this.scanner = new IndexScanner(this.index, options.keyBits);
@@ -168,7 +174,7 @@ export class StoreState {
         return;
       case 'stage':
         this.stagedMarks.delete(record.bodyId);
-        this.staged.add(record.key, record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
+        this.#stage(record.key, record.bodyId, { at: at.bodyAt, size: bodyBytes, shard: record.shard }, now);
         return;
       case 'watermark':
         for (const buckets of findOverlappingBuckets(record.range, this.#keyBits))
@@ -231,13 +237,18 @@ export class StoreState {
     }
   }
 
+  #stage(key: ObjectKey, bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
+    if (key === NO_KEY) this.loadStaged(bodyId, location, now);
+    else this.staged.add(key, bodyId, location, now);
+  }
+
   #addBodyFile({ key, bodyId, size, shard }: LogRecord & { kind: 'body-file' }, now: MonotonicMs): void {
     this.#unreferencedBodyFiles.delete(bodyId);
     this.stagedMarks.delete(bodyId);
     const entry = this.index.find(key);
     if (entry?.bodyId === bodyId && (entry.shard === undefined || shard !== undefined))
       this.index.setBodyPosition(key, BODY_IN_FILE, shard);
-    else this.staged.add(key, bodyId, { at: BODY_IN_FILE, size, shard }, now);
+    else this.#stage(key, bodyId, { at: BODY_IN_FILE, size, shard }, now);
     this.onBodyReference?.(key, bodyId);
   }
 
@@ -278,14 +289,14 @@ export class StoreState {
 
   /** Returns the record that pins the shard of node `self`, or null if it is absent or there are too many pins. */
   buildPin(self: NodeId, key: ObjectKey, name: string, bodyId: BodyId, now: MonotonicMs): PinRecord | null {
-    const { size = 0, shard } = this.bodies.locateBody(key, bodyId, now) ?? {};
+    const { at = 0, size = 0, shard } = this.bodies.locateBody(key, bodyId, now) ?? {};
     if (shard === undefined || shard.index !== this.bodies.findSlot(self, key)) return null;
     const pin = this.staged.getPin(bodyId);
     const hasRoom = this.staged.getPinTotals().pinnedShards < this.pinsMax || this.bodies.hasAcceptedBody(key, bodyId);
     if (pin === null ? !hasRoom : pin.key !== key) return null;
     if (pin?.wasAccepted === true) return toPinRecord(pin);
     const ballot = this.index.find(key)?.promised ?? ZERO_BALLOT;
-    return { kind: 'pin', key, name, bodyId, size, shard, ...FILE_WITHOUT_RECORD, wasAccepted: false, ballot };
+    return { kind: 'pin', key, name, bodyId, at, size, shard, ...WITHOUT_RECORD, wasAccepted: false, ballot };
   }
 
   /** Returns the log records that recreate the pins. */
@@ -409,9 +420,9 @@ export class StoreState {
     if (hasWork && previous?.hasWork !== true) for (const listener of this.#workListeners) listener();
     if (recordPin !== null && previous !== null) this.#keepMark(key, previous);
     if (recordPin !== null) this.#pin(recordPin, now);
+    else if (hasBody(previous) && previous.bodyId !== body?.bodyId) this.#retireBody(record, previous, now);
     // An intact inline body replaces the file of its partial copy.
-    else if (hasFile(previous) && (previous.bodyId !== body?.bodyId || bodyAt > BODY_IN_FILE))
-      this.#retireFile(record, previous, now);
+    else if (hasFile(previous) && bodyAt > BODY_IN_FILE) this.#unreferencedBodyFiles.add(previous.bodyId);
     // The loss of a pinned copy is not logged either. After a replay, its release would delete the repaired file.
     if (body !== null && (bodyAt !== 0 || isPinnedCopy(this.staged.getPin(body.bodyId))))
       this.staged.delete(body.bodyId);
@@ -438,19 +449,19 @@ export class StoreState {
   }
 
   /** The new record may never be chosen. A full copy can be fetched again in that case, but a shard cannot (C3). */
-  #retireFile({ key, name, ballot }: AcceptRecord, previous: FileEntry, now: MonotonicMs): void {
+  #retireBody({ key, name, ballot }: AcceptRecord, previous: StoredBodyEntry, now: MonotonicMs): void {
     const { bodyId } = previous;
-    const { size, shard } = toBodyLocation(previous);
-    if (shard === undefined || !this.#rules.retainShard) return void this.#unreferencedBodyFiles.add(bodyId);
-    this.#keepMark(key, previous);
-    this.#pin({ key, name, bodyId, size, shard, ...FILE_WITHOUT_RECORD, wasAccepted: true, ballot }, now);
+    if (previous.shard !== undefined && this.#rules.retainShard) {
+      this.#keepMark(key, previous);
+      this.#pin({ key, name, bodyId, ...toBodyLocation(previous), ...WITHOUT_RECORD, wasAccepted: true, ballot }, now);
+    } else if (previous.bodyAt === BODY_IN_FILE) this.#unreferencedBodyFiles.add(bodyId);
   }
 
-  #moveBody({ key, bodyId, from }: LogRecord & { kind: 'move-body' }, to: number): void {
+  #moveBody({ key, bodyId, from, shard }: LogRecord & { kind: 'move-body' }, to: number): void {
     if (this.staged.peek(bodyId)?.at === from) this.staged.move(bodyId, to);
     const entry = key === null ? null : this.index.find(key);
     if (key !== null && entry !== null && entry.bodyId === bodyId && entry.bodyAt === from)
-      this.index.setBodyPosition(key, to);
+      this.index.setBodyPosition(key, to, shard);
   }
 
   #removeRegister(key: ObjectKey): void {
@@ -481,8 +492,9 @@ export class StoreState {
   #dropIfDiscarded(key: ObjectKey, now: MonotonicMs): void {
     const entry = this.index.findStored(key);
     if (entry === null || this.index.find(key) !== null) return;
-    // The mark of an inline body would outlive its expiry.
-    const isReusable = entry.bodyAt === BODY_IN_FILE || (entry.bodyAt !== 0 && entry.damage === undefined);
+    // The mark of an inline copy would outlive its expiry.
+    const mayBeMarked = entry.bodyAt === BODY_IN_FILE || entry.shard !== undefined;
+    const isReusable = entry.bodyAt !== 0 && (mayBeMarked || entry.damage === undefined);
     // An inline copy that was staged since the discard may be the repair of this one.
     if (entry.bodyId !== null && isReusable && (this.staged.peek(entry.bodyId)?.at ?? 0) <= BODY_IN_FILE) {
       this.#keepMark(key, entry);
@@ -544,8 +556,12 @@ export class StoreState {
   }
 }
 
-function hasFile(entry: IndexEntry | null): entry is FileEntry {
-  return entry?.bodyAt === BODY_IN_FILE && entry.bodyId !== null;
+function hasBody(entry: IndexEntry | null): entry is StoredBodyEntry {
+  return entry !== null && entry.bodyAt !== 0 && entry.bodyId !== null;
+}
+
+function hasFile(entry: IndexEntry | null): entry is StoredBodyEntry {
+  return hasBody(entry) && entry.bodyAt === BODY_IN_FILE;
 }
 
 function isPinnedCopy(pin: ShardPin | null): boolean {
@@ -556,7 +572,7 @@ function toPinRecord({ pinnedAt: _, ...pin }: PinnedShard): PinRecord {
   return { ...pin, kind: 'pin' };
 }
 
-/** Returns what the index stores for a coded body of which this node has no shard file. */
+/** Returns what the index stores for a coded body of which this node has no shard. */
 function findMissingShard(body: RecordBody | null, stored: ShardId | undefined): ShardId | undefined {
   return body?.dataShards === undefined || stored !== undefined ? undefined : { dataShards: body.dataShards, index: 0 };
 }

@@ -438,7 +438,8 @@ export interface BodyStore {
   /**
    * Stages a large body of `sourceKey` for `key` as a hard link, and resolves once that is durable. The two bodies are
    * then independent: either can be dropped without affecting the other. Repeating the call is harmless. If the file
-   * system refuses the link, the data is copied instead.
+   * system refuses the link, the data is copied instead. So is an inline shard, whose copy becomes durable only with
+   * its pin or accept.
    *
    * @param newBodyId - Derived from `sourceBodyId` with `deriveLinkId`.
    * @throws DhtError if the node is out of capacity or the file operation fails. Nothing is staged in that case.
@@ -456,8 +457,15 @@ export interface BodyStore {
    * Resolves once that is durable, or to false if there is no such file
    * or it cannot be linked, or to `busy` if the body's file is being written or replaced, or there is no space
    * to link a shard. Never rejects.
+   *
+   * @param sources - `all` also copies an inline shard. Finding it costs more than a rebuild.
    */
-  linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<boolean | 'busy'>;
+  linkIdenticalBody(
+    key: ObjectKey,
+    body: BodyIdentity,
+    origin?: WriteOrigin,
+    sources?: 'files' | 'all',
+  ): Promise<boolean | 'busy'>;
   /** If this node has no file of a lost body, links to a corrupt file of the same data, if any. Never rejects. */
   linkPartialBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<void>;
   /** Returns whether `readBody` would be served from memory. */
@@ -501,9 +509,16 @@ export interface BodyStore {
    * Starts or resumes writing a large body. The body counts as stored only once `finish` resolves with `stored`.
    * Returns `busy` if another writer has the body open.
    *
+   * @param codedSize - The size of the whole body, if the writer gets one of its shards. A small one may be inline.
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
-  openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck, origin?: WriteOrigin): Promise<BodyWriter | 'busy'>;
+  openBody(
+    key: ObjectKey,
+    bodyId: BodyId,
+    check: BodyCheck,
+    origin?: WriteOrigin,
+    codedSize?: number,
+  ): Promise<BodyWriter | 'busy'>;
   /**
    * Returns whether the body is staged, or stored for the accepted record, and is not known to be corrupt. Await
    * `whenDurable` for durability. For the body of a record that is not accepted yet, use `isBodyStored`.

@@ -20,6 +20,7 @@
  */
 import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
+import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { getU64 } from '../../common/encoding/bytes.ts';
 
@@ -155,14 +156,41 @@ function patchU64(writer: BinaryWriter, offset: number, value: number): void {
   writer.patchU32(offset + 4, value >>> 0);
 }
 
-/** Above every log position. A stored body position at or above it is BODY_IN_FILE, and also identifies a shard. */
-const SHARD_POSITION_BASE = 2 ** 52;
-
-export function encodeBodyPosition(at: number, shard: ShardId | undefined): number {
-  return shard === undefined ? at : SHARD_POSITION_BASE + shard.dataShards * 256 + shard.index;
+/** Where a body is stored, and which shard it is, if any. */
+export interface BodyPosition {
+  /** A log position, BODY_IN_FILE, or 0 if the body is not stored. */
+  readonly at: number;
+  readonly shard?: ShardId | undefined;
 }
 
-export function decodeBodyPosition(position: number): { readonly at: number; readonly shard?: ShardId } {
-  const tag = position - SHARD_POSITION_BASE;
-  return tag < 0 ? { at: position } : { at: BODY_IN_FILE, shard: { dataShards: tag >>> 8, index: tag & 255 } };
+/** The first two bytes of a stored body position, which a log position never reaches. */
+const FILE_SHARD_TAG = 0x0010;
+const INLINE_SHARD_FLAG = 0x8000;
+
+/** Writes eight bytes. A shard file needs no position, so the last two bytes identify the shard. */
+export function writeBodyPosition(writer: BinaryWriter, at: number, shard: ShardId | undefined): void {
+  if (shard === undefined) return writer.u64(at);
+  const isInline = at > BODY_IN_FILE;
+  const value = isInline ? at : packShardId(shard);
+  writer.u16(isInline ? INLINE_SHARD_FLAG | packShardId(shard) : FILE_SHARD_TAG);
+  writer.u16(Math.floor(value / 2 ** 32));
+  writer.u32(value >>> 0);
+}
+
+export function readBodyPosition(reader: BinaryReader): BodyPosition {
+  const tag = reader.u16();
+  const value = reader.u16() * 2 ** 32 + reader.u32();
+  if (tag === 0) return { at: value };
+  if (tag === FILE_SHARD_TAG) return { at: BODY_IN_FILE, shard: unpackShardId(value) };
+  if (tag < INLINE_SHARD_FLAG) throw new DecodeError(`invalid body position tag ${tag}`);
+  return { at: value, shard: unpackShardId(tag - INLINE_SHARD_FLAG) };
+}
+
+/** Returns a number of at most 13 bits. */
+export function packShardId({ dataShards, index }: ShardId): number {
+  return dataShards * 256 + index;
+}
+
+export function unpackShardId(packed: number): ShardId {
+  return { dataShards: packed >>> 8, index: packed & 255 };
 }

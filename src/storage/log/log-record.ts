@@ -32,7 +32,7 @@ import {
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 import type { PinRelease } from '../io/store.ts';
-import { decodeBodyPosition, encodeBodyPosition } from './log-format.ts';
+import { readBodyPosition, writeBodyPosition } from './log-format.ts';
 
 /** `mismatch`: the chunk checksums match but the digest does not, so no chunk of the body can be trusted. */
 export type DamageKind = 'corrupt' | 'mismatch';
@@ -56,7 +56,7 @@ export type LogRecord =
       readonly name: string;
       readonly ballot: Ballot;
       readonly bodyAt: number;
-      /** What the body's file holds, unless it is a full copy. */
+      /** What is stored of the body, unless it is a full copy. */
       readonly shard?: ShardId | undefined;
       readonly record: ObjectRecord;
     }
@@ -70,12 +70,12 @@ export type LogRecord =
       readonly name: string;
       readonly ballot: Ballot;
       readonly bodyAt: number;
-      /** What the body's file holds, unless it is a full copy. */
+      /** What is stored of the body, unless it is a full copy. */
       readonly shard?: ShardId | undefined;
       readonly record: ObjectRecord;
     }
-  /** An uncommitted (staged) object body follows this record. */
-  | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId }
+  /** An uncommitted (staged) object body, or its shard, follows this record. */
+  | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId; readonly shard?: ShardId | undefined }
   /** Drops a staged body, unless the key's accepted record references it. Also ends a pin that holds no shard. */
   | { readonly kind: 'discard-body'; readonly key: ObjectKey; readonly bodyId: BodyId }
   /** Raises the minimum Paxos promise of every key in the range. */
@@ -110,7 +110,13 @@ export type LogRecord =
       readonly record: ObjectRecord;
     }
   /** Compaction: moves the body at log offset `from` to just after this record. `key` is null for a staged body. */
-  | { readonly kind: 'move-body'; readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly from: number }
+  | {
+      readonly kind: 'move-body';
+      readonly key: ObjectKey | null;
+      readonly bodyId: BodyId;
+      readonly from: number;
+      readonly shard?: ShardId | undefined;
+    }
   /** Deletes these tombstones, and atomically raises the watermark (minimum ballot) of their index buckets (R13). */
   | { readonly kind: 'purge'; readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[] }
   /**
@@ -144,6 +150,9 @@ export type LogRecord =
       readonly shard?: ShardId | undefined;
     };
 
+/** Stands in for the unknown key of a staged body. */
+export const NO_KEY = '0'.repeat(40) as ObjectKey;
+
 /** Changes nothing, but makes the log write a batch. */
 export const NO_OP_RECORD: LogRecord = { kind: 'drop-registers', keys: [] };
 
@@ -176,19 +185,19 @@ const accept: Codec<RecordFields<'accept'>> = {
     writer.hex(record.key, 20);
     writer.text(record.name);
     writer.ballot(record.ballot);
-    writer.u64(encodeBodyPosition(record.bodyAt, record.shard));
+    writeBodyPosition(writer, record.bodyAt, record.shard);
     writeRecord(writer, record.record);
   },
   read: (r) => {
-    const fields = { key: key.read(r), name: name.read(r), ballot: r.ballot(), bodyAt: r.u64(), record: readRecord(r) };
-    const { at, shard } = decodeBodyPosition(fields.bodyAt);
-    return shard === undefined ? fields : { ...fields, bodyAt: at, shard };
+    const fields = { key: key.read(r), name: name.read(r), ballot: r.ballot(), bodyAt: 0 };
+    const { at, shard } = readBodyPosition(r);
+    return { ...fields, bodyAt: at, ...(shard && { shard }), record: readRecord(r) };
   },
 };
 
 const shardId = struct({ dataShards: u8, index: u8 });
 
-/** Only a record about a shard file has the last field. */
+/** Only a record about a shard has the last field. */
 function appendShard<T extends object>(fields: Codec<T>): Codec<T & { readonly shard?: ShardId | undefined }> {
   return {
     write: (writer, record) => {
@@ -208,7 +217,7 @@ const pin = appendShard(
 const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<RecordFields<K>>] } = {
   promise: [1, promise],
   accept: [2, accept],
-  stage: [3, struct({ key, bodyId })],
+  stage: [3, appendShard(struct({ key, bodyId }))],
   watermark: [4, struct({ range, watermark: ballot })],
   'drop-registers': [5, struct({ keys: list(key, MAX_LIST_LENGTH, 20) })],
   'adopt-layout': [6, struct({ layout, discards: list(range, MAX_LIST_LENGTH, 16) })],
@@ -222,7 +231,7 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   'abandon-layout': [11, struct({ clusterId: hex<ClusterId>(16) })],
   'body-file': [12, bodyFile],
   'move-record': [13, struct({ key, name, ballot, from: u64, record: objectRecord })],
-  'move-body': [14, struct({ key: optional(key), bodyId, from: u64 })],
+  'move-body': [14, appendShard(struct({ key: optional(key), bodyId, from: u64 }))],
   ceiling: [15, struct({ ballot })],
   purge: [25, struct({ entries: list(struct({ key, ballot }), MAX_LIST_LENGTH, 20) })],
   'discard-body': [26, struct({ key, bodyId })],

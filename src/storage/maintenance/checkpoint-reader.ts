@@ -19,7 +19,7 @@ import {
 import type { Checkpoint } from './checkpoint-writer.ts';
 import type { LogBoundary } from '../log/write-ahead-log.ts';
 import { isZeros } from '../log/damaged-batch.ts';
-import { decodeBodyPosition } from '../log/log-format.ts';
+import { readBodyPosition } from '../log/log-format.ts';
 import { readLogRecord } from '../log/log-record.ts';
 import type { StoreState } from '../index/store-state.ts';
 
@@ -125,7 +125,7 @@ class BlockLoader {
         return;
       case 'staged':
         while (reader.remaining > 0)
-          state.loadStaged(reader.hex(16) as BodyId, { ...decodeBodyPosition(reader.u64()), size: reader.u64() }, now);
+          state.loadStaged(reader.hex(16) as BodyId, { ...readBodyPosition(reader), size: reader.u64() }, now);
         return;
       case 'segments':
         while (reader.remaining > 0)

@@ -11,7 +11,7 @@ import { runInSlices } from '../../common/pacing/time-slice.ts';
 import type { Steps } from '../../common/domain/steps.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { encodeBodyPosition } from '../log/log-format.ts';
+import { writeBodyPosition } from '../log/log-format.ts';
 import { getRecordTypeNumber, writeLogRecord, type LogRecord } from '../log/log-record.ts';
 import type { LogSegments, Segment } from '../log/log-segments.ts';
 import type { LogBoundary } from '../log/write-ahead-log.ts';
@@ -113,7 +113,7 @@ class CheckpointEncoder {
     });
     yield* this.#addItems('staged', locations, (writer, { at, size, shard }, index) => {
       writer.hex(ids[index] ?? '', 16);
-      writer.u64(encodeBodyPosition(at, shard));
+      writeBodyPosition(writer, at, shard);
       writer.u64(size);
     });
     yield* this.#addItems('segments', segments, (writer, segment) => {

@@ -21,6 +21,7 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { getStoredSize } from '../index/entry-format.ts';
 import { ALL_POSITIONS, SKIP_GAPS, type EntryVisitor } from '../index/key-index.ts';
 import { parseDamagedBatch, type ParsedRecord } from '../log/damaged-batch.ts';
 import { WindowedReader, WINDOW_BYTES } from '../log/windowed-reader.ts';
@@ -166,7 +167,7 @@ class Compaction {
     let next: ObjectKey | null = null;
     let count = 0;
     const visit: EntryVisitor = (entry) => {
-      if (found.covers(entry.bodyAt)) found.add(entry.bodyAt, entry.size, entry.key, entry.bodyId);
+      if (found.covers(entry.bodyAt)) found.add(entry.bodyAt, getStoredSize(entry), entry.key, entry.bodyId);
       if (found.covers(entry.recordAt)) found.add(entry.recordAt, entry.recordBytes, entry.key, null);
       if (++count < WALK_PAGE_ENTRIES) return 'continue';
       next = entry.key;
@@ -240,9 +241,10 @@ class Compaction {
     const { state } = this.#deps;
     const { position: at, key, bodyId, segment, stored } = item;
     if (bodyId !== null) {
-      if (!state.bodies.isBodyAt(key, bodyId, at)) return true;
+      const location = state.bodies.findBodyAt(key, bodyId, at);
+      if (location === null) return true;
       const body = verifyInlineBody(stored, item.bytes);
-      if (body !== null) return this.#append({ kind: 'move-body', key, bodyId, from: at }, body);
+      if (body !== null) return this.#append({ kind: 'move-body', key, bodyId, from: at, shard: location.shard }, body);
       if (key === null) state.markBodyLost(key, bodyId, at);
       else this.corruptSegments.add(segment.number);
       this.#deps.onCorruption(`checksum mismatch in the body at log position ${at}`, key);

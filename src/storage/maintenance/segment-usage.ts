@@ -10,7 +10,7 @@
  */
 import type { PinnedShard } from '../index/staged-bodies.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import type { IndexEntry } from '../index/entry-format.ts';
+import { getStoredSize, type IndexEntry } from '../index/entry-format.ts';
 import { ALL_POSITIONS, type EntryVisitor } from '../index/key-index.ts';
 import type { StoreState } from '../index/store-state.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
@@ -24,7 +24,7 @@ export const INDEX_ROW_BYTES = 110;
 const FLUSHED_BYTES_PER_ROW_BYTE = 5;
 const ROWS_PER_THROTTLE = 100_000;
 
-type LogPositions = Pick<IndexEntry, 'recordAt' | 'recordBytes' | 'bodyAt' | 'size'>;
+type LogPositions = Pick<IndexEntry, 'recordAt' | 'recordBytes' | 'bodyAt' | 'size' | 'shard'>;
 
 interface SegmentTotals {
   readonly segment: Segment;
@@ -54,10 +54,11 @@ export class SegmentUsage {
     this.position = position;
   }
 
-  addEntry({ recordAt, recordBytes, bodyAt, size }: LogPositions, rowBytes = INDEX_ROW_BYTES): void {
+  addEntry(entry: LogPositions, rowBytes = INDEX_ROW_BYTES): void {
+    const { recordAt, recordBytes, bodyAt } = entry;
     if (recordAt === 0) return;
     this.#add(recordAt, recordBytes, 0, rowBytes);
-    if (bodyAt !== 0) this.addBody(bodyAt, size);
+    if (bodyAt > BODY_IN_FILE) this.addBody(bodyAt, getStoredSize(entry));
   }
 
   /** Protects the entry's segments without counting its bytes, which may have been counted already. */
@@ -170,7 +171,7 @@ export async function measureSegmentUsage(
       const visit: EntryVisitor = (entry) => {
         // Nothing reads or moves the record of a discarded entry, but its body may be reused.
         if (!index.discards.hides(entry)) usage.addEntry(entry, entry.rowBytes);
-        else if (entry.bodyAt !== 0) usage.addBody(entry.bodyAt, entry.size);
+        else if (entry.bodyAt !== 0) usage.addBody(entry.bodyAt, getStoredSize(entry));
         if (++rows < ROWS_PER_THROTTLE) return 'continue';
         after = entry.key;
         return 'stop';

@@ -94,9 +94,9 @@ export class ChangeWriter {
   }
 
   /** Like `commit`, but leaves the fsync to a later change. `whenDurable` does not cover the record. */
-  defer(record: LogRecord): Promise<void> {
+  defer(record: LogRecord, body: Buffer | null = null, origin: WriteOrigin = 'replica'): Promise<void> {
     try {
-      this.apply(record, null, 'none');
+      this.apply(record, body, 'none', origin);
     } catch (error) {
       return Promise.reject(error as Error);
     }

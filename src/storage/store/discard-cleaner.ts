@@ -1,6 +1,7 @@
 /** Removes the rows of the registers that a layout has discarded, in the background. */
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
+import type { LocalBodies } from '../bodies/local-bodies.ts';
 import type { WriteAheadLog } from '../log/write-ahead-log.ts';
 import { listRecordKeys, type LogRecord } from '../log/log-record.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
@@ -14,6 +15,7 @@ export interface DiscardCleanerDeps {
   readonly state: StoreState;
   readonly space: SpaceGuard;
   readonly changes: ChangeWriter;
+  readonly bodies: LocalBodies;
 }
 
 const DISCARD_RETRY_MS = 10_000;
@@ -38,8 +40,11 @@ export class DiscardCleaner {
       this.#isRunning = false;
       this.start();
     };
-    const commit = (record: LogRecord): Promise<void> =>
-      this.#deps.state.index.hold(listRecordKeys(record), () => this.#deps.changes.commit(record, null, 'none'));
+    const commit = async (record: LogRecord): Promise<void> => {
+      await this.#deps.state.index.hold(listRecordKeys(record), () => this.#deps.changes.commit(record, null, 'none'));
+      // Otherwise the next batches would retain more inline shards than memory should hold.
+      await this.#deps.bodies.inline.moveExcess();
+    };
     const retryLater = (): void => {
       if (!this.#isClosing) this.#retryTimer = clock.after(DISCARD_RETRY_MS, repeat);
     };

@@ -169,9 +169,12 @@ export class LocalBodyStore implements BodyStore {
     bodyId: BodyId,
     check: BodyCheck,
     origin: WriteOrigin = 'replica',
+    codedSize = Infinity,
   ): Promise<BodyWriter | 'busy'> {
     const rejection = this.#deps.admission.checkCapacity(origin);
     if (rejection !== null) return Promise.reject(rejection);
+    const { inline } = this.#deps.bodies;
+    if (inline.isEnabledFor(codedSize)) return Promise.resolve(inline.createWriter({ key, bodyId }, check, origin));
     const open = (): Promise<BodyWriter | 'busy'> => this.#deps.bodies.openWriter(key, bodyId, check, origin);
     return this.#runWithReserve(origin, open, () => this.#deps.space.fitsFileWithoutBallast);
   }
@@ -195,7 +198,8 @@ export class LocalBodyStore implements BodyStore {
     if (this.#deps.bodies.locate(key, newBodyId) === null) {
       const rejection = this.#deps.log.failure ?? this.#deps.admission.checkChange(true, origin);
       if (rejection !== null) throw rejection;
-      const link = (): Promise<LinkOutcome> => this.#deps.bodies.links.link(key, sourceKey, sourceBodyId, newBodyId);
+      const link = (): Promise<LinkOutcome> =>
+        this.#deps.bodies.links.link(key, sourceKey, sourceBodyId, newBodyId, origin);
       const outcome = await this.#runWithReserve(origin, link).catch((error: unknown) => {
         throw toBodyWriteError(error);
       });
@@ -210,13 +214,15 @@ export class LocalBodyStore implements BodyStore {
     key: ObjectKey,
     body: BodyIdentity,
     origin: WriteOrigin = 'replica',
+    sources: 'files' | 'all' = 'files',
   ): Promise<boolean | 'busy'> {
+    const { links, inline } = this.#deps.bodies;
+    const link = async (): Promise<boolean | 'busy'> =>
+      (await links.linkIdentical(key, body)) || (sources === 'all' && (await inline.copyIdentical(key, body, origin)));
     const failure = body.dataShards === undefined ? false : 'busy';
     if ((this.#deps.log.failure ?? this.#deps.admission.checkChange(true, origin)) !== null) return failure;
     // A retry cannot get past a bad sector.
-    return this.#deps.state.index
-      .hold(key, () => this.#deps.bodies.links.linkIdentical(key, body))
-      .catch((error: unknown) => (isUnreadable(error) ? false : failure));
+    return this.#deps.state.index.hold(key, link).catch((error: unknown) => (isUnreadable(error) ? false : failure));
   }
 
   async linkPartialBody(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin = 'replica'): Promise<void> {

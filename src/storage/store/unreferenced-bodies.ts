@@ -8,6 +8,7 @@ import type { BodyReference } from '../bodies/body-references.ts';
 import type { LocalBodies } from '../bodies/local-bodies.ts';
 import type { UnreferencedBody } from '../io/store.ts';
 import { listSetAsideDirectories, sumFileSizes } from '../io/file-sizes.ts';
+import { NO_KEY } from '../log/log-record.ts';
 import type { StoreState } from '../index/store-state.ts';
 import type { ChangeWriter } from './change-writer.ts';
 import type { LocalBodyStore } from './local-body-store.ts';
@@ -24,9 +25,6 @@ export interface UnreferencedBodiesDeps {
   /** See `Identity`. */
   readonly logName: string;
 }
-
-/** Stands in for an unknown key in a `discard-body` record. */
-const NO_KEY = '0'.repeat(40) as ObjectKey;
 
 export class UnreferencedBodies {
   readonly #deps: UnreferencedBodiesDeps;

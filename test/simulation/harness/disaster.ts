@@ -14,6 +14,7 @@ import { hash } from 'node:crypto';
 import { compareBallots } from '../../../src/common/domain/registers/ballot.ts';
 import { getOperationPrefix, type BodyId, type NodeId, type OpId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { RecoverOutcome } from '../../../src/node/status/node-service.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { getNamePosition, objectKey } from '../../../src/common/domain/cluster/hasher.ts';
@@ -22,7 +23,6 @@ import { checkDurability } from './checkers/durability.ts';
 import { generateBody } from './client-body.ts';
 import type { Disaster } from './fault-plan.ts';
 import type { History } from './history.ts';
-import { findShardFile } from './shard-files.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import type { SimNode } from './sim-node.ts';
@@ -54,7 +54,7 @@ interface SurvivingValue {
   readonly writeId: string | null;
   readonly isCertain: boolean;
   /** Set if the body has fewer than k shards. */
-  readonly remains?: { readonly bodyId: BodyId; readonly shards: ReadonlySet<number> };
+  readonly remains?: { readonly key: ObjectKey; readonly bodyId: BodyId; readonly shards: ReadonlySet<number> };
 }
 
 export class DisasterRun {
@@ -196,10 +196,10 @@ export class DisasterRun {
     const { node, store, summary } = newest;
     const record = (await store.registers.load(key, summary))?.record;
     const { bodyId, dataShards } = summary;
-    const shards = sourceNodes.flatMap(({ disk }) => (bodyId && findShardFile(disk, bodyId)?.index) ?? []);
+    const shards = sourceNodes.flatMap((source) => (bodyId && source.findShard(bodyId, key)?.index) ?? []);
     const writeId = record?.kind === 'object' ? getWriteId(record) : null;
     if (bodyId !== null && dataShards > 1 && new Set(shards).size < dataShards)
-      return { writeId, isCertain: false, remains: { bodyId, shards: new Set(shards) } };
+      return { writeId, isCertain: false, remains: { key, bodyId, shards: new Set(shards) } };
     return { writeId, isCertain: bodyId === null || !node.mayHaveLostBody(bodyId) };
   }
 
@@ -212,7 +212,7 @@ export class DisasterRun {
     const foundId = outcome.kind === 'found' ? getWriteId(outcome.record) : outcome.kind;
     if (foundId === this.#lastWriteIds.get(name)) return;
     if (foundId !== writeId) sim.fail(`"${name}" lost the record of its unreadable body in a recovery: ${foundId}`);
-    const present = cluster.nodes().map(({ disk }) => findShardFile(disk, remains.bodyId)?.index);
+    const present = cluster.nodes().map((node) => node.findShard(remains.bodyId, remains.key)?.index);
     for (const index of remains.shards)
       if (!present.includes(index)) sim.fail(`shard ${index} of "${name}" was deleted in a recovery`);
   }

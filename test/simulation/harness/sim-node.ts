@@ -8,6 +8,7 @@ import { assert } from '../../../src/common/domain/errors/assert.ts';
 import type { BodyId, NodeId } from '../../../src/common/domain/ids.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LostItems } from '../../../src/common/domain/status/lost-items.ts';
 import type { NodeOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeService, NodeView } from '../../../src/node/status/node-service.ts';
@@ -17,8 +18,11 @@ import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { Log } from '../../../src/common/ports/log.ts';
 import type { Meter } from '../../../src/common/ports/meter.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
+import { isInlineShard } from '../../../src/storage/index/staged-bodies.ts';
 import type { Store } from '../../../src/storage/io/store.ts';
 import { checkBodies } from './checkers/bodies.ts';
+import type { StoredShard } from './checkers/shards.ts';
+import { findInlineShard } from './inline-shards.ts';
 import { ProcessGate } from './process-gate.ts';
 import type { WallSkew } from './process-clock.ts';
 import { ProcessClock } from './process-clock.ts';
@@ -27,13 +31,14 @@ import { ProcessNetwork } from './process-network.ts';
 import type { FileArea, FileOperation } from './fault.ts';
 import type { DiskSnapshot, LatencyRange, SimDisk } from './sim-disk.ts';
 import { SEGMENT_SUFFIX, type PathFilter } from './sim-disk.ts';
-import { findShardFile, listDisplacedShards, type ShardFile } from './shard-files.ts';
+import { findShardFile, listDisplacedShards } from './shard-files.ts';
 import { SimLog } from './sim-log.ts';
 import { SIM_METER } from './sim-meter.ts';
 import type { Simulation } from './simulation.ts';
 import { formatErrorStack } from './simulation.ts';
 import type { Gateway } from './workload.ts';
 import type { ObjectService } from '../../support/conditional-writes.ts';
+import { peekLocation } from '../../support/peek.ts';
 
 /** The platform adapters of one process. */
 export interface NodeAdapters {
@@ -147,6 +152,7 @@ export class SimNode {
   #previousLogPosition = 0;
   #mayExit = false;
   #expectsLostBodies = false;
+  readonly #inlineShards = new WeakMap<Store, Map<BodyId, StoredShard>>();
 
   constructor(deps: SimNodeDeps, nodeConfig: SimNodeConfig) {
     this.#deps = deps;
@@ -418,8 +424,19 @@ export class SimNode {
     return this.#expectsLostBodies || this.disk.isCorrupt(bodyId) || this.disk.hasCorruptFile(SEGMENT_SUFFIX);
   }
 
-  findShard(bodyId: BodyId): ShardFile | null {
-    return findShardFile(this.disk, bodyId);
+  /** Returns the body's shard file or inline shard. While the node is down, the latter may be one that it has deleted. */
+  findShard(bodyId: BodyId, key: ObjectKey): StoredShard | null {
+    const file = findShardFile(this.disk, bodyId);
+    const store = this.instance()?.store;
+    if (file !== null || store === undefined) return file ?? findInlineShard(this.disk, bodyId);
+    const location = peekLocation(store, key, bodyId);
+    if (location === null || !isInlineShard(location)) return null;
+    // Searching the log is too slow for every sample. A bit flip may have hit the shard since, however.
+    const shards = this.#inlineShards.get(store) ?? new Map<BodyId, StoredShard>();
+    const known = this.disk.hasCorruptFile(SEGMENT_SUFFIX) ? undefined : shards.get(bodyId);
+    const shard = known ?? findInlineShard(this.disk, bodyId);
+    if (shard !== null) this.#inlineShards.set(store, shards.set(bodyId, shard));
+    return shard;
   }
 
   listDisplacedShards(bodyId: BodyId): readonly number[] {

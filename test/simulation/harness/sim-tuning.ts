@@ -39,6 +39,9 @@ export const SIM_BODIES: BodyLimits = {
   inventoryPauseMs: 0,
 };
 
+/** A profile raises the cluster's minimum version, which enables the newest stored formats. */
+export const NEW_CLUSTER = { s3Profile: 'aws' } satisfies Partial<RingOptions>;
+
 /** Each start of a node allocates its caches. At their usual size, a few starts cause a full garbage collection. */
 export const SMALL_CACHES = { recordCacheBytes: 2 ** 19, bodyCacheBytes: 2 ** 20 };
 
@@ -90,6 +93,14 @@ export function changesCode(option: string | undefined, seed: number): boolean {
 /** Whether the run of a seed also codes bodies that could be inline. */
 export function codesSmallBodies(seed: number): boolean {
   return seed >= EXTENDED_SEED_MIN && seed % 5 !== 0;
+}
+
+/**
+ * Returns the options of a new cluster, which stores small shards inline. Some of the runs that have such shards instead
+ * stand for an upgraded cluster, which stores them in files.
+ */
+export function selectClusterFormat(seed: number): Pick<RingOptions, 's3Profile'> {
+  return codesSmallBodies(seed) && seed % 7 !== 0 ? NEW_CLUSTER : {};
 }
 
 /**

@@ -22,6 +22,7 @@ import {
   drawBodyLimits,
   selectCode,
   SIM_BODIES,
+  selectClusterFormat,
   toRingOptions,
 } from './sim-tuning.ts';
 import { FullNodeRun } from './full-node-run.ts';
@@ -109,7 +110,13 @@ export function createCaseRun(runCase: RunCase, linesMax: number): FullNodeRun {
   const isCoded = code !== null || plan.faults.some(({ fault }) => fault.kind === 'set-code');
   const bodies = { ...SIM_BODIES, ...config.bodies };
   const instance = createDhtInstance({
-    ring: { keyBits, ...toRingOptions(code), tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
+    ring: {
+      keyBits,
+      ...toRingOptions(code),
+      ...selectClusterFormat(seed),
+      tokensPerNode,
+      candidatesPerToken: tokensPerNode === 1 ? 1 : 2,
+    },
     tuning: {
       ...NODE_TUNING,
       bodies,

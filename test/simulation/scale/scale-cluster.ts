@@ -22,7 +22,7 @@ import { SimLog } from '../harness/sim-log.ts';
 import { SIM_METER } from '../harness/sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import type { StartInstance } from '../harness/sim-node.ts';
-import { toRingOptions } from '../harness/sim-tuning.ts';
+import { NEW_CLUSTER, toRingOptions } from '../harness/sim-tuning.ts';
 import { Simulation } from '../harness/simulation.ts';
 import { TrafficCounter } from './traffic.ts';
 
@@ -192,7 +192,7 @@ function createStartInstance({
   const { keyBits, tokens, candidates, outAfter } = SETTINGS;
   const { store, antiEntropy } = NODE_TUNING;
   const startInstance = createDhtInstance({
-    ring: { keyBits, ...toRingOptions(code), tokensPerNode: tokens, candidatesPerToken: candidates },
+    ring: { keyBits, ...toRingOptions(code), ...NEW_CLUSTER, tokensPerNode: tokens, candidatesPerToken: candidates },
     tuning: {
       ...NODE_TUNING,
       peer: { ...NODE_TUNING.peer, ...peer },

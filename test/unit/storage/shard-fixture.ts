@@ -31,6 +31,7 @@ export function assignSlot(
   store: LocalStore,
   slot = SLOT,
   discards: Parameters<LocalStore['node']['adoptLayout']>[1] = [],
+  minVersion = store.node.layout()?.minVersion,
 ): Promise<void> {
   const layout = makeSingleNodeLayout((store.node.layout()?.epoch ?? 0) + 1, null);
   const { nodeId } = store.node;
@@ -38,7 +39,10 @@ export function assignSlot(
   const replicas = { old: [nodeId], new: [nodeId], slots: new Map([[nodeId, slot]]) };
   const ranges = layout.ranges.map((range) => ({ ...range, ...replicas }));
   const code = { dataShards: 2, parityShards: 1 };
-  return store.node.adoptLayout({ ...layout, members, voters: [nodeId], code, ranges }, discards);
+  return store.node.adoptLayout(
+    { ...layout, members, voters: [nodeId], code, ranges, ...(minVersion && { minVersion }) },
+    discards,
+  );
 }
 
 export async function stageShard(
@@ -48,7 +52,7 @@ export async function stageShard(
   index = SLOT,
   check: BodyCheck = 'size',
 ): Promise<void> {
-  const writer = await store.bodies.openBody(key, bodyId, check);
+  const writer = await store.bodies.openBody(key, bodyId, check, 'replica', BODY.length);
   if (writer === 'busy') throw new Error(writer);
   const shard = getShard(index);
   for (let at = writer.length; at < shard.length; at += CHUNK_BYTES)

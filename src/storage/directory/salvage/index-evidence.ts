@@ -15,6 +15,7 @@ import { KEY_BYTES, type ObjectKey } from '../../../common/domain/cluster/ring-p
 import type { NodeId } from '../../../common/domain/ids.ts';
 import { compareBallots, ZERO_BALLOT } from '../../../common/domain/registers/ballot.ts';
 import { BUCKET_COUNT, toBucketSpan } from '../../index/bucket-table.ts';
+import { toBodyLocation } from '../../index/body-locator.ts';
 import type { IndexEntry } from '../../index/entry-format.ts';
 import { computeRegisterDigest, DIGEST_WORDS } from '../../index/hash-tree.ts';
 import { buildTableOptions } from '../../index/index-tables.ts';
@@ -276,7 +277,8 @@ export class IndexEvidence {
   }
 }
 
-async function hasBody(log: ReplayedLog, { bodyAt, size }: IndexEntry): Promise<boolean> {
+async function hasBody(log: ReplayedLog, entry: IndexEntry): Promise<boolean> {
+  const { at: bodyAt, size } = toBodyLocation(entry);
   if (bodyAt <= BODY_IN_FILE) return bodyAt === BODY_IN_FILE;
   return verifyInlineBody(await log.read(bodyAt, BODY_PREFIX_BYTES + size), size) !== null;
 }

@@ -301,7 +301,7 @@ class LossyReplay {
     this.#state.apply(this.#allSkipped.length > 0 ? this.#adaptMove(record) : record, at, bodyBytes ?? 0, this.#now);
     // The move of a staged body names no key, and the record that staged it may be gone.
     if (record.kind === 'move-body' && record.key === null && this.#state.staged.peek(record.bodyId) === null)
-      this.#state.loadStaged(record.bodyId, { at: at.bodyAt, size: bodyBytes ?? 0 }, this.#now);
+      this.#state.loadStaged(record.bodyId, { at: at.bodyAt, size: bodyBytes ?? 0, shard: record.shard }, this.#now);
   }
 
   /** Compaction moves only live data, so a move is valid even if the record that it follows was skipped. */
@@ -309,7 +309,7 @@ class LossyReplay {
     if (record.kind === 'move-body' && record.key !== null) {
       const entry = this.#state.index.find(record.key);
       if (entry?.bodyId === record.bodyId) return { ...record, from: entry.bodyAt };
-      return { kind: 'stage', key: record.key, bodyId: record.bodyId };
+      return { kind: 'stage', key: record.key, bodyId: record.bodyId, shard: record.shard };
     }
     if (record.kind === 'accept' && record.record.kind === 'object' && record.bodyAt > BODY_IN_FILE) {
       // The move of the body may be lost while its original survives.

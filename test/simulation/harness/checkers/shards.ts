@@ -203,15 +203,15 @@ export class ShardChecker {
     );
     for (const shard of trusted) {
       if (this.#verifiedFiles.has(shard.file)) continue;
-      // A shard that was rebuilt for a corrupt record has no digest in its footer.
+      // An inline shard has no digest, nor has one that was rebuilt for a corrupt record. They must at least agree.
       const digest = [shard, ...trusted].find((other) => other.digest !== UNKNOWN_DIGEST)?.digest;
-      if (digest === undefined) return;
-      const content = this.#contentsByDigest.get(digest) ?? joinDataShards(trusted, entry);
+      const content = this.#contentsByDigest.get(digest ?? UNKNOWN_DIGEST) ?? joinDataShards(trusted, entry);
       if (content === null) return;
       this.#verifiedFiles.add(shard.file);
-      this.#contentsByDigest.set(computeBodyDigest(getDigestAlgorithm(digest), content), content);
+      if (digest !== undefined)
+        this.#contentsByDigest.set(computeBodyDigest(getDigestAlgorithm(digest), content), content);
       const expected = computeReferenceShard(content, entry.dataShards, shard.index, shard.chunkBytes);
-      if (!this.#contentsByDigest.has(digest))
+      if (digest !== undefined && !this.#contentsByDigest.has(digest))
         this.#report(`I34: the data shards of body ${shard.bodyId} do not have its digest`);
       else if (shard.dataShards !== entry.dataShards || !expected.equals(shard.file.read(0, shard.length)))
         this.#report(`I34: shard ${shard.index} of body ${shard.bodyId} has the wrong bytes`);

@@ -15,6 +15,7 @@ import { chance, pick, type SimRandom } from '../sim-random.ts';
 import {
   drawTinyIndex,
   codesSmallBodies,
+  selectClusterFormat,
   FAST_RECODER,
   FAST_SWEEPERS,
   drawBodyLimits,
@@ -90,7 +91,13 @@ export class HostCluster {
     const isSerial = fault === 'drive pulled in a rebuild' || sim.choose('serial tuning', chance(this.#random, 0.3));
     const tuning = isSerial ? SERIAL_TUNING : TUNING;
     const startInstance = createDhtInstance({
-      ring: { keyBits: KEY_BITS, ...redundancy, tokensPerNode: 2, candidatesPerToken: 4 },
+      ring: {
+        keyBits: KEY_BITS,
+        ...redundancy,
+        ...selectClusterFormat(sim.seed),
+        tokensPerNode: 2,
+        candidatesPerToken: 4,
+      },
       tuning: {
         ...tuning,
         store: { ...tuning.store, ...drawTinyIndex(sim.seed, 0.5) },

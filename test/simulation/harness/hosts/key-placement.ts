@@ -86,10 +86,12 @@ export class KeyPlacement {
   #findShards(bodyId: BodyId, dataShards: number): ReadonlyMap<SimNode, readonly number[]> {
     const find = (drive: SimNode): number[] => {
       const { disk } = drive;
+      const key = objectKey(this.#key.name, KEY_BITS);
       const path = getBodyPath(disk.findNodeDirectory(), bodyId);
-      if (!disk.isIntact(path) || !disk.open(path, 'read').isSynced) return [];
-      if (dataShards > 1) return [drive.findShard(bodyId)?.index ?? []].flat();
-      return peek(drive.instance()?.store)?.hasBody(objectKey(this.#key.name, KEY_BITS), bodyId) === true ? [0] : [];
+      if (disk.isIntact(path) && !disk.open(path, 'read').isSynced) return [];
+      // The log is written durably, so an inline shard that is on the disk counts.
+      if (dataShards > 1) return [drive.findShard(bodyId, key)?.index ?? []].flat();
+      return disk.isIntact(path) && peek(drive.instance()?.store)?.hasBody(key, bodyId) === true ? [0] : [];
     };
     const shards = this.#shards.get(bodyId) ?? new Map(this.#members.map((drive) => [drive, find(drive)]));
     this.#shards.set(bodyId, shards);

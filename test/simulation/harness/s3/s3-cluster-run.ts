@@ -20,6 +20,7 @@ import {
   FAST_RECODER,
   FAST_SWEEPERS,
   SMALL_CACHES,
+  selectClusterFormat,
   toRingOptions,
 } from '../sim-tuning.ts';
 import { ComponentSimulation, type ComponentReport, type SeedOrCase } from '../component-simulation.ts';
@@ -247,7 +248,13 @@ export function createCluster(
 ): SimCluster {
   const { space } = NODE_TUNING.store;
   const startInstance = createDhtInstance({
-    ring: { keyBits: 48, ...toRingOptions(code), tokensPerNode: 2, candidatesPerToken: 2 },
+    ring: {
+      keyBits: 48,
+      ...toRingOptions(code),
+      ...selectClusterFormat(sim.seed),
+      tokensPerNode: 2,
+      candidatesPerToken: 2,
+    },
     tuning: {
       ...NODE_TUNING,
       bodies: BODY_LIMITS,
