@@ -33,7 +33,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['salvage drops the pins', 'of state.snapshotPins()', 'of []'],
   ]),
   ...createMutants('src/kv/offline/salvage.ts', CODED_TESTS, [
-    ['salvage drops the shard numbers', 'storedAt === BODY_IN_FILE ? indexed : footer?.shard', 'undefined'],
+    [
+      'salvage drops the shard numbers',
+      'storedAt === BODY_IN_FILE || bytes !== null ? indexed : footer?.shard',
+      'undefined',
+    ],
   ]),
   ...createMutants('src/platform/runtime/cli-files/export-directory.ts', TESTS, [
     ['the output may have files', '!names.every(isWellKnownSystemEntry)', 'false'],

@@ -8,11 +8,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/store/change-writer.ts', UPLOADS, [
     [
       'an accept does not wait for the commit that it joins',
-      'return this.#deps.log.whenOpenBatchDurable();',
+      'return log.whenOpenBatchDurable();',
       'return Promise.resolve();',
     ],
-    ['a late commit is never started', 'void this.#deps.log.commit().catch(() => null)', 'undefined'],
-    ['only the first late commit is started', 'this.#commitTimer = null;', ''],
+    ['a late commit is never started', 'void log.commit().catch(() => null)', 'undefined'],
+    ['only the first late commit is started', 'this.#delayedCommit = null;', ''],
   ]),
   ...createMutants('src/storage/bodies/body-writer.ts', UPLOADS, [
     ['a single chunk is not synced', 'this.#file.writeDurably(position, chunks)', 'this.#file.write(position, chunks)'],

@@ -379,6 +379,8 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
       return node.replica.prepare(request, 2_000);
     case 'prepare-shard':
       return node.replica.prepareShard(request, 2_000);
+    case 'prepare-link':
+      return node.replica.prepareLink(request, 2_000);
     case 'accept':
       return node.replica.accept(request, 2_000);
     case 'read':

@@ -1,6 +1,6 @@
 /**
- * The shards of a coded body of at most one stripe that is still in memory. Like an inline body, they travel with every
- * PREPARE.
+ * The shards that each replica stores when it receives PREPARE, like an inline body. That saves a round trip, and the
+ * promise and the shard share an fsync.
  * Source: docs/internals/erasure-coding.md#small-bodies.
  */
 import { freeBuffer } from '../../common/domain/bodies/body-memory.ts';
@@ -8,11 +8,34 @@ import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import { getReply, type CallOutcome, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
-import type { PrepareRequest } from '../../rpc/protocol/message.ts';
+import type { LinkRequest, PrepareRequest } from '../../rpc/protocol/message.ts';
 
-export class SmallShards {
-  readonly bytes: Buffer;
+export interface PreparedShards {
+  /** The whole body, unless the replicas already have the shards. */
+  readonly bytes?: Buffer;
   /** Called once the shards have been counted or discarded, possibly more than once. */
+  readonly onSettled?: () => void;
+  /** Sends a PREPARE together with what the replica in `slot` needs to store its shard. Never rejects. */
+  prepare(
+    caller: PeerCaller,
+    target: PeerTarget,
+    slot: number,
+    request: PrepareRequest,
+    timeoutMs: number,
+  ): Promise<CallOutcome<'prepare'>>;
+}
+
+/** The shards of a small body that each replica takes from its shard of another register. */
+export function createLinkedShards(link: LinkRequest): PreparedShards {
+  return {
+    prepare: (caller, target, _, { epoch, ballot, origin }, timeoutMs) =>
+      caller.call<'prepare-link'>(target, { ...link, kind: 'prepare-link', epoch, ballot, origin }, timeoutMs),
+  };
+}
+
+/** The shards of a coded body of at most one stripe that is still in memory. */
+export class SmallShards implements PreparedShards {
+  readonly bytes: Buffer;
   readonly onSettled: () => void;
   readonly #body: RecordBody;
   readonly #data: readonly Cell[];
@@ -31,7 +54,6 @@ export class SmallShards {
     });
   }
 
-  /** Sends a PREPARE together with the shard of the replica's slot. Never rejects. */
   async prepare(
     caller: PeerCaller,
     target: PeerTarget,

@@ -10,6 +10,7 @@ import { getMinCodedBytes } from '../../common/domain/bodies/body-limits.ts';
 import type { BodyAlgorithm } from '../../common/domain/bodies/digests.ts';
 import { getDataShardsFor } from '../../common/domain/cluster/domain-survival.ts';
 import { getNamePosition } from '../../common/domain/cluster/hasher.ts';
+import { getMinVersion, INLINE_SHARD_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { CHUNK_BYTES, MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
@@ -32,7 +33,7 @@ import { LinkFanOut } from '../bodies/link-fan-out.ts';
 import type { WriteRejection } from '../bodies/rejection.ts';
 import { listDispensableSlowReplicas } from '../bodies/slow-replicas.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
-import { SmallShards } from '../bodies/small-shards.ts';
+import { createLinkedShards, SmallShards } from '../bodies/small-shards.ts';
 import { UploadFanOut, type UploadFanOutOptions, type UploadTask } from '../bodies/upload-fan-out.ts';
 import { chooseDataShards, createShardQuorum } from '../register/shard-count.ts';
 import {
@@ -401,6 +402,20 @@ export class BodyStager {
     const { caller, largeBodies, random, options, rules } = this.#context;
     const sourceBodyId = source.body.bodyId;
     const bodyId = rules.ownLink ? deriveLinkId(sourceBodyId, random.hex(8)) : sourceBodyId;
+    const body = { ...source.body, bodyId };
+    const linkRequest = { kind: 'link', name, bodyId, sourceName, sourceBodyId, freesSpace } as const;
+    const stageLink = (link: Pick<StagedUpload, 'holders' | 'discard' | 'shards'>): StageOutcome => {
+      const origin = { linkSource: { name: sourceName, body: source.body, holders: link.holders }, freesSpace };
+      return toStaged(name, new StagedFile(this.#fileDeps, { name, body, hasSpareShard: true, ...link }, origin));
+    };
+    const isInlineShard =
+      body.dataShards !== undefined &&
+      body.size <= options.bodies.inlineBytesMax &&
+      getMinVersion(view.layout) >= INLINE_SHARD_VERSION;
+    if (isInlineShard && this.#planPreparedShards(name) !== null) {
+      const discard = (): void => this.#abortOnReplicas(name, bodyId);
+      return stageLink({ holders: [], discard, shards: createLinkedShards(linkRequest) });
+    }
     const suspected = view.unreachable;
     const domains = listWriteDomains(view, sets, getNamePosition(name, view.layout.keyBits), rules);
     const fanOut = new LinkFanOut(
@@ -408,21 +423,12 @@ export class BodyStager {
       { callTimeoutMs: options.bodies.progressTimeoutMs, graceMs: options.callTimeoutMs, suspected, domains },
       view.layout,
       sets,
-      { kind: 'link', name, bodyId, sourceName, sourceBodyId, freesSpace },
+      linkRequest,
       source.body.dataShards,
     );
     const rejection = await this.#holds.holdDuring(name, { bodyId }, () => fanOut.run(), isRejection);
     if (rejection !== null) return { kind: 'not-applied', ...rejection };
-    const { holders } = fanOut;
-    const link = {
-      name,
-      body: { ...source.body, bodyId },
-      holders,
-      hasSpareShard: true,
-      discard: () => fanOut.abort(),
-    };
-    const linkSource = { name: sourceName, body: source.body, holders };
-    return toStaged(name, new StagedFile(this.#fileDeps, link, { linkSource, freesSpace }));
+    return stageLink({ holders: fanOut.holders, discard: () => fanOut.abort() });
   }
 }
 

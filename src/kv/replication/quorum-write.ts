@@ -289,7 +289,7 @@ export class QuorumWrite {
     const { caller } = this.#context;
     const shards = this.#file?.shards;
     const slot = round.sets.slots?.get(id);
-    const isLarge = (shards?.bytes.length ?? 0) > this.#context.options.bodies.inlineBytesMax;
+    const isLarge = (shards?.bytes?.length ?? 0) > this.#context.options.bodies.inlineBytesMax;
     const call =
       shards === undefined || slot === undefined
         ? caller.call<'prepare'>(target, request, this.#getCallTimeoutMs())
@@ -432,7 +432,7 @@ export class QuorumWrite {
         return;
       case 'accept': {
         if (this.#abortIfClientDisconnected(round.isFirstProposal)) return;
-        this.#file?.shards?.onSettled();
+        this.#file?.shards?.onSettled?.();
         const { epoch } = round.view.layout;
         const request: AcceptRequest = {
           kind: 'accept',
@@ -632,7 +632,7 @@ export class QuorumWrite {
   }
 
   #finish(outcome: QuorumWriteResult): void {
-    this.#file?.shards?.onSettled();
+    this.#file?.shards?.onSettled?.();
     this.#isDone = true;
     this.#round = null;
     this.#onComplete(outcome);

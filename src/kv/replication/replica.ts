@@ -220,14 +220,17 @@ export class Replica {
 
   /** Stores the shard of a small body, and then handles the PREPARE that it came with. */
   prepareShard(request: RequestOf<'prepare-shard'>, remainingMs: number): ReturnType<Replica['prepare']> {
-    const { epoch, name, ballot, origin, bodyId } = request;
     return this.#holdKey(request, remainingMs, async (held) => {
       await this.#deps.uploadSessions.storeShard(held.key, request);
-      return await this.#prepare(
-        held,
-        { kind: 'prepare', epoch, name, ballot, origin, staged: null, body: null, codedBodyId: bodyId },
-        remainingMs,
-      );
+      return await this.#prepare(held, toPrepareRequest(request), remainingMs);
+    });
+  }
+
+  /** Links the shard of a small body, and then handles the PREPARE that it came with. */
+  prepareLink(request: RequestOf<'prepare-link'>, remainingMs: number): ReturnType<Replica['prepare']> {
+    return this.#holdKey(request, remainingMs, async (held) => {
+      const linked = await this.#deps.uploadSessions.link({ ...request, kind: 'link' });
+      return linked.kind === 'fault' ? linked : await this.#prepare(held, toPrepareRequest(request), remainingMs);
     });
   }
 
@@ -662,6 +665,11 @@ export class Replica {
     const self = this.#deps.views.current()?.self;
     return [...holders, ...replicas.filter((id) => !holders.includes(id))].filter((id) => id !== self);
   }
+}
+
+function toPrepareRequest(request: RequestOf<'prepare-shard' | 'prepare-link'>): PrepareRequest {
+  const { epoch, name, ballot, origin, bodyId } = request;
+  return { kind: 'prepare', epoch, name, ballot, origin, staged: null, body: null, codedBodyId: bodyId };
 }
 
 function getAcceptOrigin({ freesSpace }: AcceptRequest): WriteOrigin {

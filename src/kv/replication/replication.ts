@@ -60,6 +60,7 @@ export interface ReplicationOptions {
 export type ReplicationRequest = RequestOf<
   | 'prepare'
   | 'prepare-shard'
+  | 'prepare-link'
   | 'accept'
   | 'read'
   | 'ballots'
@@ -197,6 +198,8 @@ export class Replication {
         return this.#replica.prepare(request, remainingMs);
       case 'prepare-shard':
         return this.#replica.prepareShard(request, remainingMs);
+      case 'prepare-link':
+        return this.#replica.prepareLink(request, remainingMs);
       case 'accept':
         return this.#replica.accept(request, remainingMs);
       case 'read':

@@ -15,7 +15,7 @@ import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
 import { isOutOfSpaceRejection, type WriteRejection } from '../bodies/rejection.ts';
-import type { SmallShards } from '../bodies/small-shards.ts';
+import type { PreparedShards } from '../bodies/small-shards.ts';
 import { createReplicaBodyOpener } from './large-body.ts';
 import type { OperationContext } from './operation-context.ts';
 
@@ -31,8 +31,8 @@ export interface StagedUpload extends StoredBody {
   /** See `FanOutResult`. */
   readonly hasSpareShard: boolean;
   readonly discard: () => void;
-  /** Set if the body was not uploaded, because PREPARE carries its shards. */
-  readonly shards?: SmallShards;
+  /** Set if the body was not uploaded or linked, because the replicas store its shards during PREPARE. */
+  readonly shards?: PreparedShards;
 }
 
 export interface UploadPlan {
@@ -92,7 +92,7 @@ export class StagedFile {
     return this.#upload.holders;
   }
 
-  get shards(): SmallShards | undefined {
+  get shards(): PreparedShards | undefined {
     return this.#upload.shards;
   }
 
@@ -178,10 +178,10 @@ export class StagedFile {
   ): Promise<StagedUpload | WriteRejection> {
     const { freesSpace = false } = this.#origin;
     const plan = { name: this.#upload.name, purpose: 'restage', maxDataShards, isExcluded, freesSpace } as const;
-    const { shards } = this.#upload;
-    return shards === undefined
+    const bytes = this.#upload.shards?.bytes;
+    return bytes === undefined
       ? stageAgain(this.#deps, from, plan)
-      : this.#deps.upload(plan, shards.bytes, getDigestAlgorithm(from.body.digest));
+      : this.#deps.upload(plan, bytes, getDigestAlgorithm(from.body.digest));
   }
 
   #replace(upload: StagedUpload, wasProposed: boolean): void {

@@ -150,6 +150,7 @@ export class RequestRouter implements RequestHandler {
         return member.handle(from, request, epoch);
       case 'prepare':
       case 'prepare-shard':
+      case 'prepare-link':
       case 'accept':
       case 'read':
       case 'ballots':

@@ -1,5 +1,5 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
-import { CACHE_INVALIDATION_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
+import { CACHE_INVALIDATION_VERSION, INLINE_SHARD_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import { MAX_CODE_WIDTH } from '../../common/domain/bodies/erasure-code.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { bodyDigest } from '../../common/encoding/body-digest.ts';
@@ -116,7 +116,24 @@ export const STAGE_MESSAGES = defineMessages({
       freesSpace: field.bool,
     },
   },
-  /** `isStored` is true once the link is durable, and false if the replica lacks the source. */
+  /** `link` and `prepare` in one message, for the shard of a small body. */
+  'prepare-link': {
+    type: 0xdd,
+    minVersion: INLINE_SHARD_VERSION,
+    channel: 'data',
+    replies: ['prepare-reply', 'stale-epoch'],
+    fields: {
+      epoch: field.u64,
+      ballot: field.ballot,
+      origin: writeOrigin,
+      name: field.name,
+      bodyId: field.bodyId,
+      sourceName: field.name,
+      sourceBodyId: field.bodyId,
+      freesSpace: field.bool,
+    },
+  },
+  /** `isStored` is false if the replica lacks the source. A link is durable by then, unless it is an inline shard. */
   'link-reply': { type: 0x6b, fields: { isStored: field.bool } },
   /** Asks which of these bodies the member holds or references. `key` is null if the sender does not know it. */
   claims: { type: 0xe6, ...CLAIMS },

@@ -17,19 +17,37 @@ import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import { UNKNOWN_DIGEST } from '../../common/domain/registers/stored-object.ts';
 import { Coalescer } from '../../common/pacing/coalescer.ts';
 import { NO_KEY, type LogRecord } from '../log/log-record.ts';
-import { isInlineShard } from '../index/staged-bodies.ts';
+import { isInlineShard, type BodyLocation } from '../index/staged-bodies.ts';
 import type { StoreState } from '../index/store-state.ts';
-import type { BodyCheck, BodyContent, BodyIdentity, BodyWriter, LinkOutcome, WriteOrigin } from '../io/store.ts';
+import type {
+  BodyCheck,
+  BodyContent,
+  BodyIdentity,
+  BodyStore,
+  BodyWriter,
+  LinkOutcome,
+  WriteOrigin,
+} from '../io/store.ts';
 import { readWithRetry } from '../io/unreadable.ts';
-import type { BodyReference } from './body-references.ts';
-import type { LocalBodies } from './local-bodies.ts';
+import type { BodyFiles } from './body-files.ts';
+import type { BodyInventory } from './body-inventory.ts';
+import type { BodyReference, BodyReferences } from './body-references.ts';
+import type { DamageMark } from './damage-marks.ts';
 
 export interface InlineShardsDeps {
   readonly state: StoreState;
-  readonly bodies: Pick<
-    LocalBodies,
-    'locate' | 'has' | 'getMark' | 'read' | 'readDamaged' | 'openFile' | 'files' | 'inventory' | 'references'
-  >;
+  /** See `LocalBodies`. */
+  readonly bodies: {
+    readonly locate: (key: ObjectKey, bodyId: BodyId) => BodyLocation | null;
+    readonly getMark: (key: ObjectKey, bodyId: BodyId) => DamageMark | undefined;
+    readonly has: BodyStore['hasBody'];
+    readonly read: BodyStore['readBody'];
+    readonly readDamaged: BodyStore['readDamagedChunk'];
+    readonly openFile: (...args: [ObjectKey, BodyId, BodyCheck, WriteOrigin]) => ReturnType<BodyStore['openBody']>;
+    readonly files: Pick<BodyFiles, 'isSettled'>;
+    readonly inventory: Pick<BodyInventory, 'mayBeUnknownOrphan' | 'hasLeftover'>;
+    readonly references: Pick<BodyReferences, 'find'>;
+  };
   /** Resolves when the record is durable, or at once if it is deferred to the log's next commit. */
   readonly logShard: (
     record: Extract<LogRecord, { kind: 'stage' }>,

@@ -46,7 +46,7 @@ export class ChangeWriter {
   readonly #deps: ChangeWriterDeps;
 
   /** Commits the open batch if no change does so first. */
-  #commitTimer: Timer | null = null;
+  #delayedCommit: { readonly timer: Timer; readonly delayMs: number } | null = null;
 
   constructor(deps: ChangeWriterDeps) {
     this.#deps = deps;
@@ -55,20 +55,23 @@ export class ChangeWriter {
   /**
    * Appends, applies and commits a record. If it cannot be stored, rejects without side effects. The caller must hold
    * the record's keys, so that the change applies in the step that has decided on it.
+   *
+   * @param maxDelayMs - How long the record waits for another change to start the fsync. With 0, it waits for the
+   *   current turn of the event loop, and with null not at all.
    */
   commit(
     record: LogRecord,
     body: Buffer | null,
     affectedKeys: ObjectKey | 'all' | 'none',
     origin: WriteOrigin = 'replica',
-    joinsNextCommit = false,
+    maxDelayMs: number | null = null,
   ): Promise<void> {
     try {
       this.apply(record, body, affectedKeys, origin);
     } catch (error) {
       return Promise.reject(error as Error);
     }
-    const commitPromise = joinsNextCommit ? this.#joinNextCommit() : this.#deps.log.commit();
+    const commitPromise = maxDelayMs === null ? this.#deps.log.commit() : this.#joinNextCommit(maxDelayMs);
     this.#deps.bodies.updateMarks(record);
     this.#deps.bodies.unlinkUnreferenced(this.#deps.options.unlinkBeforeSync ? Promise.resolve() : commitPromise);
     if (record.kind === 'adopt-layout') this.#deps.onLayoutAdopted();
@@ -85,12 +88,13 @@ export class ChangeWriter {
   }
 
   /** Resolves when the open batch, which must not be empty, is durable. Starts its commit only after a delay. */
-  #joinNextCommit(): Promise<void> {
-    this.#commitTimer ??= this.#deps.clock.after(
-      MAX_COMMIT_DELAY_MS,
-      () => void this.#deps.log.commit().catch(() => null),
-    );
-    return this.#deps.log.whenOpenBatchDurable();
+  #joinNextCommit(delayMs: number): Promise<void> {
+    const { clock, log } = this.#deps;
+    if (delayMs < (this.#delayedCommit?.delayMs ?? Infinity)) {
+      this.#delayedCommit?.timer.cancel();
+      this.#delayedCommit = { delayMs, timer: clock.after(delayMs, () => void log.commit().catch(() => null)) };
+    }
+    return log.whenOpenBatchDurable();
   }
 
   /** Like `commit`, but leaves the fsync to a later change. `whenDurable` does not cover the record. */
@@ -124,8 +128,8 @@ export class ChangeWriter {
 
   /** Must be called just before the log seals the open batch. */
   onSeal(): void {
-    this.#commitTimer?.cancel();
-    this.#commitTimer = null;
+    this.#delayedCommit?.timer.cancel();
+    this.#delayedCommit = null;
     this.appendPromiseCeiling(this.#deps.promiseCeiling.getNextCeiling(this.#deps.clock.wallNow()));
   }
 

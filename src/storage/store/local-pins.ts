@@ -6,6 +6,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalBodies } from '../bodies/local-bodies.ts';
 import type { WriteAheadLog } from '../log/write-ahead-log.ts';
 import type { PinRelease, PinnedRecord, PinStore, ShardPin } from '../io/store.ts';
+import { isInlineShard } from '../index/staged-bodies.ts';
 import type { StoreState } from '../index/store-state.ts';
 import { parseAcceptedRecord } from '../log/stored-record.ts';
 import { readWithRetry, throwReadError } from '../io/unreadable.ts';
@@ -33,7 +34,8 @@ export class LocalPins implements PinStore {
   pinShard(key: ObjectKey, name: string, bodyId: BodyId): Promise<void> | null {
     if (!this.#deps.bodies.has(key, bodyId)) return null;
     const pin = this.#deps.state.buildPin(this.#deps.self, key, name, bodyId, this.#deps.clock.monotonicNow());
-    return pin && this.#deps.changes.commit(pin, null, key);
+    // The PREPAREs of a new version and of its predecessor's row arrive together, and then share one fsync.
+    return pin && this.#deps.changes.commit(pin, null, key, 'replica', isInlineShard(pin) ? 0 : null);
   }
 
   /** If the body is pinned, has it deleted when its pin is released. */

@@ -25,7 +25,7 @@ import type { ScrubThrottle, VerifyResult } from '../maintenance/scrub.ts';
 import type { StoreState } from '../index/store-state.ts';
 import { parseAcceptedRecord } from '../log/stored-record.ts';
 import { readOrReport, readWithRetry, throwReadError } from '../io/unreadable.ts';
-import type { ChangeWriter } from './change-writer.ts';
+import { MAX_COMMIT_DELAY_MS, type ChangeWriter } from './change-writer.ts';
 
 export interface LocalRegistersDeps {
   readonly disk: Disk;
@@ -237,7 +237,7 @@ export class LocalRegisters implements RegisterStore {
       null,
       key,
       origin,
-      joinsNextCommit,
+      joinsNextCommit ? MAX_COMMIT_DELAY_MS : null,
     );
     this.#onAccept?.(key, name);
     if (isLostRecord(record)) this.#deps.onCorruption('a rebalance moved a lost record here', key);

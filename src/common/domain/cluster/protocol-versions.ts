@@ -34,7 +34,7 @@ export const S3_PROFILE_VERSION = 13;
 /** The first version whose nodes take part in `dht backup`. */
 export const BACKUP_VERSION = 13;
 
-/** The first version whose nodes can read a shard from their log. */
+/** The first version whose nodes can read a shard from their log, and link one during PREPARE. */
 export const INLINE_SHARD_VERSION = 13;
 
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */

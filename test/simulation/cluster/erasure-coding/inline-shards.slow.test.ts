@@ -2,6 +2,8 @@
 import { expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
+import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { Registers } from '../../../../src/common/domain/registers/register-update.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
@@ -10,10 +12,12 @@ import {
   commitBody,
   copyToRow,
   getRowName,
+  readRegister,
   readText,
   requireStaged,
   stageText,
 } from '../../../support/staged-writes.ts';
+import { KEY_BITS } from '../../../support/scenario.ts';
 import { findInlineShard } from '../../harness/inline-shards.ts';
 import { exportCopy } from '../../harness/offline-copy.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
@@ -56,6 +60,11 @@ async function write(registers: Registers, name: string, text = TEXT): Promise<v
   expect((await commitBody(registers, await stageText(registers, name, text))).kind).toBe('written');
 }
 
+function corruptShard({ disk }: SimNode, bodyId: BodyId): void {
+  const { path, offset } = assertDefined(findInlineShard(disk, bodyId), 'an inline shard');
+  disk.flipBit(path, offset + 100, 0);
+}
+
 async function restartAll({ scenario, nodes }: Pick<Cast, 'scenario' | 'nodes'>): Promise<Registers> {
   for (const node of nodes) node.crash();
   for (const node of nodes) node.start();
@@ -86,6 +95,44 @@ test('an upload, a link and an overwrite need no file, survive a power failure, 
     await scenario.waitUntilSwept();
     expect(await readText(restarted, getRowName('x'))).toEqual({ text: TEXT, dataShards: 2 });
     expect([await readText(restarted, 'x'), countFiles()]).toEqual([{ text: `${TEXT}!`, dataShards: 2 }, 0]);
+  }));
+
+test('a link travels with PREPARE, and is rewritten if a replica fails before it', () =>
+  run('2+1', async ({ scenario, nodes, registers }) => {
+    const kinds = new Set<string>();
+    scenario.hold(({ kind }) => kinds.add(kind) && false);
+    for (const name of ['x', 'y']) await write(registers, name);
+    await commitBody(registers, requireStaged(await copyToRow(registers, 'x')));
+    expect([kinds.has('prepare-link'), kinds.has('link')]).toEqual([true, false]);
+    const link = requireStaged(await copyToRow(registers, 'y'));
+    nodes[1]?.crash();
+    expect((await commitBody(registers, link)).kind).toBe('written');
+    expect(await readText(registers, getRowName('x'))).toEqual({ text: TEXT, dataShards: 2 });
+    expect(await readText(registers, getRowName('y'))).toEqual({ text: TEXT, dataShards: 1 });
+  }));
+
+test('a link fails if its source is swept first, and leaves nothing behind', () =>
+  run('2+1', async ({ scenario, registers }) => {
+    await write(registers, 'x');
+    const link = requireStaged(await copyToRow(registers, 'x'));
+    await write(registers, 'x', 'replaced');
+    await scenario.waitUntilSwept();
+    expect(await commitBody(registers, link)).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
+    registers.discardBody(link);
+    await scenario.waitUntilSwept();
+  }));
+
+test('a lost body can still be linked, so that its key accepts new versions', () =>
+  run('2+1', async ({ scenario, nodes, registers }) => {
+    await write(registers, 'x');
+    await scenario.waitUntilComplete('x');
+    const { record: source } = await readRegister(registers, 'x');
+    for (const node of nodes) node.expectLostBodies();
+    for (const node of nodes.slice(1)) corruptShard(node, source.body.bodyId);
+    const link = requireStaged(await copyToRow(registers, 'x', { source }));
+    expect((await commitBody(registers, link)).kind).toBe('written');
+    await expect(readText(registers, getRowName('x'))).rejects.toThrow();
+    expect(nodes[0]?.findShard(link.descriptor.bodyId, objectKey(getRowName('x'), KEY_BITS))).not.toBeNull();
   }));
 
 test.each([true, false])(
@@ -134,8 +181,7 @@ test('a corrupt shard is decoded around, exported around and rebuilt', () =>
     await scenario.waitUntilComplete('x');
     const [victim, , parity] = scenario.listReplicas('x') as [SimNode, SimNode, SimNode];
     const bodyId = assertDefined(scenario.getSummary(victim, 'x')?.bodyId, 'a body');
-    const { path, offset } = assertDefined(findInlineShard(victim.disk, bodyId), 'an inline shard');
-    victim.disk.flipBit(path, offset + 100, 0);
+    corruptShard(victim, bodyId);
     expect((await exportCopy(scenario.sim, nodes, '')).bodies.get('x')?.toString()).toBe(TEXT);
     expect((await readText(registers, 'x')).text).toBe(TEXT);
     await scenario.waitUntilComplete('x');

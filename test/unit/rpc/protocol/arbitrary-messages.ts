@@ -625,6 +625,17 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     sourceBodyId: bodyId,
     freesSpace: fc.boolean(),
   }),
+  'prepare-link': fc.record({
+    kind: literal('prepare-link'),
+    epoch,
+    ballot,
+    origin,
+    name,
+    bodyId,
+    sourceName: name,
+    sourceBodyId: bodyId,
+    freesSpace: fc.boolean(),
+  }),
   'link-reply': fc.record({ kind: literal('link-reply'), isStored: fc.boolean() }),
   'chunk-fetch': fc.record({
     kind: literal('chunk-fetch'),

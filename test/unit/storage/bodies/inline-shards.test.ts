@@ -2,6 +2,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import { INLINE_SHARD_VERSION } from '../../../../src/common/domain/cluster/protocol-versions.ts';
+import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts';
 import { salvageNode } from '../../../../src/kv/offline/salvage.ts';
 import { describeCorruptRecord } from '../../../../src/storage/io/corrupt-copy.ts';
@@ -97,6 +98,15 @@ class Fixture {
     return this.store.bodies.readBody(key, id, 0, 99, SHARD_BYTES);
   }
 
+  /** The commit waits for the next turn of the event loop, which the test clock must start. */
+  pin(key: ObjectKey, id: BodyId): Promise<void> {
+    return this.store.registers.hold(key, async () => {
+      const pinning = this.store.pins.pinShard(key, key, id);
+      this.clock.advance(0);
+      await pinning;
+    });
+  }
+
   remove(hlc = 9): Promise<void> {
     return this.store.registers.accept(KEY, KEY, ballot(hlc), tombstone(ballot(hlc)));
   }
@@ -140,6 +150,17 @@ describe('the shard of a small body', () => {
     await assignSlot(f.store, SLOT, [], INLINE_SHARD_VERSION);
     await putShard(f.store, OTHER_KEY, bodyId(2), 1);
     expect([await f.read(), await f.read(OTHER_KEY, bodyId(2)), f.countFiles()]).toEqual([INTACT, INTACT, 1]);
+  });
+
+  test('is a file if the rebuild may replace one that the log does not name', async () => {
+    const f = await Fixture.create({ bodies: { ...BODIES, inventoryPauseMs: 1 } });
+    // The inventory of a store with a file pauses, and the clock stands still. A replacement is a file.
+    await putShard(f.store, buildKeyAt(5), bodyId(5), 1);
+    await stageShard(f.store, buildKeyAt(5), bodyId(5), SLOT, 'shard');
+    await f.restart();
+    await stageShard(f.store, KEY, ID, SLOT, 'shard');
+    await stageShard(f.store, OTHER_KEY, bodyId(2), SLOT, 'upload');
+    expect([f.store.bodies.isTakingInventory, await f.read(), f.countFiles()]).toEqual([true, INTACT, 2]);
   });
 
   test('is a file if a full copy of the body would be one', async () => {
@@ -190,7 +211,7 @@ describe('a pinned inline shard', () => {
   test('is durable with its pin, and keeps its segment until the pin ends', async () => {
     const f = await Fixture.create(BUSY_LOG);
     await stageShard(f.store, KEY, ID, SLOT, 'upload');
-    await f.store.registers.hold(KEY, () => f.store.pins.pinShard(KEY, KEY, ID));
+    await f.pin(KEY, ID);
     f.disk.crash();
     await f.open();
     await expect(f.compact()).rejects.toThrow('not compacted');
@@ -353,7 +374,7 @@ describe('a stopped node', () => {
       else await putShard(f.store, key, id, 1);
       if (i === 1 || i === 2) await f.store.registers.accept(key, key, ballot(2), tombstone(ballot(2)));
       if (i === 1) await f.store.pins.releasePin(key, id, 'retain');
-      if (i === 3) await f.store.registers.hold(key, () => f.store.pins.pinShard(key, key, id));
+      if (i === 3) await f.pin(key, id);
     }
     await f.restart('checkpoint');
     await f.store.close();
