@@ -1,0 +1,47 @@
+/** Mutants for the shards in the log. Source: docs/internals/erasure-coding.md#small-bodies. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const STORE = ['test/unit/storage/bodies/inline-shards.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/storage/bodies/inline-shards.ts', STORE, [
+    ['the version gate is ignored', '>= INLINE_SHARD_VERSION', '>= 0'],
+    ['a stored shard is replaced in the log', 'state.mayLogNameBodyFile(key, bodyId) ||', ''],
+    ['a replaced shard is not moved to a file', 'await this.moveToFile(target);', ''],
+    ['a rebuild hides an unknown file', 'bodies.inventory.mayBeUnknownOrphan(bodyId)', 'false'],
+    ['a damaged shard is copied as an intact one', ' || body.isDamaged === true || mayHaveFile', ' || mayHaveFile'],
+    ['a restore misses a pinned source', 'stagedId.startsWith(prefix)', 'false'],
+  ]),
+  ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
+    ['a partial copy destroys the shard', 'await this.inline.moveToFile({ key, bodyId });', ';'],
+    ['a damaged link gets no remains', 'await this.inline.moveToFile(source);', ''],
+    ['a restart clears the mark of a pinned shard', ' && !isInlineShard(staged)', ''],
+    [
+      'the scrub clears the mark of a wrong shard',
+      "shard !== undefined && this.getMark(key, bodyId)?.kind === 'mismatch'",
+      'false',
+    ],
+  ]),
+  ...createMutants('src/storage/bodies/body-links.ts', STORE, [
+    ['a link destroys the shard', '!isInlineShard(this.#deps.bodies.locate(key, bodyId)) &&', ''],
+  ]),
+  ...createMutants('src/storage/index/staged-bodies.ts', STORE, [
+    ['an excess shard is dropped', 'isExcess && at === BODY_IN_FILE', 'isExcess'],
+    [
+      'compaction leaves a retained shard behind',
+      'of [this.#bodies, this.#retained]) {\n      const body',
+      'of [this.#bodies]) {\n      const body',
+    ],
+  ]),
+  ...createMutants('src/storage/index/store-state.ts', STORE, [
+    [
+      'C3 a replaced shard is not pinned',
+      'hasBody(previous) && previous.bodyId',
+      'hasFile(previous) && previous.bodyId',
+    ],
+    ['a salvaged shard expires', 'key === NO_KEY', 'false'],
+  ]),
+  ...createMutants('src/kv/offline/salvage.ts', STORE, [
+    ['salvage drops a retained shard', 'isInlineShard(location) &&', 'false &&'],
+  ]),
+];
