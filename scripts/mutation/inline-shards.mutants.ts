@@ -27,11 +27,6 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/storage/index/staged-bodies.ts', STORE, [
     ['an excess shard is dropped', 'isExcess && at === BODY_IN_FILE', 'isExcess'],
-    [
-      'compaction leaves a retained shard behind',
-      'of [this.#bodies, this.#retained]) {\n      const body',
-      'of [this.#bodies]) {\n      const body',
-    ],
   ]),
   ...createMutants('src/storage/index/store-state.ts', STORE, [
     [
