@@ -12,7 +12,7 @@ const GENERATORS: Readonly<Record<string, string>> = {
   links: './repository-links.ts',
   chart: './chart-readme.ts',
   k8s: './k8s-base.ts',
-  kernel: './reed-solomon-kernel.ts',
+  kernel: './kernels.ts',
   lockfile: './lockfile.ts',
   screenshots: './console-screenshots.ts',
 };
@@ -29,7 +29,7 @@ Runs the given generators, or all except screenshots.
   links         the chart's and the alerts' links to "repository" in package.json
   chart         the values table in the chart's README
   k8s           k8s/base; requires Helm
-  kernel        the WebAssembly bytes of the Reed-Solomon kernel
+  kernel        the WebAssembly bytes of the CRC and Reed-Solomon kernels
   lockfile      package-lock.json, after an update of the message brokers' clients
   screenshots   the console screenshots; requires Chromium and a build`;
 

@@ -1,8 +1,9 @@
 /**
- * S3 CRC checksums. CRC64NVME uses slicing-by-8 tables, as does CRC32C without the native binary. For all three, the
+ * S3 CRC checksums. CRC64NVME runs in WebAssembly, as does CRC32C without the native binary. For all three, the
  * checksums of parts can be combined into the checksum of the whole object.
  * Source: [CRC catalogue] "CRC-32/ISCSI", "CRC-64/NVME".
  */
+import { KERNEL_HEX } from './crc-kernel.ts';
 import { crc32, nativeCrc32c } from './crc32.ts';
 
 export type CrcAlgorithm = 'CRC32' | 'CRC32C' | 'CRC64NVME';
@@ -13,7 +14,32 @@ const POLYNOMIALS: Readonly<Record<CrcAlgorithm, bigint>> = {
   CRC32C: 0x82f63b78n,
   CRC64NVME: 0x9a6c9329ac4bc9b5n,
 };
-const STEP_BYTES = 8;
+const STEP_BYTES = 16;
+/** The input is copied into the kernel's memory in blocks, which fill the half of it that the tables leave. */
+const BLOCK_BYTES = 32 * 1024;
+
+/** See crc-kernel.wat. It keeps no state between calls, so all checksums of one algorithm share it. */
+interface Kernel {
+  readonly update: (register: bigint, address: number, length: number) => bigint;
+  readonly input: Uint8Array;
+}
+
+interface Tables {
+  /** `STEP_BYTES` tables of 256 entries. */
+  readonly entries: BigUint64Array;
+  /** Null if it cannot be loaded. */
+  readonly kernel: Kernel | null;
+}
+
+/** TypeScript declares WebAssembly only in its DOM library. */
+declare const WebAssembly: {
+  readonly Module: new (bytes: Uint8Array) => object;
+  readonly Instance: new (module: object) => {
+    readonly exports: Pick<Kernel, 'update'> & { readonly memory: { readonly buffer: ArrayBuffer } };
+  };
+};
+
+const tableCache: Partial<Record<CrcAlgorithm, Tables>> = {};
 
 /** A running checksum. */
 export interface Crc {
@@ -44,101 +70,74 @@ class NativeCrc implements Crc {
   }
 }
 
-/** High and low 32-bit halves of the eight 256-entry tables. */
-interface Tables {
-  readonly high: Int32Array;
-  readonly low: Int32Array;
-}
-
-const tableCache = new Map<CrcAlgorithm, Tables>();
-
 class TableCrc implements Crc {
-  readonly #algorithm: CrcAlgorithm;
   readonly #tables: Tables;
-  #high = ~0;
-  #low = ~0;
+  readonly #byteCount: number;
+  /** All ones: the initial value of the register, and the mask that inverts the result. */
+  readonly #mask: bigint;
+  #register: bigint;
 
   constructor(algorithm: CrcAlgorithm) {
-    this.#algorithm = algorithm;
-    let tables = tableCache.get(algorithm);
-    if (tables === undefined) tableCache.set(algorithm, (tables = makeTables(algorithm)));
-    this.#tables = tables;
-    if (algorithm !== 'CRC64NVME') this.#high = 0;
+    this.#tables = tableCache[algorithm] ??= createTables(POLYNOMIALS[algorithm]);
+    this.#byteCount = getByteCount(algorithm);
+    this.#mask = BigInt.asUintN(8 * this.#byteCount, -1n);
+    this.#register = this.#mask;
   }
 
   update(bytes: Uint8Array): void {
-    const { high: h, low: l } = this.#tables;
-    let high = this.#high;
-    let low = this.#low;
-    let offset = 0;
-    const end = bytes.length - STEP_BYTES;
-    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    for (; offset <= end; offset += STEP_BYTES) {
-      const a = low ^ view.getInt32(offset, true);
-      const b = high ^ view.getInt32(offset + 4, true);
-      const i0 = 0x700 | (a & 0xff);
-      const i1 = 0x600 | ((a >>> 8) & 0xff);
-      const i2 = 0x500 | ((a >>> 16) & 0xff);
-      const i3 = 0x400 | (a >>> 24);
-      const i4 = 0x300 | (b & 0xff);
-      const i5 = 0x200 | ((b >>> 8) & 0xff);
-      const i6 = 0x100 | ((b >>> 16) & 0xff);
-      const i7 = b >>> 24;
-      low =
-        (l[i0] as number) ^
-        (l[i1] as number) ^
-        (l[i2] as number) ^
-        (l[i3] as number) ^
-        (l[i4] as number) ^
-        (l[i5] as number) ^
-        (l[i6] as number) ^
-        (l[i7] as number);
-      high =
-        (h[i0] as number) ^
-        (h[i1] as number) ^
-        (h[i2] as number) ^
-        (h[i3] as number) ^
-        (h[i4] as number) ^
-        (h[i5] as number) ^
-        (h[i6] as number) ^
-        (h[i7] as number);
-    }
-    for (; offset < bytes.length; offset++) {
-      const index = (low ^ (bytes[offset] as number)) & 0xff;
-      low = ((low >>> 8) | (high << 24)) ^ (l[index] as number);
-      high = (high >>> 8) ^ (h[index] as number);
-    }
-    this.#high = high;
-    this.#low = low;
+    const { entries, kernel } = this.#tables;
+    const kernelEnd = kernel === null ? 0 : bytes.length - (bytes.length % STEP_BYTES);
+    if (kernel !== null) this.#register = runKernel(kernel, this.#register, bytes.subarray(0, kernelEnd));
+    for (const byte of bytes.subarray(kernelEnd)) this.#register = appendByte(entries, this.#register, byte);
   }
 
   digest(): Buffer {
-    const sum = Buffer.alloc(8);
-    sum.writeUInt32BE(~this.#high >>> 0, 0);
-    sum.writeUInt32BE(~this.#low >>> 0, 4);
-    return this.#algorithm === 'CRC64NVME' ? sum : sum.subarray(4);
+    return toBytes(this.#register ^ this.#mask, this.#byteCount);
   }
 }
 
-function makeTables(algorithm: CrcAlgorithm): Tables {
-  const polynomial = POLYNOMIALS[algorithm];
-  const high = new Int32Array(256 * STEP_BYTES);
-  const low = new Int32Array(256 * STEP_BYTES);
+function appendByte(entries: BigUint64Array, register: bigint, byte: number): bigint {
+  return (register >> 8n) ^ (entries[Number(register & 0xffn) ^ byte] as bigint);
+}
+
+function runKernel({ update, input }: Kernel, initial: bigint, bytes: Uint8Array): bigint {
+  let register = initial;
+  for (let offset = 0; offset < bytes.length; offset += BLOCK_BYTES) {
+    const block = bytes.subarray(offset, offset + BLOCK_BYTES);
+    input.set(block);
+    register = update(register, input.byteOffset, block.length);
+  }
+  // WebAssembly returns a signed integer.
+  return BigInt.asUintN(64, register);
+}
+
+function createTables(polynomial: bigint): Tables {
+  const entries = new BigUint64Array(256 * STEP_BYTES);
   for (let i = 0; i < 256; i++) {
     let entry = BigInt(i);
     for (let bit = 0; bit < 8; bit++) entry = (entry & 1n) === 1n ? (entry >> 1n) ^ polynomial : entry >> 1n;
-    high[i] = Number(entry >> 32n);
-    low[i] = Number(entry & 0xffffffffn);
+    entries[i] = entry;
   }
   // Each table extends the previous one by a zero byte.
-  for (let i = 256; i < 256 * STEP_BYTES; i++) {
-    const h = high[i - 256] as number;
-    const l = low[i - 256] as number;
-    const index = l & 0xff;
-    low[i] = ((l >>> 8) | (h << 24)) ^ (low[index] as number);
-    high[i] = (h >>> 8) ^ (high[index] as number);
+  for (let i = 256; i < entries.length; i++) entries[i] = appendByte(entries, entries[i - 256] as bigint, 0);
+  return { entries, kernel: loadKernel(entries) };
+}
+
+function loadKernel(entries: BigUint64Array): Kernel | null {
+  try {
+    const module = new WebAssembly.Module(Buffer.from(KERNEL_HEX, 'hex'));
+    const { update, memory } = new WebAssembly.Instance(module).exports;
+    const view = new DataView(memory.buffer);
+    for (const [i, entry] of entries.entries()) view.setBigUint64(8 * i, entry, true);
+    return { update, input: new Uint8Array(memory.buffer, entries.byteLength, BLOCK_BYTES) };
+  } catch {
+    // WebAssembly is disabled, or its memory could not be allocated.
+    return null;
   }
-  return { high, low };
+}
+
+function getByteCount(algorithm: CrcAlgorithm): number {
+  return algorithm === 'CRC64NVME' ? 8 : 4;
 }
 
 /**
@@ -152,7 +151,7 @@ export function combineCrcs(
   algorithm: CrcAlgorithm,
   parts: readonly { readonly sum: Buffer; readonly length: number }[],
 ): Buffer {
-  const byteCount = algorithm === 'CRC64NVME' ? 8 : 4;
+  const byteCount = getByteCount(algorithm);
   const polynomial = toGf2Polynomial(toBytes(POLYNOMIALS[algorithm], byteCount));
   // Element i is x^(8 * 2^i). Multiplying a CRC by it is equivalent to appending 2^i zero bytes.
   const factors: Gf2Polynomial[] = [];

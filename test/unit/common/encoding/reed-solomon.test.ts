@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
-import { KERNEL_MODULE_PATH, renderKernelModule } from '../../../../scripts/generate/reed-solomon-kernel.ts';
+import { getKernelPath, renderKernelModule } from '../../../../scripts/generate/kernels.ts';
 import { allocateChunk, freeBody } from '../../../../src/common/domain/bodies/body-memory.ts';
 import {
   findStripe,
@@ -41,7 +41,7 @@ function split(stripe: Buffer, dataShards: number): Cell[] {
 }
 
 test('the generated kernel is up to date', async () => {
-  expect(readFileSync(KERNEL_MODULE_PATH, 'utf8')).toBe(await renderKernelModule());
+  expect(readFileSync(getKernelPath('reed-solomon', 'ts'), 'utf8')).toBe(await renderKernelModule('reed-solomon'));
 });
 
 test('the SIMD kernel reproduces the known vector', () => {
