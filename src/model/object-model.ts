@@ -56,6 +56,7 @@ export class ObjectModel {
   readonly getS3Defaults: () => S3Defaults;
   readonly documents: Documents;
   readonly ciphers: Ciphers;
+  readonly digestWorkers: DigestWorkers | undefined;
   readonly buckets: Buckets;
   readonly keyNames: KeyNames;
   readonly quotas: Quotas;
@@ -104,6 +105,7 @@ export class ObjectModel {
     this.scope = deps.scope;
     this.documents = documents;
     this.ciphers = deps.ciphers;
+    this.digestWorkers = deps.digestWorkers;
     this.buckets = buckets;
     this.keyNames = keyNames;
     this.quotas = quotas;

@@ -5,11 +5,12 @@
  *
  * Source: [S3] "Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks".
  */
-import { createHash, createHmac, hash, type Hash } from 'node:crypto';
+import type { ChunkSignature } from '../../common/domain/bodies/digests.ts';
+import type { ChunkVerifier } from '../../common/encoding/chunk-verifier.ts';
+import type { VerifierStream } from '../../common/ports/digest-workers.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
 import type { ChunkQueue } from '../http/bodies/chunk-queue.ts';
 import { trimHeaderValue } from '../http/request/header-values.ts';
-import { constantTimeEqual, type ChunkSigningContext } from '../http/auth/signature.ts';
 
 const MAX_LINE_BYTES = 8 * 1024;
 /** Lines after the final chunk, including blank ones. */
@@ -17,47 +18,44 @@ const MAX_TRAILER_LINES = 16;
 /** About a millisecond, if the chunks are signed. Each chunk has two lines. */
 const MAX_LINES_PER_PUSH = 256;
 const TRAILER_SIGNATURE = 'x-amz-trailer-signature';
-const EMPTY_SHA256 = hash('sha256', '', 'hex');
 const CHUNK_HEADER = /^([0-9a-f]{1,12})(?:;chunk-signature=([0-9a-f]{64}))?$/i;
 const LINE_FEED = 0x0a;
 const NO_BYTES = Buffer.alloc(0);
 
 export class AwsChunkedDecoder {
-  readonly #signingContext: ChunkSigningContext | null;
+  readonly #verifier: ChunkVerifier | VerifierStream | null;
   /** Keyed by lowercase name. Verified once `isComplete` is true. The caller must check for missing trailers. */
   readonly trailers = new Map<string, string>();
   #state: 'header' | 'data' | 'data-end' | 'trailers' | 'complete' = 'header';
   #partialLine = '';
   #bytesLeft = 0;
-  #previousSignature: string;
   #chunkSignature = '';
-  #digest: Hash | null = null;
   #trailerLineCount = 0;
   #isAfterBareLineFeed = false;
 
-  /** @param signingContext - Null if the chunks are unsigned. */
-  constructor(signingContext: ChunkSigningContext | null) {
-    this.#signingContext = signingContext;
-    this.#previousSignature = signingContext?.signature ?? '';
+  /** @param verifier - Null if the chunks are unsigned. The caller must close a stream. */
+  constructor(verifier: ChunkVerifier | VerifierStream | null) {
+    this.#verifier = verifier;
   }
 
+  /** Whether the whole body has been decoded, and every signature has matched. */
   get isComplete(): boolean {
     return this.#state === 'complete';
   }
 
   /**
-   * Decodes the next bytes of the body.
+   * Decodes the next bytes of the body. Calls must not overlap.
    *
-   * @param decoded - Receives the object data, which shares memory with `bytes`.
+   * @param decoded - Receives the object data, which shares memory with `bytes`. It is unverified until `isComplete`.
    * @returns The bytes to push again after yielding to the event loop. Empty unless the chunks are very small.
-   * @throws S3Error IncompleteBody or SignatureDoesNotMatch.
+   * @throws S3Error IncompleteBody or SignatureDoesNotMatch; DhtError DHT_ERR_INTERNAL if the worker failed.
    */
-  push(bytes: Buffer, decoded: ChunkQueue): Buffer {
+  async push(bytes: Buffer, decoded: ChunkQueue): Promise<Buffer> {
     let offset = 0;
     for (let lineCount = 0; offset < bytes.length;) {
       if (this.#state === 'data') {
         const data = bytes.subarray(offset, offset + this.#bytesLeft);
-        this.#digest?.update(data);
+        await this.#verify(data);
         decoded.push(data);
         offset += data.length;
         this.#bytesLeft -= data.length;
@@ -74,17 +72,17 @@ export class AwsChunkedDecoder {
       if (end < 0) break;
       offset = end + 1;
       const hasCarriageReturn = line.endsWith('\r');
-      this.#parseLine(hasCarriageReturn ? line.slice(0, -1) : line);
+      await this.#parseLine(hasCarriageReturn ? line.slice(0, -1) : line);
       this.#isAfterBareLineFeed = !hasCarriageReturn;
     }
     return NO_BYTES;
   }
 
-  #parseLine(line: string): void {
-    if (this.#state === 'header') return this.#parseChunkHeader(line);
+  async #parseLine(line: string): Promise<void> {
+    if (this.#state === 'header') return await this.#parseChunkHeader(line);
     if (this.#state === 'data-end') {
       if (line !== '') throw malformedChunkError('chunk longer than its declared size');
-      this.#verifyChunk();
+      await this.#verifyChunk();
       this.#state = 'header';
       return;
     }
@@ -93,19 +91,19 @@ export class AwsChunkedDecoder {
     if (line !== '') return this.#parseTrailer(line);
     // minio-go ends its checksum trailer with LF CRLF, which looks like a blank line before the trailer signature.
     const isSignaturePending =
-      this.#signingContext !== null && this.trailers.size > 0 && !this.trailers.has(TRAILER_SIGNATURE);
+      this.#verifier !== null && this.trailers.size > 0 && !this.trailers.has(TRAILER_SIGNATURE);
     if (this.#isAfterBareLineFeed && isSignaturePending) return;
-    this.#verifyTrailers();
+    await this.#verifyTrailers();
+    if ((await this.#verifier?.finish()) === false) throw signatureMismatchError();
     this.#state = 'complete';
   }
 
-  #parseChunkHeader(line: string): void {
+  async #parseChunkHeader(line: string): Promise<void> {
     const [, size, signature = ''] = CHUNK_HEADER.exec(line) ?? [];
     if (size === undefined) throw malformedChunkError('invalid chunk header');
     this.#bytesLeft = parseInt(size, 16);
     this.#chunkSignature = signature;
-    this.#digest = this.#signingContext === null ? null : createHash('sha256');
-    if (this.#bytesLeft === 0) this.#verifyChunk();
+    if (this.#bytesLeft === 0) await this.#verifyChunk();
     this.#state = this.#bytesLeft === 0 ? 'trailers' : 'data';
   }
 
@@ -117,27 +115,25 @@ export class AwsChunkedDecoder {
     this.trailers.set(name, trimHeaderValue(line.slice(offset + 1)));
   }
 
-  #verifyChunk(): void {
-    if (this.#digest === null) return;
-    this.#verifySignature('AWS4-HMAC-SHA256-PAYLOAD', [EMPTY_SHA256, this.#digest.digest('hex')], this.#chunkSignature);
+  #verifyChunk(): Promise<void> {
+    return this.#verify(NO_BYTES, { kind: 'PAYLOAD', value: this.#chunkSignature });
   }
 
-  #verifyTrailers(): void {
+  async #verifyTrailers(): Promise<void> {
     const signature = this.trailers.get(TRAILER_SIGNATURE) ?? '';
     this.trailers.delete(TRAILER_SIGNATURE);
     if (this.trailers.size === 0) return;
     const text = [...this.trailers].map(([name, value]) => `${name}:${value}\n`).join('');
-    this.#verifySignature('AWS4-HMAC-SHA256-TRAILER', [hash('sha256', text, 'hex')], signature);
+    await this.#verify(Buffer.from(text), { kind: 'TRAILER', value: signature });
   }
 
-  #verifySignature(algorithm: string, digests: readonly string[], signature: string): void {
-    if (this.#signingContext === null) return;
-    const { key, timestamp, scope } = this.#signingContext;
-    const text = [algorithm, timestamp, scope, this.#previousSignature, ...digests].join('\n');
-    this.#previousSignature = createHmac('sha256', key).update(text).digest('hex');
-    if (!constantTimeEqual(this.#previousSignature, signature))
-      throw new S3Error('SignatureDoesNotMatch', 'A chunk or trailer signature does not match.');
+  async #verify(bytes: Buffer, signature?: ChunkSignature): Promise<void> {
+    if ((await this.#verifier?.update(bytes, signature)) === false) throw signatureMismatchError();
   }
+}
+
+function signatureMismatchError(): S3Error {
+  return new S3Error('SignatureDoesNotMatch', 'A chunk or trailer signature does not match.');
 }
 
 function malformedChunkError(detail: string): S3Error {

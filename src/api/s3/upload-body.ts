@@ -5,6 +5,8 @@
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { BodySource } from '../../common/domain/registers/object-operation.ts';
+import { ChunkVerifier } from '../../common/encoding/chunk-verifier.ts';
+import type { DigestWorkers, VerifierStream } from '../../common/ports/digest-workers.ts';
 import { digestBytes, type BodyDigests, type BodyInput } from '../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
 import { getContentLength, collectBody, hasRequestBody } from '../http/bodies/body-collector.ts';
@@ -24,6 +26,10 @@ interface BodyRequest extends HeaderSource {
   readonly identity: RequestIdentity;
 }
 
+interface UploadRequest extends BodyRequest {
+  readonly store: { readonly digestWorkers: DigestWorkers | undefined };
+}
+
 /**
  * Passes the request's object data to `write`: as a Buffer if it is small, and otherwise as a stream. Returns null if
  * the client disconnected before `write` was called.
@@ -33,12 +39,12 @@ interface BodyRequest extends HeaderSource {
  * @throws S3Error MissingContentLength, EntityTooLarge, IncompleteBody or a verification error; any error of `write`.
  */
 export async function withUploadBody<T>(
-  request: BodyRequest,
+  request: UploadRequest,
   maxBytes: number,
   expected: ExpectedChecksum | null,
   write: (body: BodyInput) => Promise<T>,
 ): Promise<T | null> {
-  const body = new UploadBody(request, maxBytes, expected);
+  const body = new UploadBody(request, maxBytes, expected, request.store.digestWorkers);
   if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
     throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
   const checksumAlgorithm = expected?.algorithm ?? null;
@@ -62,6 +68,7 @@ export async function withUploadBody<T>(
 class UploadBody implements BodySource {
   readonly #request: BodyRequest;
   readonly #rawBody: RequestBody;
+  readonly #verifierStream: VerifierStream | null;
   readonly #decoder: AwsChunkedDecoder | null;
   readonly #expectedMd5: string | null;
   readonly #expectedChecksum: ExpectedChecksum | null;
@@ -77,19 +84,19 @@ class UploadBody implements BodySource {
   /**
    * @param maxBytes - Limit on the decoded length.
    * @param expected - The checksum to compute and verify.
+   * @param workers - May verify the chunk signatures of a body that is too large to be inline. Call `release` then.
    * @throws S3Error EntityTooLarge, InvalidDigest, InvalidRequest
    */
-  constructor(request: BodyRequest, maxBytes: number, expected: ExpectedChecksum | null) {
+  constructor(request: BodyRequest, maxBytes: number, expected: ExpectedChecksum | null, workers?: DigestWorkers) {
     this.#request = request;
     const { context, identity, req } = request;
-    const signatureChain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
-    this.#decoder = isAwsChunked(request) ? new AwsChunkedDecoder(signatureChain) : null;
+    const isChunked = isAwsChunked(request);
     this.size = getDecodedLength(request);
     if (this.size !== null && this.size > maxBytes)
       throw new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size.', {
         details: { ProposedSize: String(this.size), MaxSizeAllowed: String(maxBytes) },
       });
-    if (expected?.isTrailing === true && this.#decoder === null)
+    if (expected?.isTrailing === true && !isChunked)
       throw new S3Error('InvalidRequest', 'x-amz-trailer requires an aws-chunked body.');
     this.expectedSha256 = getDeclaredSha256(req);
     this.#expectedMd5 = parseContentMd5(request);
@@ -100,6 +107,12 @@ class UploadBody implements BodySource {
       onBytes: (bytes) => context.recordReceived(bytes.length),
       clock: context.clock,
     });
+    // The stream is opened last, because nothing would close it if the constructor threw.
+    const chain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
+    const isLarge = this.size !== null && this.size > MAX_INLINE_BODY_BYTES;
+    this.#verifierStream = chain !== null && isLarge ? (workers?.openVerifier(chain, this.size) ?? null) : null;
+    const verifier = this.#verifierStream ?? (chain && new ChunkVerifier(chain));
+    this.#decoder = isChunked ? new AwsChunkedDecoder(verifier) : null;
   }
 
   /** Returns IncompleteBody if the client aborted or overran the request, and otherwise `error`. */
@@ -153,7 +166,7 @@ class UploadBody implements BodySource {
 
   async #decode(decoder: AwsChunkedDecoder, raw: Buffer): Promise<Buffer[]> {
     const decoded = new ChunkQueue();
-    for (let rest = decoder.push(raw, decoded); rest.length > 0; rest = decoder.push(rest, decoded))
+    for (let rest = await decoder.push(raw, decoded); rest.length > 0; rest = await decoder.push(rest, decoded))
       await this.#request.context.waitToParse(rest.length);
     return decoded.drain();
   }
@@ -167,6 +180,7 @@ class UploadBody implements BodySource {
 
   release(): void {
     this.#rawBody.detach();
+    this.#verifierStream?.close();
   }
 
   /** Call it after the last byte has been read. @throws S3Error if the body is incomplete or has the wrong digests. */

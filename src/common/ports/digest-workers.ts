@@ -1,5 +1,5 @@
 /** Hashes large bodies and decodes rebuilds off the main thread. The simulator does both in place. */
-import type { DigestAlgorithm, Digests } from '../domain/bodies/digests.ts';
+import type { ChunkSignature, ChunkSigningContext, DigestAlgorithm, Digests } from '../domain/bodies/digests.ts';
 import type { ShardSpec } from '../domain/bodies/erasure-code.ts';
 
 /** The running digests of one body. Calls must not overlap. */
@@ -16,12 +16,24 @@ export interface DigestStream {
   close(): void;
 }
 
+/** A `ChunkVerifier` in a worker, with the flow control and errors of a `DigestStream`. Calls must not overlap. */
+export interface VerifierStream {
+  /** Resolves to false once a mismatch is known, which may be several MiB after it. True proves nothing. */
+  update(bytes: Uint8Array, signature?: ChunkSignature): Promise<boolean>;
+  /** Resolves to whether every signature has matched. */
+  finish(): Promise<boolean>;
+  /** Frees the stream's state in the worker. Must be called, whether or not the stream finished. */
+  close(): void;
+}
+
 export interface DigestWorkers {
   /**
    * @param size - Length of the body in bytes.
    * @returns Null if the caller should hash in place, because no worker runs and the load does not justify one.
    */
   open(algorithms: readonly DigestAlgorithm[], size: number): DigestStream | null;
+  /** Like `open`, for the signatures of an aws-chunked body. */
+  openVerifier(context: ChunkSigningContext, size: number): VerifierStream | null;
 }
 
 /** A `ShardDecoder` in a worker. Calls must not overlap. */

@@ -14,6 +14,7 @@ import {
 } from '../../../src/model/records/checksums.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
 import { buildSignedHeaders, buildPresignedQuery } from '../../support/sign-request.ts';
+import { encodeSignedChunks, getSigningContext } from '../../support/signed-chunks.ts';
 
 type Fields = Readonly<Record<string, string>>;
 /** Sends `body` with the given checksum header, and returns the S3 error code or "OK". */
@@ -81,25 +82,9 @@ async function sendSignedChunks(
     query,
     headers: { ...chunkedHeaders(body), ...extraHeaders, 'x-amz-content-sha256': payload },
   });
-  const [, scope = '', seed = ''] = /\/(.*?),.*Signature=(.*)/.exec(headers['authorization'] ?? '') ?? [];
-  const hmac = (key: Buffer, text: string): Buffer => createHmac('sha256', key).update(text).digest();
-  const key = scope.split('/').reduce(hmac, Buffer.from(`AWS4${ROOT_KEY.secret}`));
-  let signature = seed;
-  const sign = (kind: string, ...contents: readonly (Buffer | string)[]): string => {
-    const digests = contents.map((content) => hash('sha256', content, 'hex'));
-    const text = [`AWS4-HMAC-SHA256-${kind}`, headers['x-amz-date'], scope, signature, ...digests].join('\n');
-    return (signature = hmac(key, text).toString('hex'));
-  };
-  let encoded = '';
-  for (const chunk of [body.subarray(0, 8192), body.subarray(8192)].filter(({ length }) => length > 0)) {
-    encoded += `${chunk.length.toString(16)};chunk-signature=${sign('PAYLOAD', '', chunk)}\r\n`;
-    encoded += `${chunk.toString('latin1')}\r\n`;
-  }
-  encoded += `0;chunk-signature=${sign('PAYLOAD', '', '')}\r\n`;
-  if (trailer !== null) encoded += `${trailer}\r\nx-amz-trailer-signature:${sign('TRAILER', `${trailer}\n`)}\r\n`;
-  return readErrorCode(
-    await gateway.sendWithToken(method, target, { headers, body: Buffer.from(`${encoded}\r\n`, 'latin1') }),
-  );
+  const chunks = [body.subarray(0, 8192), body.subarray(8192)].filter(({ length }) => length > 0);
+  const encoded = encodeSignedChunks(getSigningContext(ROOT_KEY.secret, headers), chunks, trailer);
+  return readErrorCode(await gateway.sendWithToken(method, target, { headers, body: encoded }));
 }
 
 async function sendPresigned(method: string, target: string, body: Buffer, parameters: Fields): Promise<string> {

@@ -9,6 +9,7 @@
  */
 import { createHmac, hash, timingSafeEqual } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { ChunkSigningContext } from '../../../common/domain/bodies/digests.ts';
 import { CHECKSUM_ALGORITHMS, startChecksum } from '../../../model/records/checksums.ts';
 import { S3Error } from '../errors/s3-error.ts';
 import { toHeaders } from '../request/header-values.ts';
@@ -35,14 +36,6 @@ export type Payload =
   | { readonly kind: 'hashed'; readonly sha256: string }
   /** aws-chunked encoding. `chain` is null if the chunks are unsigned. */
   | { readonly kind: 'chunked'; readonly chain: ChunkSigningContext | null };
-
-/** Inputs for verifying chunk signatures. `signature` is the seed signature. */
-export interface ChunkSigningContext {
-  readonly key: Buffer;
-  readonly timestamp: string;
-  readonly scope: string;
-  readonly signature: string;
-}
 
 /** The values of the condition keys s3:authType, s3:signatureversion and s3:signatureAge. */
 export interface SignatureAttributes {
@@ -669,7 +662,7 @@ function memoize<T extends object | number | null>(parse: (text: string) => T): 
   };
 }
 
-export function constantTimeEqual(actual: string, expected: string): boolean {
+function constantTimeEqual(actual: string, expected: string): boolean {
   const a = Buffer.from(actual);
   const b = Buffer.from(expected);
   return a.length === b.length && timingSafeEqual(a, b);

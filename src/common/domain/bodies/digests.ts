@@ -7,3 +7,17 @@ export type BodyAlgorithm = 'SHA256' | 'BLAKE3';
 
 /** Hex digests of one body. Has an entry for each algorithm that was requested. */
 export type Digests = Readonly<Partial<Record<DigestAlgorithm, string>>>;
+
+/** Inputs for verifying the signatures of an aws-chunked body. `signature` is the seed signature. */
+export interface ChunkSigningContext {
+  readonly key: Uint8Array;
+  readonly timestamp: string;
+  readonly scope: string;
+  readonly signature: string;
+}
+
+/** The client's signature of one chunk, or of the trailer. `value` is hex if it is well-formed. */
+export interface ChunkSignature {
+  readonly kind: 'PAYLOAD' | 'TRAILER';
+  readonly value: string;
+}

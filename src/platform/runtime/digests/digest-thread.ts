@@ -1,5 +1,5 @@
 /**
- * One worker thread, which hashes any number of streams.
+ * One worker thread, which hashes or verifies any number of streams.
  *
  * The bytes of all streams are copied into the same batches, in order of arrival. A stream therefore needs no setup and
  * no memory of its own, and none can starve another. Each batch is transferred to the worker and back, so the threads
@@ -7,11 +7,16 @@
  */
 import { Worker } from 'node:worker_threads';
 import { freeBuffer } from '../../../common/domain/bodies/body-memory.ts';
-import type { DigestAlgorithm, Digests } from '../../../common/domain/bodies/digests.ts';
+import type {
+  ChunkSignature,
+  ChunkSigningContext,
+  DigestAlgorithm,
+  Digests,
+} from '../../../common/domain/bodies/digests.ts';
 import type { ShardSpec } from '../../../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
-import type { DecoderStream, DigestStream } from '../../../common/ports/digest-workers.ts';
-import type { Batch, BatchReply } from './digest-worker.ts';
+import type { DecoderStream, DigestStream, VerifierStream } from '../../../common/ports/digest-workers.ts';
+import type { Batch, BatchReply, StreamResult, StreamSpec } from './digest-worker.ts';
 import { ThreadDecoders, type StripeReply } from './thread-decoders.ts';
 
 const BATCH_BYTES = 512 * 1024;
@@ -31,16 +36,18 @@ export interface DigestThreadOptions {
 
 interface Stream {
   readonly id: number;
-  readonly algorithms: readonly DigestAlgorithm[];
+  readonly spec: StreamSpec;
   /** Resolves to null if the thread stopped. */
-  readonly result: PromiseWithResolvers<Digests | null>;
+  readonly result: PromiseWithResolvers<StreamResult | null>;
   isEnded: boolean;
+  hasMismatch: boolean;
 }
 
 /** Bytes that wait for space in a batch. */
 interface PendingWrite {
   readonly stream: Stream;
   bytes: Uint8Array;
+  readonly signature?: ChunkSignature | undefined;
   /** Null for the write that ends the stream. */
   readonly copied: Pick<PromiseWithResolvers<void>, 'resolve' | 'reject'> | null;
 }
@@ -80,23 +87,20 @@ export class DigestThread {
 
   /** Must not be called after `stop`. */
   open(algorithms: readonly DigestAlgorithm[]): DigestStream {
-    const stream: Stream = { id: this.#nextStreamId++, algorithms, result: Promise.withResolvers(), isEnded: false };
-    if (this.#streams.size === 0) this.#worker.ref();
-    this.#streams.set(stream.id, stream);
+    const stream = this.#openStream({ algorithms });
     return {
-      update: (bytes) =>
-        new Promise((resolve, reject) => {
-          if (stream.isEnded) throw createHashingError();
-          this.#writes.push({ stream, bytes, copied: { resolve, reject } });
-          this.#fillBatches();
-        }),
-      finish: async () => {
-        if (stream.isEnded) throw createHashingError();
-        this.#end(stream);
-        const digests = await stream.result.promise;
-        if (digests === null) throw createHashingError();
-        return digests;
-      },
+      update: (bytes) => this.#write(stream, bytes),
+      finish: async () => (await this.#finish(stream)) as Digests,
+      close: () => this.#end(stream),
+    };
+  }
+
+  /** Must not be called after `stop`. */
+  openVerifier(context: ChunkSigningContext): VerifierStream {
+    const stream = this.#openStream({ context });
+    return {
+      update: (bytes, signature) => this.#write(stream, bytes, signature).then(() => !stream.hasMismatch),
+      finish: async () => (await this.#finish(stream)) === true,
       close: () => this.#end(stream),
     };
   }
@@ -121,6 +125,30 @@ export class DigestThread {
     await this.#worker.terminate();
   }
 
+  #openStream(spec: StreamSpec): Stream {
+    const id = this.#nextStreamId++;
+    const stream: Stream = { id, spec, result: Promise.withResolvers(), isEnded: false, hasMismatch: false };
+    if (this.#streams.size === 0) this.#worker.ref();
+    this.#streams.set(id, stream);
+    return stream;
+  }
+
+  #write(stream: Stream, bytes: Uint8Array, signature?: ChunkSignature): Promise<void> {
+    return new Promise((resolve, reject) => {
+      if (stream.isEnded) throw createHashingError();
+      this.#writes.push({ stream, bytes, signature, copied: { resolve, reject } });
+      this.#fillBatches();
+    });
+  }
+
+  async #finish(stream: Stream): Promise<StreamResult> {
+    if (stream.isEnded) throw createHashingError();
+    this.#end(stream);
+    const result = await stream.result.promise;
+    if (result === null) throw createHashingError();
+    return result;
+  }
+
   /** An aborted stream ends like any other, so that the worker drops its state. */
   #end(stream: Stream): void {
     if (stream.isEnded) return;
@@ -143,7 +171,8 @@ export class DigestThread {
       const length = Math.min(bytes.length, BATCH_BYTES - this.#filledBytes);
       const isLast = copied === null;
       new Uint8Array(batch.buffer).set(length === bytes.length ? bytes : bytes.subarray(0, length), this.#filledBytes);
-      batch.segments.push({ streamId: stream.id, algorithms: stream.algorithms, length, isLast });
+      const signature = length === bytes.length ? write.signature : undefined;
+      batch.segments.push({ streamId: stream.id, spec: stream.spec, length, signature, isLast });
       this.#filledBytes += length;
       this.#hasLastSegment ||= isLast;
       if (length < bytes.length) write.bytes = bytes.subarray(length);
@@ -163,11 +192,15 @@ export class DigestThread {
     this.#hasLastSegment = false;
   }
 
-  #onReply({ buffer, results }: BatchReply): void {
+  #onReply({ buffer, results, mismatches }: BatchReply): void {
     this.#batchesInFlight--;
     this.#freeBuffers.push(buffer);
-    for (const [streamId, digests] of results) {
-      this.#streams.get(streamId)?.result.resolve(digests);
+    for (const streamId of mismatches) {
+      const stream = this.#streams.get(streamId);
+      if (stream !== undefined) stream.hasMismatch = true;
+    }
+    for (const [streamId, result] of results) {
+      this.#streams.get(streamId)?.result.resolve(result);
       this.#streams.delete(streamId);
     }
     this.#fillBatches();

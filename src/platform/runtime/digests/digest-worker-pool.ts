@@ -5,13 +5,14 @@
  */
 import { availableParallelism } from 'node:os';
 import { extname } from 'node:path';
-import type { DigestAlgorithm } from '../../../common/domain/bodies/digests.ts';
+import type { ChunkSigningContext, DigestAlgorithm } from '../../../common/domain/bodies/digests.ts';
 import type { ShardSpec } from '../../../common/domain/bodies/erasure-code.ts';
 import type {
   DecoderStream,
   DecoderWorkers,
   DigestStream,
   DigestWorkers,
+  VerifierStream,
 } from '../../../common/ports/digest-workers.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { DigestThread } from './digest-thread.ts';
@@ -62,19 +63,26 @@ export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
   }
 
   open(algorithms: readonly DigestAlgorithm[], size: number): DigestStream | null {
-    if (this.#findLeastBusy()?.streamCount !== 0) this.#recordDemand(size, false);
-    return this.#findLeastBusy()?.open(algorithms) ?? null;
+    return this.#chooseThread(size, false)?.open(algorithms) ?? null;
+  }
+
+  openVerifier(context: ChunkSigningContext, size: number): VerifierStream | null {
+    return this.#chooseThread(size, false)?.openVerifier(context) ?? null;
   }
 
   openDecoder(spec: ShardSpec): DecoderStream | null {
-    if (this.#findLeastBusy()?.streamCount !== 0) this.#recordDemand(spec.size, true);
-    return this.#findLeastBusy()?.openDecoder(spec) ?? null;
+    return this.#chooseThread(spec.size, true)?.openDecoder(spec) ?? null;
   }
 
   /** Terminates the threads, which fails all open streams. No further streams are opened. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await Promise.all([...this.#threads].map((thread) => this.#stopThread(thread)));
+  }
+
+  #chooseThread(bytes: number, isRebuild: boolean): DigestThread | undefined {
+    if (this.#findLeastBusy()?.streamCount !== 0) this.#recordDemand(bytes, isRebuild);
+    return this.#findLeastBusy();
   }
 
   /** Prefers the oldest thread, so that the others exit when the load falls. */

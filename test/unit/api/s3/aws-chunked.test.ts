@@ -1,8 +1,15 @@
-import { describe, expect, test } from '@jest/globals';
-import { parseSignature, type ChunkSigningContext } from '../../../../src/api/http/auth/signature.ts';
+import { afterAll, describe, expect, test } from '@jest/globals';
+import { parseSignature } from '../../../../src/api/http/auth/signature.ts';
 import { ChunkQueue } from '../../../../src/api/http/bodies/chunk-queue.ts';
 import { AwsChunkedDecoder } from '../../../../src/api/s3/aws-chunked.ts';
+import type { ChunkSigningContext } from '../../../../src/common/domain/bodies/digests.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { ChunkVerifier } from '../../../../src/common/encoding/chunk-verifier.ts';
+import { DigestWorkerPool, THREAD_START_BYTES } from '../../../../src/platform/runtime/digests/digest-worker-pool.ts';
 import { fc } from '../../../support/property-testing.ts';
+import { silentLog } from '../../../support/silent-log.ts';
+
+type Verifier = ConstructorParameters<typeof AwsChunkedDecoder>[0];
 
 const ACCESS_KEY_ID = 'AKIAIOSFODNN7EXAMPLE';
 const SECRET = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
@@ -57,32 +64,43 @@ const TRAILER_EXAMPLE = {
     'x-amz-trailer-signature:d81f82fc3505edab99d459891051a732e8730629a2e4a59689829ca17fe2e435\r\n\r\n',
 };
 
-function pushAll(decoder: AwsChunkedDecoder, bytes: Buffer): Buffer[] {
-  const decoded = new ChunkQueue();
-  for (let rest = bytes; rest.length > 0;) rest = decoder.push(rest, decoded);
-  return decoded.drain();
+async function pushAll(decoder: AwsChunkedDecoder, ...inputs: readonly Buffer[]): Promise<Buffer[]> {
+  const chunks: Buffer[] = [];
+  for (const bytes of inputs) {
+    const decoded = new ChunkQueue();
+    for (let rest = bytes; rest.length > 0;) rest = await decoder.push(rest, decoded);
+    chunks.push(...decoded.drain());
+  }
+  return chunks;
 }
 
-function decode(
+async function decode(
   text: string,
-  chain: ChunkSigningContext | null,
+  verifier: Verifier,
   splits: readonly number[] = [],
-): AwsChunkedDecoder & { text: string } {
-  const decoder = new AwsChunkedDecoder(chain);
+): Promise<AwsChunkedDecoder & { text: string }> {
+  const decoder = new AwsChunkedDecoder(verifier);
   const bytes = Buffer.from(text, 'latin1');
   const ends = [...splits.map((split) => split % (bytes.length + 1)).sort((a, b) => a - b), bytes.length];
-  const chunks = ends.flatMap((end, i) => pushAll(decoder, bytes.subarray(ends[i - 1] ?? 0, end)));
+  const chunks = await pushAll(decoder, ...ends.map((end, i) => bytes.subarray(ends[i - 1] ?? 0, end)));
   return Object.assign(decoder, { text: Buffer.concat(chunks).toString('latin1') });
 }
-const getDecodeStatus = (text: string, chain: ChunkSigningContext | null): string => {
+
+async function getDecodeStatus(text: string, verifier: Verifier): Promise<string> {
   try {
-    return decode(text, chain).isComplete ? 'complete' : 'incomplete';
+    return (await decode(text, verifier)).isComplete ? 'complete' : 'incomplete';
   } catch (error) {
     return (error as { readonly code: string }).code;
   }
-};
+}
 
-describe('signed chunks', () => {
+const pool = new DigestWorkerPool(silentLog, { getThreadsMax: () => 1 });
+afterAll(() => pool.stop());
+
+describe.each<[string, (chain: ChunkSigningContext) => Verifier]>([
+  ['in place', (chain) => new ChunkVerifier(chain)],
+  ['in a thread', (chain) => assertDefined(pool.openVerifier(chain, THREAD_START_BYTES) ?? undefined, 'stream')],
+])('signed chunks, verified %s', (_where, createVerifier) => {
   test.each([
     ['the AWS example body', SIGNED_EXAMPLE, []],
     ['the AWS example body with a trailer', TRAILER_EXAMPLE, [['x-amz-checksum-crc32c', 'sOO8/Q==']]],
@@ -91,8 +109,8 @@ describe('signed chunks', () => {
       { ...TRAILER_EXAMPLE, text: TRAILER_EXAMPLE.text.replace('Q==\r\n', 'Q==\n\r\n') },
       [['x-amz-checksum-crc32c', 'sOO8/Q==']],
     ],
-  ])('accepts %s', (_name, { chain, text }, trailers) => {
-    const result = decode(text, chain(), [1, 70, 65_700, 65_720]);
+  ])('accepts %s', async (_name, { chain, text }, trailers) => {
+    const result = await decode(text, createVerifier(chain()), [1, 70, 65_700, 65_720]);
     expect(result.isComplete).toBe(true);
     expect(result.text === 'a'.repeat(66_560)).toBe(true);
     expect([...result.trailers]).toEqual(trailers);
@@ -104,11 +122,12 @@ describe('signed chunks', () => {
     ['a chunk without a signature', text.replace(/;chunk-signature=b474\w+/, '')],
     ['reordered chunks', text.replace(/(10000;[^]*?\r\n[^]*?\r\n)(400;[^]*?\r\n[^]*?\r\n)/, '$2$1')],
     ['a missing chunk', text.replace(/400;[^]*?\r\n[^]*?\r\n/, '')],
+    ['a wrong signature of the final chunk', text.replace('2ca2aba2', '2ca2aba3')],
     ['a modified trailer', text.replace('sOO8', 'sOO9')],
     ['a trailer without a signature', text.replace(/x-amz-trailer-signature.*\r\n/, '')],
-  ])('rejects %s', (_name, tampered) => {
+  ])('rejects %s', async (_name, tampered) => {
     expect(tampered).not.toBe(text);
-    expect(getDecodeStatus(tampered, TRAILER_EXAMPLE.chain())).toBe('SignatureDoesNotMatch');
+    expect(await getDecodeStatus(tampered, createVerifier(TRAILER_EXAMPLE.chain()))).toBe('SignatureDoesNotMatch');
   });
 });
 
@@ -116,12 +135,12 @@ describe('unsigned chunks', () => {
   const encode = (chunks: readonly string[]): string =>
     [...chunks, ''].map((text) => `${text.length.toString(16)}\r\n${text}${text === '' ? '' : '\r\n'}`).join('');
 
-  test('decodes the same data for any split of the input', () => {
+  test('decodes the same data for any split of the input', async () => {
     const splits = fc.array(fc.nat(2000), { maxLength: 20 });
     const chunks = fc.array(fc.string({ minLength: 1, maxLength: 200 }), { maxLength: 5 });
-    fc.assert(
-      fc.property(chunks, splits, (texts, splitOffsets) => {
-        const result = decode(`${encode(texts)}X-Amz-Checksum-Crc32: AAAA \r\n\r\n`, null, splitOffsets);
+    await fc.assert(
+      fc.asyncProperty(chunks, splits, async (texts, splitOffsets) => {
+        const result = await decode(`${encode(texts)}X-Amz-Checksum-Crc32: AAAA \r\n\r\n`, null, splitOffsets);
         expect(result.text).toBe(texts.join(''));
         expect(result.isComplete).toBe(true);
         expect([...result.trailers]).toEqual([['x-amz-checksum-crc32', 'AAAA']]);
@@ -129,28 +148,28 @@ describe('unsigned chunks', () => {
     );
   });
 
-  test.each(['\r\n\r\n', '\n\r\n\r\n', '\n\r\n', '\n\n'])('accepts a trailer that ends in %j', (end) => {
-    const result = decode(`${encode(['abc'])}a:b${end}`, null);
+  test.each(['\r\n\r\n', '\n\r\n\r\n', '\n\r\n', '\n\n'])('accepts a trailer that ends in %j', async (end) => {
+    const result = await decode(`${encode(['abc'])}a:b${end}`, null);
     expect([result.isComplete, [...result.trailers]]).toEqual([true, [['a', 'b']]]);
   });
 
-  test('does not copy the data of large chunks', () => {
+  test('does not copy the data of large chunks', async () => {
     const body = Buffer.from(`${encode(['a'.repeat(65_536), 'b'.repeat(8192)])}\r\n`);
     const decoder = new AwsChunkedDecoder(null);
-    const chunks = [body.subarray(0, 65_536), body.subarray(65_536)].flatMap((bytes) => pushAll(decoder, bytes));
+    const chunks = await pushAll(decoder, body.subarray(0, 65_536), body.subarray(65_536));
     expect(chunks.map(({ buffer }) => buffer === body.buffer)).toEqual([true, true, true]);
   });
 
-  test('merges one-byte chunks', () => {
-    const chunks = pushAll(new AwsChunkedDecoder(null), Buffer.from('1\r\nx\r\n'.repeat(10_000)));
+  test('merges one-byte chunks', async () => {
+    const chunks = await pushAll(new AwsChunkedDecoder(null), Buffer.from('1\r\nx\r\n'.repeat(10_000)));
     expect(chunks.map(({ length }) => length)).toEqual([4096, 4096, 1808]);
   });
 
-  test('reports every truncated body as incomplete', () => {
+  test('reports every truncated body as incomplete', async () => {
     const text = `${encode(['abc', 'def'])}\r\n`;
-    expect(getDecodeStatus(text, null)).toBe('complete');
+    expect(await getDecodeStatus(text, null)).toBe('complete');
     for (let length = 0; length < text.length; length++)
-      expect(getDecodeStatus(text.slice(0, length), null)).toBe('incomplete');
+      expect(await getDecodeStatus(text.slice(0, length), null)).toBe('incomplete');
   });
 
   test.each([
@@ -166,12 +185,12 @@ describe('unsigned chunks', () => {
     ['a repeated trailer', '0\r\na:b\r\nA:c\r\n\r\n'],
     ['too many blank lines', `0${'\r\n'.repeat(100)}`],
     ['data after the final chunk', '0\r\n\r\nx'],
-  ])('rejects %s', (_name, text) => {
-    expect(getDecodeStatus(text, null)).toBe('IncompleteBody');
+  ])('rejects %s', async (_name, text) => {
+    expect(await getDecodeStatus(text, null)).toBe('IncompleteBody');
   });
 });
 
-test('one push decodes only some of many small chunks', () => {
+test('one push decodes only some of many small chunks', async () => {
   const bytes = Buffer.from('1\r\na\r\n'.repeat(10_000));
-  expect(new AwsChunkedDecoder(null).push(bytes, new ChunkQueue()).length).toBeGreaterThan(0.9 * bytes.length);
+  expect((await new AwsChunkedDecoder(null).push(bytes, new ChunkQueue())).length).toBeGreaterThan(0.9 * bytes.length);
 });
