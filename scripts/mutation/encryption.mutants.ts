@@ -8,9 +8,12 @@ const KEYRING_TESTS = ['test/unit/iam/identity/keyring.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/encryption/chunked-gcm.ts', CHUNK_TESTS, [
     ['tags are not verified', 'decipher.final();', ''],
+    ['an empty body is not verified', 'range.length === 0 && size > 0', 'range.length === 0'],
+  ]),
+  ...createMutants('src/common/encoding/chunk-encryptor.ts', CHUNK_TESTS, [
     ['chunks can be reordered', 'nonce.writeUIntBE(index,', 'nonce.writeUIntBE(0,'],
     ['a body can be truncated', 'Number(isFinal)', '0'],
-    ['an empty body is not verified', 'range.length === 0 && size > 0', 'range.length === 0'],
+    ['a stream reuses its nonce', 'this.#index++', 'this.#index'],
   ]),
   ...createMutants('src/model/encryption/ciphers.ts', CIPHER_TESTS, [
     ['parts share a key', "this.#objectKey, salt, 'body'", "this.#objectKey, '', 'body'"],

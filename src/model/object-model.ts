@@ -36,7 +36,7 @@ export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'mig
   readonly clusterTime: ClusterTime;
   readonly random: Random;
   readonly log: Log;
-  /** If absent, all uploads are hashed in place. */
+  /** If absent, all uploads are hashed, verified and encrypted in place. */
   readonly digestWorkers?: DigestWorkers;
   /** Whether this is the only node in the cluster. Defaults to true. */
   readonly isSingleNode?: () => boolean;

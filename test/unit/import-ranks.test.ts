@@ -133,7 +133,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   offline: [...COMMON, 'ring', 'layout', 'storage'],
   status: ['domain', 'encoding', 'ports', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
   documents: ['domain', 'ports'],
-  encryption: ['domain', 'ports', 'documents', 'identity'],
+  encryption: ['domain', 'encoding', 'ports', 'documents', 'identity'],
   identity: ['domain', 'ports', 'pacing', 'access', 'documents'],
   sts: ['domain', 'ports', 'access', 'identity'],
   records: ['domain', 'encoding', 'access', 'encryption'],

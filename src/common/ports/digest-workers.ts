@@ -1,4 +1,4 @@
-/** Hashes large bodies and decodes rebuilds off the main thread. The simulator does both in place. */
+/** Moves the per-byte work of large uploads and of rebuilds off the main thread. The simulator does it in place. */
 import type { ChunkSignature, ChunkSigningContext, DigestAlgorithm, Digests } from '../domain/bodies/digests.ts';
 import type { ShardSpec } from '../domain/bodies/erasure-code.ts';
 
@@ -26,6 +26,16 @@ export interface VerifierStream {
   close(): void;
 }
 
+/** A `ChunkEncryptor` in a worker, with the flow control and errors of a `DigestStream`. Calls must not overlap. */
+export interface EncryptorStream {
+  /** Resolves to the chunks of ciphertext that have become ready, which trail the plaintext by at most 1 MiB. */
+  update(bytes: Uint8Array): Promise<Buffer[]>;
+  /** Resolves to the remaining chunks, and the digests of the whole ciphertext. */
+  finish(): Promise<{ chunks: Buffer[]; digests: Digests }>;
+  /** Frees the stream's state in the worker. Must be called, whether or not the stream finished. */
+  close(): void;
+}
+
 export interface DigestWorkers {
   /**
    * @param size - Length of the body in bytes.
@@ -34,6 +44,8 @@ export interface DigestWorkers {
   open(algorithms: readonly DigestAlgorithm[], size: number): DigestStream | null;
   /** Like `open`, for the signatures of an aws-chunked body. */
   openVerifier(context: ChunkSigningContext, size: number): VerifierStream | null;
+  /** Like `open`, for encrypting a body with `key`. The digests are those of the ciphertext. */
+  openEncryptor(key: Uint8Array, algorithms: readonly DigestAlgorithm[], size: number): EncryptorStream | null;
 }
 
 /** A `ShardDecoder` in a worker. Calls must not overlap. */

@@ -6,17 +6,24 @@
  *
  * @see Hoang et al., "Online Authenticated-Encryption and its Nonce-Reuse Misuse-Resistance", section 7
  */
-import { createCipheriv, createDecipheriv } from 'node:crypto';
+import { createDecipheriv } from 'node:crypto';
 import { freeBuffer } from '../../common/domain/bodies/body-memory.ts';
+import type { DigestAlgorithm, Digests } from '../../common/domain/bodies/digests.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
+import {
+  CIPHER_ALGORITHM,
+  ChunkEncryptor,
+  createNonce,
+  encryptChunk,
+  PLAINTEXT_CHUNK_BYTES,
+  TAG_BYTES,
+} from '../../common/encoding/chunk-encryptor.ts';
+import type { DigestWorkers, EncryptorStream } from '../../common/ports/digest-workers.ts';
+import type { EncryptedSource } from './object-cipher.ts';
 
-export const PLAINTEXT_CHUNK_BYTES = 64 * 1024;
-export const TAG_BYTES = 16;
 const CIPHERTEXT_CHUNK_BYTES = PLAINTEXT_CHUNK_BYTES + TAG_BYTES;
-const ALGORITHM = 'aes-256-gcm';
-const NONCE_BYTES = 12;
-const INDEX_BYTES = 6;
 
 /** Returns the stored length in bytes of a plaintext of `size` bytes. */
 export function getCiphertextSize(size: number): number {
@@ -37,21 +44,67 @@ export function decryptBytes(key: Buffer, ciphertext: Buffer): Buffer {
   return mapChunks(ciphertext, CIPHERTEXT_CHUNK_BYTES, (chunk, nonce) => decryptChunk(key, nonce, chunk));
 }
 
-/** Encrypts a body as it is read. Holds at most one chunk of the source and one of its own. */
-export function encryptSource(key: Buffer, plaintext: BodySource): BodySource {
+/**
+ * Encrypts a body as it is read: in a worker thread if one is available, or else in place.
+ *
+ * @param algorithms - The digests to compute of the ciphertext.
+ */
+export function encryptSource(
+  key: Buffer,
+  plaintext: BodySource,
+  algorithms: readonly DigestAlgorithm[] = [],
+  workers?: DigestWorkers,
+): EncryptedSource {
   const size = plaintext.size ?? null;
-  const input = new BufferedSource(plaintext);
-  let index = 0;
-  let isFinal = false;
-  const next = async (): Promise<Buffer | null> => {
-    if (isFinal) return null;
-    const chunk = await input.read(PLAINTEXT_CHUNK_BYTES);
-    isFinal = await input.isAtEnd();
-    const ciphertext = encryptChunk(key, createNonce(index++, isFinal), chunk);
-    if (isFinal) input.close();
-    return ciphertext;
-  };
-  return { next, free: freeBuffer, size: size === null ? null : getCiphertextSize(size) };
+  const stream = size === null ? null : workers?.openEncryptor(key, algorithms, size);
+  return new EncryptingSource(plaintext, stream ?? new ChunkEncryptor(key, algorithms));
+}
+
+/** Holds the ciphertext of one chunk of the source, and with a worker up to 1 MiB more. */
+class EncryptingSource implements EncryptedSource {
+  readonly size: number | null;
+  readonly free = freeBuffer;
+  error: Error | null = null;
+  readonly #plaintext: BodySource;
+  readonly #encryptor: EncryptorStream | ChunkEncryptor;
+  #chunks: Buffer[] = [];
+  #digests: Digests | null = null;
+
+  constructor(plaintext: BodySource, encryptor: EncryptorStream | ChunkEncryptor) {
+    const size = plaintext.size ?? null;
+    this.size = size === null ? null : getCiphertextSize(size);
+    this.#plaintext = plaintext;
+    this.#encryptor = encryptor;
+  }
+
+  get digests(): Digests {
+    assert(this.#digests !== null, 'the body has not been read to its end');
+    return this.#digests;
+  }
+
+  async next(): Promise<Buffer | null> {
+    try {
+      while (this.#chunks.length === 0 && this.#digests === null) await this.#encryptNext();
+      return this.#chunks.shift() ?? null;
+    } catch (error) {
+      this.error = error as Error;
+      throw error;
+    }
+  }
+
+  close(): void {
+    if (!(this.#encryptor instanceof ChunkEncryptor)) this.#encryptor.close();
+  }
+
+  async #encryptNext(): Promise<void> {
+    const bytes = await this.#plaintext.next();
+    if (bytes === null) {
+      ({ chunks: this.#chunks, digests: this.#digests } = await this.#encryptor.finish());
+      return;
+    }
+    this.#chunks = await this.#encryptor.update(bytes);
+    this.#plaintext.free?.(bytes);
+  }
 }
 
 /**
@@ -203,25 +256,9 @@ function mapChunks(bytes: Buffer, chunkBytes: number, convert: (chunk: Buffer, n
   return result;
 }
 
-/** An 11-byte big-endian index, followed by 1 for the final chunk and otherwise 0. */
-function createNonce(index: number, isFinal: boolean): Buffer {
-  const nonce = Buffer.alloc(NONCE_BYTES);
-  nonce.writeUIntBE(index, NONCE_BYTES - 1 - INDEX_BYTES, INDEX_BYTES);
-  nonce.writeUInt8(Number(isFinal), NONCE_BYTES - 1);
-  return nonce;
-}
-
-function encryptChunk(key: Buffer, nonce: Buffer, plaintext: Buffer): Buffer {
-  const cipher = createCipheriv(ALGORITHM, key, nonce);
-  const ciphertext = cipher.update(plaintext);
-  const chunk = Buffer.concat([ciphertext, cipher.final(), cipher.getAuthTag()]);
-  freeBuffer(ciphertext);
-  return chunk;
-}
-
 function decryptChunk(key: Buffer, nonce: Buffer, chunk: Buffer): Buffer {
   if (chunk.length < TAG_BYTES) throw createTamperingError();
-  const decipher = createDecipheriv(ALGORITHM, key, nonce, { authTagLength: TAG_BYTES });
+  const decipher = createDecipheriv(CIPHER_ALGORITHM, key, nonce, { authTagLength: TAG_BYTES });
   const plaintext = decipher.setAuthTag(chunk.subarray(-TAG_BYTES)).update(chunk.subarray(0, -TAG_BYTES));
   try {
     decipher.final();

@@ -11,11 +11,13 @@
  * wraps the data keys of SSE-S3. Name keys do not depend on it, so that listings and conditions need no key service.
  */
 import { hash, hkdfSync } from 'node:crypto';
+import type { DigestAlgorithm } from '../../common/domain/bodies/digests.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
 import { deriveKey, unwrap, wrap } from '../../iam/identity/key-wrapping.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
 import { appendKeyId, FIRST_KEY_ID, splitKeyId } from '../../iam/identity/stored-keyring.ts';
@@ -36,6 +38,7 @@ import {
   CIPHER_SALT_BYTES,
   type Ciphers,
   type CustomerKey,
+  type EncryptedSource,
   type Encryption,
   type EncryptionRequest,
   type ExternalKeyId,
@@ -232,8 +235,13 @@ class DataKeyCipher implements ObjectCipher {
     return encryptBytes(this.#deriveNewBodyKey(salt), plaintext);
   }
 
-  encryptSource(plaintext: BodySource, salt: string): BodySource {
-    return encryptSource(this.#deriveNewBodyKey(salt), plaintext);
+  encryptSource(
+    plaintext: BodySource,
+    salt: string,
+    algorithms?: readonly DigestAlgorithm[],
+    workers?: DigestWorkers,
+  ): EncryptedSource {
+    return encryptSource(this.#deriveNewBodyKey(salt), plaintext, algorithms, workers);
   }
 
   decryptBytes(ciphertext: Buffer, salt: string): Buffer {

@@ -1,5 +1,7 @@
 /** The interface of server-side encryption. Source: [S3] "Protecting data with server-side encryption". */
+import type { DigestAlgorithm, Digests } from '../../common/domain/bodies/digests.ts';
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
 
 /** The length of data keys and of SSE-C keys. */
 export const CIPHER_KEY_BYTES = 32;
@@ -60,6 +62,17 @@ export type Encryption =
       readonly iv: string;
     });
 
+/** The ciphertext of a streamed body. */
+export interface EncryptedSource extends BodySource {
+  readonly size: number | null;
+  /** Digests of the ciphertext. Available once `next` has returned null. */
+  readonly digests: Digests;
+  /** The error with which `next` rejected, if any. */
+  readonly error: Error | null;
+  /** Must be called if workers were given. */
+  close(): void;
+}
+
 /**
  * The key of one object version or multipart upload. A `salt` is unique to each body or part, and contains
  * CIPHER_SALT_BYTES random bytes in hex. For data of release 0.2, it is the part's unique ID, or empty for a
@@ -70,7 +83,13 @@ export interface ObjectCipher {
   /** Whether a new version could reuse this ciphertext, because it has the requested key and the current algorithm. */
   satisfies(request: EncryptionRequest): Promise<boolean>;
   encryptBytes(plaintext: Buffer, salt: string): Buffer;
-  encryptSource(plaintext: BodySource, salt: string): BodySource;
+  /** @param algorithms - The digests to compute of the ciphertext. */
+  encryptSource(
+    plaintext: BodySource,
+    salt: string,
+    algorithms?: readonly DigestAlgorithm[],
+    workers?: DigestWorkers,
+  ): EncryptedSource;
   /** @throws DhtError DHT_ERR_DATA_DAMAGED if the ciphertext was modified. */
   decryptBytes(ciphertext: Buffer, salt: string): Buffer;
   /**

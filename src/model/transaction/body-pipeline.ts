@@ -10,7 +10,7 @@ import { computeDigests } from '../../common/encoding/digest-set.ts';
 import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { QuotaReservation } from '../buckets/quotas.ts';
-import { CIPHER_SALT_BYTES, type ObjectCipher } from '../encryption/object-cipher.ts';
+import { CIPHER_SALT_BYTES, type EncryptedSource, type ObjectCipher } from '../encryption/object-cipher.ts';
 import type { Checksum, ChecksumAlgorithm } from '../records/checksums.ts';
 import { HashedSource } from './hashed-source.ts';
 
@@ -20,7 +20,7 @@ const MIN_BLAKE3_BYTES = 8 * 1024;
 export interface BodyPipelineDeps {
   readonly registers: Registers;
   readonly random: Random;
-  /** If absent, all bodies are hashed in place. */
+  /** If absent, all bodies are hashed and encrypted in place. */
   readonly digestWorkers?: DigestWorkers;
 }
 
@@ -175,17 +175,13 @@ async function stageStream(
     digestWorkers,
     reserve,
   );
-  let stored = plaintext;
+  let stored: HashedSource | EncryptedSource = plaintext;
   try {
     if (encryption !== null)
-      stored = new HashedSource(
-        encryption.cipher.encryptSource(plaintext, encryption.salt),
-        [storedAlgorithm],
-        digestWorkers,
-      );
+      stored = encryption.cipher.encryptSource(plaintext, encryption.salt, [storedAlgorithm], digestWorkers);
     const data: BodySource = {
       next: () => stored.next(),
-      free: (chunk) => stored.free(chunk),
+      free: (chunk) => stored.free?.(chunk),
       size: stored.size,
       getDigest: () => formatDigest(storedAlgorithm, getDigest(stored.digests, storedAlgorithm)),
     };

@@ -1,9 +1,9 @@
 /**
- * One worker thread, which hashes or verifies any number of streams.
+ * One worker thread, which hashes, verifies or encrypts any number of streams.
  *
  * The bytes of all streams are copied into the same batches, in order of arrival. A stream therefore needs no setup and
- * no memory of its own, and none can starve another. Each batch is transferred to the worker and back, so the threads
- * share no memory and a reused buffer cannot corrupt a digest.
+ * no input buffer of its own, and none can starve another. Each batch is transferred to the worker and back, so the
+ * threads share no memory and a reused buffer cannot corrupt a digest.
  */
 import { Worker } from 'node:worker_threads';
 import { freeBuffer } from '../../../common/domain/bodies/body-memory.ts';
@@ -15,7 +15,13 @@ import type {
 } from '../../../common/domain/bodies/digests.ts';
 import type { ShardSpec } from '../../../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
-import type { DecoderStream, DigestStream, VerifierStream } from '../../../common/ports/digest-workers.ts';
+import { PLAINTEXT_CHUNK_BYTES } from '../../../common/encoding/chunk-encryptor.ts';
+import type {
+  DecoderStream,
+  DigestStream,
+  EncryptorStream,
+  VerifierStream,
+} from '../../../common/ports/digest-workers.ts';
 import type { Batch, BatchReply, StreamResult, StreamSpec } from './digest-worker.ts';
 import { ThreadDecoders, type StripeReply } from './thread-decoders.ts';
 
@@ -24,6 +30,11 @@ const BATCH_BYTES = 512 * 1024;
 const MAX_BATCHES = 8;
 /** The client chooses the sizes of its chunks, and so could fill a batch with one-byte segments. */
 const MAX_BATCH_SEGMENTS = 256;
+/**
+ * Limits the ciphertext that a stalled upload retains. It exceeds one batch plus the chunk that the worker holds back,
+ * so a stream that waits always has a batch in flight.
+ */
+const MAX_ENCRYPTING_BYTES = 2 * BATCH_BYTES;
 const EMPTY = new Uint8Array(0);
 
 export interface DigestThreadOptions {
@@ -41,6 +52,10 @@ interface Stream {
   readonly result: PromiseWithResolvers<StreamResult | null>;
   isEnded: boolean;
   hasMismatch: boolean;
+  /** Chunks that the worker has returned and the caller has not taken. */
+  readonly ciphertext: Buffer[];
+  /** Called when ciphertext arrives or the stream ends. */
+  wake: (() => void) | null;
 }
 
 /** Bytes that wait for space in a batch. */
@@ -87,7 +102,7 @@ export class DigestThread {
 
   /** Must not be called after `stop`. */
   open(algorithms: readonly DigestAlgorithm[]): DigestStream {
-    const stream = this.#openStream({ algorithms });
+    const stream = this.#openStream({ kind: 'hash', algorithms });
     return {
       update: (bytes) => this.#write(stream, bytes),
       finish: async () => (await this.#finish(stream)) as Digests,
@@ -97,10 +112,35 @@ export class DigestThread {
 
   /** Must not be called after `stop`. */
   openVerifier(context: ChunkSigningContext): VerifierStream {
-    const stream = this.#openStream({ context });
+    const stream = this.#openStream({ kind: 'verify', context });
     return {
       update: (bytes, signature) => this.#write(stream, bytes, signature).then(() => !stream.hasMismatch),
       finish: async () => (await this.#finish(stream)) === true,
+      close: () => this.#end(stream),
+    };
+  }
+
+  /** Must not be called after `stop`. */
+  openEncryptor(key: Uint8Array, algorithms: readonly DigestAlgorithm[]): EncryptorStream {
+    const stream = this.#openStream({ kind: 'encrypt', key, algorithms });
+    let encryptingBytes = 0;
+    return {
+      update: async (bytes) => {
+        encryptingBytes += bytes.length;
+        await this.#write(stream, bytes);
+        while (encryptingBytes - stream.ciphertext.length * PLAINTEXT_CHUNK_BYTES > MAX_ENCRYPTING_BYTES) {
+          if (stream.isEnded) throw createHashingError();
+          await new Promise<void>((resolve) => {
+            stream.wake = resolve;
+          });
+        }
+        encryptingBytes -= stream.ciphertext.length * PLAINTEXT_CHUNK_BYTES;
+        return stream.ciphertext.splice(0);
+      },
+      finish: async () => {
+        const digests = (await this.#finish(stream)) as Digests;
+        return { chunks: stream.ciphertext.splice(0), digests };
+      },
       close: () => this.#end(stream),
     };
   }
@@ -119,6 +159,7 @@ export class DigestThread {
     for (const { copied } of this.#writes.splice(0)) copied?.reject(createHashingError());
     for (const stream of this.#streams.values()) {
       stream.isEnded = true;
+      stream.wake?.();
       stream.result.resolve(null);
     }
     for (const buffer of this.#freeBuffers.splice(0)) freeBuffer(new Uint8Array(buffer));
@@ -127,7 +168,15 @@ export class DigestThread {
 
   #openStream(spec: StreamSpec): Stream {
     const id = this.#nextStreamId++;
-    const stream: Stream = { id, spec, result: Promise.withResolvers(), isEnded: false, hasMismatch: false };
+    const stream: Stream = {
+      id,
+      spec,
+      result: Promise.withResolvers(),
+      isEnded: false,
+      hasMismatch: false,
+      ciphertext: [],
+      wake: null,
+    };
     if (this.#streams.size === 0) this.#worker.ref();
     this.#streams.set(id, stream);
     return stream;
@@ -153,6 +202,7 @@ export class DigestThread {
   #end(stream: Stream): void {
     if (stream.isEnded) return;
     stream.isEnded = true;
+    stream.wake?.();
     const index = this.#writes.findIndex((write) => write.stream === stream);
     if (index >= 0) {
       this.#writes.splice(index, 1)[0]?.copied?.reject(createHashingError());
@@ -192,12 +242,17 @@ export class DigestThread {
     this.#hasLastSegment = false;
   }
 
-  #onReply({ buffer, results, mismatches }: BatchReply): void {
+  #onReply({ buffer, results, mismatches, ciphertexts }: BatchReply): void {
     this.#batchesInFlight--;
     this.#freeBuffers.push(buffer);
     for (const streamId of mismatches) {
       const stream = this.#streams.get(streamId);
       if (stream !== undefined) stream.hasMismatch = true;
+    }
+    for (const [streamId, chunk] of ciphertexts) {
+      const stream = this.#streams.get(streamId);
+      stream?.ciphertext.push(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
+      stream?.wake?.();
     }
     for (const [streamId, result] of results) {
       this.#streams.get(streamId)?.result.resolve(result);

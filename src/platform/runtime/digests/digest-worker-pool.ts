@@ -1,5 +1,6 @@
 /**
- * Hashes and decodes streamed bodies in worker threads. Hash state cannot move between threads, so a body stays on one.
+ * Hashes, verifies, encrypts and decodes streamed bodies in worker threads. Hash state cannot move between threads, so
+ * a stream stays on one.
  *
  * Threads start under load and exit when idle. If one fails, open streams fail and later bodies are hashed in place.
  */
@@ -12,6 +13,7 @@ import type {
   DecoderWorkers,
   DigestStream,
   DigestWorkers,
+  EncryptorStream,
   VerifierStream,
 } from '../../../common/ports/digest-workers.ts';
 import type { Log } from '../../../common/ports/log.ts';
@@ -68,6 +70,10 @@ export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
 
   openVerifier(context: ChunkSigningContext, size: number): VerifierStream | null {
     return this.#chooseThread(size, false)?.openVerifier(context) ?? null;
+  }
+
+  openEncryptor(key: Uint8Array, algorithms: readonly DigestAlgorithm[], size: number): EncryptorStream | null {
+    return this.#chooseThread(size, false)?.openEncryptor(key, algorithms) ?? null;
   }
 
   openDecoder(spec: ShardSpec): DecoderStream | null {

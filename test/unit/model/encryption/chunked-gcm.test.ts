@@ -1,6 +1,7 @@
 import { createDecipheriv, randomBytes } from 'node:crypto';
 import { expect, jest, test } from '@jest/globals';
 import type { BodyReader } from '../../../../src/common/domain/registers/object-operation.ts';
+import { PLAINTEXT_CHUNK_BYTES as CHUNK, TAG_BYTES } from '../../../../src/common/encoding/chunk-encryptor.ts';
 import {
   decryptBytes,
   decryptRange,
@@ -8,8 +9,6 @@ import {
   encryptSource,
   getCiphertextSize,
   getPlaintextSize,
-  PLAINTEXT_CHUNK_BYTES as CHUNK,
-  TAG_BYTES,
 } from '../../../../src/model/encryption/chunked-gcm.ts';
 import { fc } from '../../../support/property-testing.ts';
 import { createOpener, createReader, readAll, slice } from './read-helpers.ts';
@@ -100,7 +99,7 @@ test('reads ahead by at most one chunk of the source, and frees each once', asyn
   const [next, free] = [jest.fn(() => source.next()), jest.fn()];
   const encrypted = encryptSource(KEY, { next, free });
   await encrypted.next();
-  expect([next.mock.calls.length, free.mock.calls.length]).toEqual([2, 1]);
+  expect([next.mock.calls.length, free.mock.calls.length]).toEqual([2, 2]);
   await readAll(encrypted);
   expect(free).toHaveBeenCalledTimes(4);
 });

@@ -4,6 +4,7 @@ import type { DigestAlgorithm } from '../../../../src/common/domain/bodies/diges
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { computeBodyDigest } from '../../../../src/common/encoding/body-digest.ts';
+import { ChunkEncryptor } from '../../../../src/common/encoding/chunk-encryptor.ts';
 import { DigestSet } from '../../../../src/common/encoding/digest-set.ts';
 import type { DigestWorkers } from '../../../../src/common/ports/digest-workers.ts';
 import { stageBody, type BodyInput, type WrittenBody } from '../../../../src/model/transaction/body-pipeline.ts';
@@ -20,17 +21,24 @@ let registers: MemoryObjects;
 let streams: { readonly algorithms: readonly DigestAlgorithm[]; isClosed: boolean }[];
 let workerError: DhtError | null;
 
+/** Runs `processor` in place, behind the interface of a worker's stream. */
+function openStream<Output, Result>(
+  algorithms: readonly DigestAlgorithm[],
+  processor: { update(bytes: Uint8Array): Output; finish(): Result },
+): { update(bytes: Uint8Array): Promise<Output>; finish(): Promise<Result>; close(): void } {
+  const stream = { algorithms: [...new Set(algorithms)], isClosed: false };
+  streams.push(stream);
+  return {
+    update: (bytes) => Promise.resolve(processor.update(bytes)),
+    finish: () => (workerError === null ? Promise.resolve(processor.finish()) : Promise.reject(workerError)),
+    close: () => void (stream.isClosed = true),
+  };
+}
+
 const digestWorkers: DigestWorkers = {
-  open: (algorithms) => {
-    const digests = new DigestSet(algorithms);
-    const stream = { algorithms: [...new Set(algorithms)], isClosed: false };
-    streams.push(stream);
-    return {
-      update: (bytes) => Promise.resolve(digests.update(bytes)),
-      finish: () => (workerError === null ? Promise.resolve(digests.finish()) : Promise.reject(workerError)),
-      close: () => void (stream.isClosed = true),
-    };
-  },
+  open: (algorithms) => openStream(algorithms, new DigestSet(algorithms)),
+  openEncryptor: (key, algorithms) => openStream(algorithms, new ChunkEncryptor(key, algorithms)),
+  openVerifier: () => null,
 };
 
 beforeEach(() => {

@@ -5,7 +5,13 @@ import { DIGEST_ALGORITHMS, type Digests } from '../../../../../src/common/domai
 import { computeBodyDigest } from '../../../../../src/common/encoding/body-digest.ts';
 import { DigestSet } from '../../../../../src/common/encoding/digest-set.ts';
 import { ShardDecoder } from '../../../../../src/common/encoding/shard-decoder.ts';
-import type { DecoderStream, DigestStream } from '../../../../../src/common/ports/digest-workers.ts';
+import type {
+  DecoderStream,
+  DigestStream,
+  EncryptorStream,
+  VerifierStream,
+} from '../../../../../src/common/ports/digest-workers.ts';
+import { encryptBytes } from '../../../../../src/model/encryption/chunked-gcm.ts';
 import {
   DigestWorkerPool,
   getDefaultThreadCount,
@@ -14,10 +20,12 @@ import {
 } from '../../../../../src/platform/runtime/digests/digest-worker-pool.ts';
 import { RecordingLog } from '../../../../support/recording-log.ts';
 import { computeReferenceShard } from '../../../../support/reference-shards.ts';
+import { createChunkSigner } from '../../../../support/signed-chunks.ts';
 
 /** More than a thread buffers. */
 const BODY = randomBytes(4 * 2 ** 20 + 12_345);
 const FAILURE = { code: 'DHT_ERR_INTERNAL' };
+const SILENT_WORKER_URL = new URL('../../../../support/silent-digest-worker.ts', import.meta.url);
 
 let pool: DigestWorkerPool;
 let log: RecordingLog;
@@ -153,6 +161,100 @@ test('stopping does not wait for open streams', async () => {
   await pool.stop();
   await expect(stream.finish()).rejects.toMatchObject(FAILURE);
   expect(log.lines).toEqual([]);
+});
+
+/** Returns how many of `limit` updates complete, if the worker never replies, and the update that waits. */
+async function fillQueue(limit: number, update: () => Promise<unknown>): Promise<[number, Promise<unknown>]> {
+  for (let count = 0; count < limit; count++) {
+    const pending = update();
+    if ((await Promise.race([pending, sleep(20, 'waiting')])) === 'waiting') return [count, pending];
+  }
+  return [limit, Promise.resolve()];
+}
+
+describe('a verifier', () => {
+  const CONTEXT = { key: randomBytes(32), timestamp: '20130524T000000Z', scope: 'scope', signature: 'seed' };
+  const WRONG_SIGNATURE = { kind: 'PAYLOAD', value: '0'.repeat(64) } as const;
+
+  function openVerifier(): VerifierStream {
+    const stream = pool.openVerifier(CONTEXT, THREAD_START_BYTES);
+    if (stream === null) throw new Error('Expected a worker stream.');
+    return stream;
+  }
+
+  test('accepts chunks that span batches, beside a stream with a wrong signature', async () => {
+    createPool();
+    const [valid, invalid] = [openVerifier(), openVerifier()];
+    const sign = createChunkSigner(CONTEXT);
+    for (const chunk of [BODY.subarray(0, 1), BODY, BODY.subarray(0, 0)]) {
+      await invalid.update(chunk, WRONG_SIGNATURE);
+      expect(await valid.update(chunk, { kind: 'PAYLOAD', value: sign('PAYLOAD', chunk) })).toBe(true);
+    }
+    expect([await valid.finish(), await invalid.finish()]).toEqual([true, false]);
+  });
+
+  test('reports a wrong signature within the bytes that a thread buffers', async () => {
+    createPool();
+    const stream = openVerifier();
+    await stream.update(BODY.subarray(0, 1), WRONG_SIGNATURE);
+    expect(await stream.update(BODY)).toBe(false);
+  });
+
+  test.each([
+    [65_536, 64],
+    [1, 2048],
+  ])('queues a bounded number of %d-byte chunks', async (chunkBytes, expected) => {
+    createPool({ workerUrl: SILENT_WORKER_URL });
+    const stream = openVerifier();
+    const [count, pending] = await fillQueue(3000, () => stream.update(BODY.subarray(0, chunkBytes), WRONG_SIGNATURE));
+    expect(count).toBe(expected);
+    stream.close();
+    await expect(pending).rejects.toMatchObject(FAILURE);
+    await expect(stream.finish()).rejects.toMatchObject(FAILURE);
+  });
+});
+
+describe('an encryptor', () => {
+  function openEncryptor(key = randomBytes(32)): EncryptorStream {
+    const stream = pool.openEncryptor(key, ['SHA256'], THREAD_START_BYTES);
+    if (stream === null) throw new Error('Expected a worker stream.');
+    return stream;
+  }
+
+  /** Returns the SHA-256 of the ciphertext, and the one that the worker reports. */
+  async function encrypt(stream: EncryptorStream, bytes: Buffer, chunkBytes: number): Promise<unknown[]> {
+    const ciphertext: Buffer[] = [];
+    for (let offset = 0; offset < bytes.length; offset += chunkBytes)
+      ciphertext.push(...(await stream.update(bytes.subarray(offset, offset + chunkBytes))));
+    const { chunks, digests } = await stream.finish();
+    return [hash('sha256', Buffer.concat([...ciphertext, ...chunks])), digests.SHA256];
+  }
+
+  test.each([1000, 70_001, BODY.length])('produces the stored format from writes of %d bytes', async (chunkBytes) => {
+    createPool();
+    const aborted = openEncryptor();
+    await aborted.update(BODY.subarray(0, 100_000));
+    aborted.close();
+    const sizes = [0, 1, 65_535, 65_536, 65_537, 2 ** 20, BODY.length];
+    await Promise.all(
+      sizes.map(async (size) => {
+        const [key, bytes] = [randomBytes(32), BODY.subarray(0, size)];
+        const expected = hash('sha256', encryptBytes(key, bytes));
+        expect(await encrypt(openEncryptor(key), bytes, chunkBytes)).toEqual([expected, expected]);
+      }),
+    );
+  });
+
+  test.each(['closes', 'loses its thread'])('waits at 1 MiB in flight, and fails if it then %s', async (event) => {
+    createPool({ workerUrl: SILENT_WORKER_URL });
+    const stream = openEncryptor();
+    const [count, pending] = await fillQueue(100, () => stream.update(BODY.subarray(0, 65_536)));
+    expect(count).toBe(16);
+    if (event === 'closes') stream.close();
+    else void pool.stop();
+    await expect(pending).rejects.toMatchObject(FAILURE);
+    await expect(stream.finish()).rejects.toMatchObject(FAILURE);
+  });
 });
 
 describe('a decoder', () => {

@@ -1,0 +1,4 @@
+/** A hash worker that never replies. */
+import { parentPort } from 'node:worker_threads';
+
+parentPort?.on('message', () => undefined);
