@@ -2,7 +2,7 @@
  * Hashes, verifies, encrypts and decodes streamed bodies in worker threads. Hash state cannot move between threads, so
  * a stream stays on one.
  *
- * Threads start under load and exit when idle. If one fails, open streams fail and later bodies are hashed in place.
+ * Threads start under load and exit when idle. If one fails, its streams fail and later bodies are hashed in place.
  */
 import { availableParallelism } from 'node:os';
 import { extname } from 'node:path';
@@ -87,6 +87,7 @@ export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
   }
 
   #chooseThread(bytes: number, isRebuild: boolean): DigestThread | undefined {
+    if (this.#isStopped) return undefined;
     if (this.#findLeastBusy()?.streamCount !== 0) this.#recordDemand(bytes, isRebuild);
     return this.#findLeastBusy();
   }
@@ -102,7 +103,7 @@ export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
     this.#demand.bytes += bytes;
     if (this.#demand.bytes < THREAD_START_BYTES) return;
     this.#demand = { bytes: 0, sinceMs: nowMs };
-    if (!this.#isStopped && this.#threads.size < this.#options.getThreadsMax(isRebuild)) this.#startThread();
+    if (this.#threads.size < this.#options.getThreadsMax(isRebuild)) this.#startThread();
   }
 
   #startThread(): void {
@@ -110,7 +111,10 @@ export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
       const thread: DigestThread = new DigestThread({
         ...this.#options,
         onIdle: () => void this.#stopThread(thread),
-        onFailure: (error) => this.#onFailure(error),
+        onFailure: (error) => {
+          this.#onFailure(error);
+          void this.#stopThread(thread);
+        },
       });
       this.#threads.add(thread);
     } catch (error) {
@@ -128,6 +132,7 @@ export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
     this.#log.error('Hash worker failed; uploads are hashed on the main thread until the node restarts', {
       error: String(error),
     });
-    void this.stop();
+    // The other threads finish their streams, and then exit as idle.
+    this.#isStopped = true;
   }
 }

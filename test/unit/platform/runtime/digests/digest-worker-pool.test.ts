@@ -154,6 +154,17 @@ test.each([
   expect(log.lines.map(({ level }) => level)).toEqual(['error']);
 });
 
+test('a crash spares the streams of another thread, which then exits', async () => {
+  const workerUrl = new URL('../../../../../src/platform/runtime/digests/digest-worker.ts', import.meta.url);
+  createPool({ getThreadsMax: () => 2, idleTimeoutMs: 1, workerUrl });
+  const healthy = open();
+  workerUrl.href = new URL('../../../../support/faulty-digest-worker.ts', import.meta.url).href;
+  await expect(hashInWorker(open(), BODY)).rejects.toMatchObject(FAILURE);
+  expect(pool.open(['MD5'], THREAD_START_BYTES)).toBeNull();
+  expect(await hashInWorker(healthy, BODY)).toEqual(hashInPlace(BODY));
+  await waitForThreads(0);
+});
+
 test('stopping does not wait for open streams', async () => {
   createPool();
   const stream = open();
