@@ -402,8 +402,8 @@ export const settingsSchema = z.object({
   }),
   hashThreads: setting(integer(0, 64), null, {
     help:
-      'Maximum worker threads that hash uploads above 128 KiB and decode rebuilds. They start under load and exit ' +
-      'when idle. With 0, the main thread does both.',
+      'Maximum worker threads that hash and encrypt uploads above 128 KiB, and decode rebuilds. They start under ' +
+      'load and exit when idle. With 0, the main thread does that work.',
     defaultText: '1 or 2; uploads start none if the host has no more cores than nodes',
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
