@@ -18,7 +18,7 @@ export async function runStartupBench(report: Report, idleSeconds: number): Prom
     }
     const sandbox = new Sandbox();
     try {
-      const [endpoint] = await start(sandbox, KEY);
+      const [endpoint] = (await start(sandbox, KEY)).endpoints;
       await waitForHttp(sandbox, `http://${endpoint}/minio/health/cluster`);
       report({ label: `${name}: CPU ms until ready`, value: readCpuMs(sandbox) });
       if (idleSeconds === 0) continue;

@@ -10,6 +10,11 @@ export function readPeakRssMiB(pid: number): Promise<number> {
   return readStatusMiB(pid, /VmHWM:\s+(\d+)/);
 }
 
+/** Returns the resident anonymous memory. It excludes mapped files, such as a binary that processes share. */
+export function readPrivateMiB(pid: number): Promise<number> {
+  return readStatusMiB(pid, /RssAnon:\s+(\d+)/);
+}
+
 export async function resetPeakRss(pid: number): Promise<void> {
   await writeFile(`/proc/${pid}/clear_refs`, '5').catch(() => undefined);
 }

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { statfsSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readPeakRssMiB } from '../../support/process-memory.ts';
+import { readPrivateMiB } from '../../support/process-memory.ts';
 import { readCpuSeconds } from '../../support/process-time.ts';
 import { dropPageCache } from '../page-cache.ts';
 import { readPublishedResults, renderDocuments } from './documents.ts';
@@ -12,7 +12,7 @@ import { formatValue, mergeResults, type ResultRow, type Results, type Sample } 
 import { S3Client } from './s3-client.ts';
 import { Sandbox } from './sandbox.ts';
 import { FOLDER_KEYS, StoredObjects } from './stored-objects.ts';
-import type { System } from './systems.ts';
+import { S3_PROFILE, type System } from './systems.ts';
 import { renderClientShares, renderSystems, renderTables } from './tables.ts';
 import { createWorkloads, type Session, type Workload } from './workloads.ts';
 
@@ -23,6 +23,8 @@ const INODES_PER_OBJECT = 8;
 const BYTES_PER_OBJECT = INODES_PER_OBJECT * 4096;
 const TMPFS_MAGIC = 0x01021994;
 const READY_TIMEOUT_MS = 60_000;
+const MEMORY_INTERVAL_MS = 200;
+const MEMORY_LABEL = 'Peak private memory';
 
 export interface CompareOptions {
   readonly systems: readonly System[];
@@ -46,7 +48,7 @@ export async function runCompareBench(options: CompareOptions): Promise<void> {
   const workloads = createWorkloads(coldObjects);
   const rows: ResultRow[] = [
     ...workloads.map(({ label, concurrency, distinctReads }) => ({ label, concurrency, distinctReads, samples: {} })),
-    { label: 'Peak memory', samples: {} },
+    { label: MEMORY_LABEL, samples: {} },
   ];
   const installed = systems.filter(({ version }) => version !== null);
   for (let round = 0; round < rounds; round++) {
@@ -55,7 +57,10 @@ export async function runCompareBench(options: CompareOptions): Promise<void> {
     for (const system of [...installed.slice(first), ...installed.slice(0, first)]) {
       console.error(`Round ${round + 1} of ${rounds}: ${system.name}`);
       const samples = await measureSystem(system, workloads, options);
-      for (const [i, row] of rows.entries()) (row.samples[system.name] ??= []).push(samples[i] as Sample);
+      for (const row of rows) {
+        const sample = samples.get(row.label);
+        if (sample !== undefined) (row.samples[system.name] ??= []).push(sample);
+      }
     }
   }
   const results: Results = {
@@ -64,6 +69,7 @@ export async function runCompareBench(options: CompareOptions): Promise<void> {
     rounds,
     seconds,
     coldObjects,
+    s3Profile: S3_PROFILE,
     systems: systems.map(({ name, version, configuration, comparedWith }) => ({
       name,
       version,
@@ -102,35 +108,44 @@ export function describeMachine(): string {
   return `${os.availableParallelism()} cores (${model}) and ${Math.round(os.totalmem() / 2 ** 30)} GiB of memory`;
 }
 
-/** Starts and fills a new store. Returns one sample per workload, followed by the peak memory. */
+/** Starts and fills a new store. Returns the samples by the label of their row. */
 async function measureSystem(
   system: System,
   workloads: readonly Workload[],
   options: CompareOptions,
-): Promise<Sample[]> {
+): Promise<Map<string, Sample>> {
   const sandbox = new Sandbox();
   // Garage accepts only this format.
   const key = { id: `GK${randomBytes(12).toString('hex')}`, secret: randomBytes(32).toString('hex') };
   let client: S3Client | undefined;
+  let memoryTimer: NodeJS.Timeout | undefined;
   try {
-    const endpoints = await system.start(sandbox, key);
-    client = new S3Client(endpoints, key);
+    const { endpoints, certificate } = await system.start(sandbox, key);
+    client = new S3Client(endpoints, key, certificate);
     await waitUntilWritable(client, endpoints.length, sandbox);
+    const { pids } = sandbox;
+    // The kernel records only the peak of the whole resident set.
+    let peakMiB = 0;
+    memoryTimer = setInterval(() => {
+      void sumOver(pids, readPrivateMiB).then((mib) => (peakMiB = Math.max(peakMiB, mib)));
+    }, MEMORY_INTERVAL_MS);
     const stored = new StoredObjects(client, options.coldObjects ?? FOLDER_KEYS);
     await stored.fill((line) => {
       console.error(`  ${line}`);
     });
     const session: Session = { client, stored, written: new Map() };
-    const samples: Sample[] = [];
+    const samples = new Map<string, Sample>();
     for (const workload of workloads) {
-      samples.push(await measureWorkload(workload, session, sandbox.pids, options));
+      if (workload.requires !== undefined && system.lacks?.includes(workload.requires) === true) continue;
+      samples.set(workload.label, await measureWorkload(workload, session, pids, options));
       sandbox.assertRunning();
     }
-    return [...samples, { value: Math.round(await sumOver(sandbox.pids, readPeakRssMiB)) }];
+    return samples.set(MEMORY_LABEL, { value: Math.round(peakMiB) });
   } catch (error) {
     console.error(sandbox.readLogTails());
     throw new Error(`Failed to measure ${system.name}`, { cause: error });
   } finally {
+    clearInterval(memoryTimer);
     await client?.close();
     await sandbox.close();
   }
@@ -161,6 +176,7 @@ async function measureWorkload(
   { seconds, coldObjects }: CompareOptions,
 ): Promise<Sample> {
   const { label, concurrency, warmUp, warmUpConcurrency = concurrency, maxOperations } = workload;
+  await workload.prepare?.(session);
   let n = 0;
   const operate = (): Promise<unknown> => workload.operate(session, n++);
   const warmUpLimits = { seconds: warmUp.timeFactor * seconds, minOperations: warmUp.min, maxOperations: warmUp.max };

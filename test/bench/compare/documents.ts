@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { renderChart } from './chart.ts';
 import { describeRun, formatValue, ONE_DRIVE, summarize, type Results } from './results.ts';
-import { renderRatios, renderTables } from './tables.ts';
+import { renderRatios, renderSystems, renderTables } from './tables.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 const BASE_PATH = path.join(ROOT, 'docs/reference/performance');
@@ -40,11 +40,11 @@ export function renderDocuments({ warm, cold }: PublishedResults): Record<string
 
 function renderColdSection(results: Results): string {
   const { systems, coldObjects = 0 } = results;
-  const versions = systems.filter(({ comparedWith }) => comparedWith !== undefined).map(({ version }) => version);
   return [
     `### ${coldObjects.toLocaleString('en-US')} objects and a cold page cache`,
-    `${describeRun(results)}; dht ${[...new Set(versions)].join(' and ')}. [Raw results](performance-cold.json).`,
+    `${describeRun(results)}. [Raw results](performance-cold.json).`,
     renderRatios(results),
+    renderSystems(systems),
   ].join('\n\n');
 }
 

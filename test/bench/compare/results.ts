@@ -12,6 +12,8 @@ export interface Results {
   readonly seconds: number;
   /** The number of objects in each store, if the page cache was dropped before each row. */
   readonly coldObjects?: number | undefined;
+  /** Of every dht system. Absent in the results of releases without profiles. */
+  readonly s3Profile?: string;
   readonly systems: readonly SystemDescription[];
   readonly rows: readonly ResultRow[];
 }
@@ -77,8 +79,15 @@ export function summarize(row: ResultRow, system: string): Summary | null {
 
 /** Adds the systems of an earlier run that `results` lacks, if both runs had the same conditions and rows. */
 export function mergeResults(earlier: Results | null, results: Results): Results {
-  const describeConditions = ({ machine, rounds, seconds, coldObjects, rows }: Results): string =>
-    JSON.stringify([machine, rounds, seconds, coldObjects, rows.map(({ label, concurrency }) => [label, concurrency])]);
+  const describeConditions = ({ machine, rounds, seconds, coldObjects, s3Profile, rows }: Results): string =>
+    JSON.stringify([
+      machine,
+      rounds,
+      seconds,
+      coldObjects,
+      s3Profile,
+      rows.map(({ label, concurrency }) => [label, concurrency]),
+    ]);
   if (earlier === null || describeConditions(earlier) !== describeConditions(results)) return results;
   const measured = results.systems.filter(({ version }) => version !== null);
   const systems = new Map([...earlier.systems, ...measured].map((system) => [system.name, system]));
@@ -90,6 +99,7 @@ export function formatValue(value: number): string {
   return value >= 99.95 ? Math.round(value).toLocaleString('en-US') : value.toFixed(value >= 9.995 ? 1 : 2);
 }
 
-export function describeRun({ rounds, seconds, machine, date }: Results): string {
-  return `${rounds} ${rounds === 1 ? 'round' : 'rounds'} of ${seconds} s per row on ${machine}, ${date}`;
+export function describeRun({ rounds, seconds, machine, date, s3Profile }: Results): string {
+  const profile = s3Profile === undefined ? 'before S3 profiles' : `S3 profile ${s3Profile}`;
+  return `${rounds} ${rounds === 1 ? 'round' : 'rounds'} of ${seconds} s per row on ${machine}, ${date}, ${profile}`;
 }

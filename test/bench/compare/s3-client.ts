@@ -28,19 +28,27 @@ export interface S3Response {
   readonly etag: string;
   /** "null" if the response names no version. */
   readonly versionId: string;
+  /** The `x-amz-server-side-encryption` header, if present. */
+  readonly encryption?: string | undefined;
   /** NaN if the response has none. */
   readonly contentLength: number;
   readonly text: string;
 }
 
 export class S3Client {
-  readonly #agent = new Agent({ headersTimeout: TIMEOUT_MS, bodyTimeout: TIMEOUT_MS });
+  readonly #agent: Agent;
+  readonly #scheme: 'http' | 'https';
   readonly #endpoints: readonly string[];
   readonly #key: SigningKey;
   #requestCount = 0;
 
-  /** @param endpoints - `host:port`. Requests are distributed round-robin. */
-  constructor(endpoints: readonly string[], key: SigningKey) {
+  /**
+   * @param endpoints - `host:port`. Requests are distributed round-robin.
+   * @param certificate - Selects HTTPS, and is the only trusted certificate. In PEM format.
+   */
+  constructor(endpoints: readonly string[], key: SigningKey, certificate?: string) {
+    this.#agent = new Agent({ headersTimeout: TIMEOUT_MS, bodyTimeout: TIMEOUT_MS, connect: { ca: certificate } });
+    this.#scheme = certificate === undefined ? 'http' : 'https';
     this.#endpoints = endpoints;
     this.#key = key;
   }
@@ -60,6 +68,7 @@ export class S3Client {
       let status = 0;
       let etag = '';
       let versionId = '';
+      let encryption: string | undefined;
       let contentLength = NaN;
       let text = '';
       let offset = 0;
@@ -71,6 +80,7 @@ export class S3Client {
           status = statusCode;
           etag = String(headers['etag']);
           versionId = String(headers['x-amz-version-id'] ?? 'null');
+          encryption = headers['x-amz-server-side-encryption']?.toString();
           contentLength = Number(headers['content-length']);
         },
         onResponseData: (_, chunk) => {
@@ -82,7 +92,7 @@ export class S3Client {
           // CompleteMultipartUpload and DeleteObjects can report an error with status 200.
           if (status > 299 || text.includes('<Error>')) reject(new Error(`Status ${status}: ${text.slice(0, 300)}`));
           else if (expected === undefined || (isEqual && offset === expected.length))
-            resolve({ etag, versionId, contentLength, text });
+            resolve({ etag, versionId, encryption, contentLength, text });
           else reject(new WrongBodyError(`GET ${request.key} returned the wrong content`));
         },
         onResponseError: (_, error) => {
@@ -101,7 +111,7 @@ export class S3Client {
     const path = key === '' ? `/${bucket}` : `/${bucket}/${key}`;
     const needsHash = Buffer.isBuffer(body) && headers['x-amz-content-sha256'] === undefined;
     return {
-      origin: `http://${host}`,
+      origin: `${this.#scheme}://${host}`,
       method,
       path: query === '' ? path : `${path}?${query}`,
       // By default, undici closes the connection after a HEAD.

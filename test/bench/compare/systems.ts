@@ -1,18 +1,23 @@
 /** Starts each system on this machine, with its defaults except for the configuration that it lists. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { Agent, fetch } from 'undici';
 import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
 import { RealCluster, reservePortRange, reservePorts, waitUntil } from '../../support/real-cluster.ts';
 import type { SigningKey } from '../../support/sign-request.ts';
+import { createCertificate, type Certificate } from './certificate.ts';
 import { ONE_DRIVE, type SystemDescription } from './results.ts';
 import { BUCKET } from './s3-client.ts';
 import type { Sandbox } from './sandbox.ts';
+import type { Feature } from './workloads.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 export const LOOPBACK = '127.0.0.1';
+/** dht's default, which all of its systems use. */
+export const S3_PROFILE = 'minio';
 const START_TIMEOUT_MS = 60_000;
 const FOUR_DRIVES = ['drive-0', 'drive-1', 'drive-2', 'drive-3'];
 
@@ -27,25 +32,34 @@ export interface Host {
   readonly sumMetric: (name: string) => Promise<number>;
 }
 
+export interface Gateways {
+  /** The S3 endpoints as `host:port`. They may not be ready yet. */
+  readonly endpoints: readonly string[];
+  /** In PEM format. Absent if the endpoints serve plain HTTP. */
+  readonly certificate?: string | undefined;
+}
+
 export interface System extends Omit<SystemDescription, 'version'> {
   /** Selects the system in `--systems`. */
   readonly id: string;
   /** Returns null if the system is not on the PATH. */
   readonly readVersion: () => string | null;
-  /** Returns the S3 endpoints as `host:port`. They may not be ready yet. */
-  readonly start: (sandbox: Sandbox, key: SigningKey) => Promise<string[]>;
+  /** The rows that require these features are skipped. */
+  readonly lacks?: readonly Feature[];
+  readonly start: (sandbox: Sandbox, key: SigningKey) => Promise<Gateways>;
 }
 
 /** In the order of the chart: each dht setup precedes the systems that it is compared with. */
 export function listSystems(): System[] {
   const minioHost = findMinioHost();
+  const minioNodes = minioHost === null ? '1 process with 4 drives (no address for a distributed setup)' : '4 nodes';
   const startHost =
     (program: Program, names: readonly string[]): System['start'] =>
     async (sandbox, key) => {
       const drives = names.map((name) => makeDirectory(sandbox, name));
       const host = await createHost(sandbox, key, program, drives);
-      await host.start();
-      return [host.endpoint];
+      await host.start({ DHT_S3_PROFILE: S3_PROFILE });
+      return { endpoints: [host.endpoint] };
     };
   return [
     {
@@ -79,12 +93,27 @@ export function listSystems(): System[] {
       start: startHost('minio', FOUR_DRIVES),
     },
     {
+      id: 'dht-tls',
+      name: 'dht, 2+2, TLS',
+      comparedWith: ['MinIO, 2+2, TLS'],
+      configuration: '4 nodes, erasure coding 2+2 from 32 KiB, TLS for clients and between nodes; fsync',
+      readVersion: readDhtVersion,
+      start: (sandbox, key) => startDht(sandbox, key, 4, ['--code', '2+2'], createCertificate(sandbox, LOOPBACK)),
+    },
+    {
+      id: 'minio-tls',
+      name: 'MinIO, 2+2, TLS',
+      configuration: `${minioNodes}, erasure coding 2+2, TLS for clients and between nodes; fsync`,
+      readVersion: readMinioVersion,
+      start: (sandbox, key) => startMinio(sandbox, key, minioHost, createCertificate(sandbox, minioHost ?? LOOPBACK)),
+    },
+    {
       id: 'dht',
       name: 'dht, 3 copies',
       comparedWith: ['MinIO, 2+2', 'SeaweedFS', 'Garage'],
       configuration: '3 nodes, 3 replicas, TLS between nodes; fsync on a majority',
       readVersion: readDhtVersion,
-      start: (sandbox, key) => startDht(sandbox, key, []),
+      start: (sandbox, key) => startDht(sandbox, key, 3, []),
     },
     {
       id: 'dht-coded',
@@ -92,14 +121,12 @@ export function listSystems(): System[] {
       comparedWith: ['MinIO, 2+2'],
       configuration: '3 nodes, erasure coding 2+1 from 32 KiB (1.5 bytes stored per byte), TLS between nodes; fsync',
       readVersion: readDhtVersion,
-      start: (sandbox, key) => startDht(sandbox, key, ['--code', '2+1']),
+      start: (sandbox, key) => startDht(sandbox, key, 3, ['--code', '2+1']),
     },
     {
       id: 'minio',
       name: 'MinIO, 2+2',
-      configuration:
-        (minioHost === null ? '1 process with 4 drives (no address for a distributed setup)' : '4 nodes') +
-        ', erasure coding 2+2 (2 bytes stored per byte), no TLS; fsync',
+      configuration: `${minioNodes}, erasure coding 2+2 (2 bytes stored per byte), no TLS; fsync`,
       readVersion: readMinioVersion,
       start: (sandbox, key) => startMinio(sandbox, key, minioHost),
     },
@@ -116,6 +143,7 @@ export function listSystems(): System[] {
       name: 'Garage',
       configuration: '3 nodes, 3 replicas, LMDB, encrypted RPC; fsync of data and metadata (off by default)',
       readVersion: () => readVersion('garage', '--version', /garage (\S+)/),
+      lacks: ['versioning', 'sse-s3'],
       start: startGarage,
     },
   ];
@@ -138,16 +166,28 @@ export function readDhtVersion(): string {
   return `${version}${git.status === 0 ? `+${git.stdout.trim()}` : ''}, Node ${process.versions.node}`;
 }
 
-async function startDht(sandbox: Sandbox, key: SigningKey, flags: readonly string[]): Promise<string[]> {
-  const cluster = await RealCluster.create({ directory: sandbox.directory, usesCompiledBuild: true });
+async function startDht(
+  sandbox: Sandbox,
+  key: SigningKey,
+  nodeCount: number,
+  flags: readonly string[],
+  certificate?: Certificate,
+): Promise<Gateways> {
+  const cluster = await RealCluster.create({
+    directory: sandbox.directory,
+    usesCompiledBuild: true,
+    s3Profile: S3_PROFILE,
+    flags:
+      certificate === undefined ? [] : ['--tls-cert-file', certificate.file, '--tls-key-file', certificate.keyFile],
+  });
   await cluster
-    .bootstrap(3, flags, null, { DHT_ROOT_ACCESS_KEY: key.id, DHT_ROOT_SECRET_KEY: key.secret })
+    .bootstrap(nodeCount, flags, null, { DHT_ROOT_ACCESS_KEY: key.id, DHT_ROOT_SECRET_KEY: key.secret })
     .finally(() => {
       for (const { process: child } of cluster.nodes) if (child !== null) sandbox.adopt(child);
     });
   for (const node of cluster.nodes) node.authorization = `Bearer ${key.id}:${key.secret}`;
-  await pollUntilHealthy(() => findClusterProblem(cluster.nodes, 3), START_TIMEOUT_MS);
-  return cluster.nodes.map((node) => `${LOOPBACK}:${node.httpPort}`);
+  await pollUntilHealthy(() => findClusterProblem(cluster.nodes, nodeCount), START_TIMEOUT_MS);
+  return { endpoints: cluster.nodes.map((node) => `${LOOPBACK}:${node.httpPort}`), certificate: certificate?.pem };
 }
 
 export async function createHost(
@@ -193,9 +233,18 @@ export function spawnDht(
   });
 }
 
-export function spawnMinio(sandbox: Sandbox, key: SigningKey, endpoint: string, drives: readonly string[]): void {
-  sandbox.spawn('minio', 'minio', ['server', '--quiet', '--address', endpoint, ...drives], {
+export function spawnMinio(
+  sandbox: Sandbox,
+  key: SigningKey,
+  endpoint: string,
+  drives: readonly string[],
+  certificate?: Certificate,
+): void {
+  const tlsFlags = certificate === undefined ? [] : ['--certs-dir', path.dirname(certificate.file)];
+  sandbox.spawn('minio', 'minio', ['server', '--quiet', '--address', endpoint, ...tlsFlags, ...drives], {
     ...buildMinioEnvironment(key),
+    // SSE-S3 needs a key, which must be the same on every node and after a restart.
+    MINIO_KMS_SECRET_KEY: `bench:${hash('sha256', key.secret, 'base64')}`,
     // Allows several drives on the root file system.
     ...(drives.length > 1 && { MINIO_CI_CD: 'on' }),
   });
@@ -212,19 +261,29 @@ export function findMinioHost(): string | null {
   return addresses.find(({ family, internal }) => family === 'IPv4' && !internal)?.address ?? null;
 }
 
-async function startMinio(sandbox: Sandbox, key: SigningKey, host: string | null): Promise<string[]> {
+async function startMinio(
+  sandbox: Sandbox,
+  key: SigningKey,
+  host: string | null,
+  certificate?: Certificate,
+): Promise<Gateways> {
+  const scheme = certificate === undefined ? 'http' : 'https';
   const endpoints = await reserveAddresses(host === null ? 1 : 4, host ?? LOOPBACK);
   const drives = [0, 1, 2, 3].map(
-    (i) => (host === null ? '' : `http://${endpoints[i]}`) + makeDirectory(sandbox, `drive-${i}`),
+    (i) => (host === null ? '' : `${scheme}://${endpoints[i]}`) + makeDirectory(sandbox, `drive-${i}`),
   );
-  for (const endpoint of endpoints) spawnMinio(sandbox, key, endpoint, drives);
+  for (const endpoint of endpoints) spawnMinio(sandbox, key, endpoint, drives, certificate);
   // Until all drives are online, MinIO would write fewer shards.
   for (const endpoint of endpoints)
-    await waitForHttp(sandbox, `http://${endpoint}/minio/health/cluster?maintenance=${host !== null}`);
-  return endpoints;
+    await waitForHttp(
+      sandbox,
+      `${scheme}://${endpoint}/minio/health/cluster?maintenance=${host !== null}`,
+      certificate?.pem,
+    );
+  return { endpoints, certificate: certificate?.pem };
 }
 
-async function startSeaweedFs(sandbox: Sandbox, key: SigningKey): Promise<string[]> {
+async function startSeaweedFs(sandbox: Sandbox, key: SigningKey): Promise<Gateways> {
   const start = async (name: string, role: string, flags: Record<string, unknown>): Promise<[number, number]> => {
     const [port = 0, grpcPort = 0] = await reservePorts(2);
     const allFlags = { 'ip.bind': LOOPBACK, port, 'port.grpc': grpcPort, ...flags };
@@ -259,11 +318,11 @@ async function startSeaweedFs(sandbox: Sandbox, key: SigningKey): Promise<string
   const [s3Port] = await start('s3', 's3', { filer, config, 'port.iceberg': 0, localSocket: 's3.sock' });
   // A new master delays the creation of volumes by several seconds, during which concurrent writes fail.
   await waitForHttp(sandbox, `http://${LOOPBACK}:${masterPorts[0]}/vol/grow?collection=${BUCKET}&count=3`);
-  return [`${LOOPBACK}:${s3Port}`];
+  return { endpoints: [`${LOOPBACK}:${s3Port}`] };
 }
 
 /** Requires Garage 2, whose `json-api` command reads the secret key from standard input. */
-async function startGarage(sandbox: Sandbox, key: SigningKey): Promise<string[]> {
+async function startGarage(sandbox: Sandbox, key: SigningKey): Promise<Gateways> {
   const rpcSecret = randomBytes(32).toString('hex');
   const endpoints = await reserveAddresses(3, LOOPBACK);
   const configs: string[] = [];
@@ -279,7 +338,7 @@ async function startGarage(sandbox: Sandbox, key: SigningKey): Promise<string[]>
   run(['json-api', 'ImportKey', '-'], { input: JSON.stringify({ accessKeyId: key.id, secretAccessKey: key.secret }) });
   run(['bucket', 'create', BUCKET]);
   run(['bucket', 'allow', BUCKET, '--read', '--write', '--key', key.id]);
-  return endpoints;
+  return { endpoints };
 }
 
 /** Returns the path of the node's configuration file. */
@@ -319,12 +378,14 @@ export function makeDirectory(sandbox: Sandbox, name: string): string {
   return directory;
 }
 
-export async function waitForHttp(sandbox: Sandbox, url: string): Promise<void> {
+/** @param certificate - The PEM certificate to trust for an HTTPS URL. */
+export async function waitForHttp(sandbox: Sandbox, url: string, certificate?: string): Promise<void> {
+  const dispatcher = new Agent({ connect: { ca: certificate } });
   const isUp = async (): Promise<boolean> => {
     sandbox.assertRunning();
-    const response = await fetch(url, { signal: AbortSignal.timeout(START_TIMEOUT_MS) }).catch(() => null);
+    const response = await fetch(url, { dispatcher, signal: AbortSignal.timeout(START_TIMEOUT_MS) }).catch(() => null);
     await response?.body?.cancel();
     return response?.ok === true;
   };
-  await waitUntil(isUp, START_TIMEOUT_MS, `${url} responds`);
+  await waitUntil(isUp, START_TIMEOUT_MS, `${url} responds`).finally(() => dispatcher.destroy());
 }

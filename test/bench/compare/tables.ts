@@ -29,19 +29,16 @@ export function renderClientShares(results: Results): string {
   return `The client's share of the CPU time of client and servers:\n\n${table}`;
 }
 
-/** Has a column for each pair of a baseline and a measured system that it is compared with. */
+/** Renders one table for throughput and memory, and one for CPU time. */
 export function renderRatios(results: Results): string {
-  const measured = results.systems.filter(({ version }) => version !== null);
-  const columns = measured.flatMap(({ name, comparedWith = [] }) =>
-    measured
-      .filter((other) => comparedWith.includes(other.name))
-      .map((other) => ({
-        title: `${name} / ${other.name}`,
-        format: (row: ResultRow) => formatRatio(summarize(row, name), summarize(row, other.name)),
-      })),
-  );
+  const columns = listRatioColumns(results, formatRatio);
   if (columns.length === 0) return 'No pair of systems was measured.';
-  return `Ratios, where more is better except for memory:\n\n${renderColumns(results, columns)}`;
+  return [
+    'Ratios of throughput, where more is better, and of memory:',
+    renderColumns(results, columns),
+    "Ratios of the servers' CPU time per operation, where less is better:",
+    renderColumns(results, listRatioColumns(results, formatCpuRatio)),
+  ].join('\n\n');
 }
 
 export function renderSystems(systems: Results['systems']): string {
@@ -61,6 +58,25 @@ function listSystemColumns({ systems }: Results, format: (summary: Summary) => s
   }));
 }
 
+/** Has a column for each pair of a baseline and a measured system that it is compared with. */
+function listRatioColumns(
+  { systems }: Results,
+  format: (baseline: Summary, other: Summary) => string | null,
+): Column[] {
+  const measured = systems.filter(({ version }) => version !== null);
+  return measured.flatMap(({ name, comparedWith = [] }) =>
+    measured
+      .filter((rival) => comparedWith.includes(rival.name))
+      .map((rival) => ({
+        title: `${name} / ${rival.name}`,
+        format: (row: ResultRow) => {
+          const [baseline, other] = [summarize(row, name), summarize(row, rival.name)];
+          return baseline === null || other === null ? null : format(baseline, other);
+        },
+      })),
+  );
+}
+
 /** Omits the rows that have no values. */
 function renderColumns({ rows }: Results, columns: readonly Column[]): string {
   const cells = rows.flatMap((row) => {
@@ -70,9 +86,12 @@ function renderColumns({ rows }: Results, columns: readonly Column[]): string {
   return renderTable(['', ...columns.map(({ title }) => title)], cells);
 }
 
-function formatRatio(baseline: Summary | null, other: Summary | null): string | null {
-  if (baseline === null || other === null) return null;
+function formatRatio(baseline: Summary, other: Summary): string {
   return formatValue(baseline.median / other.median) + formatFailures(baseline.failures + other.failures);
+}
+
+function formatCpuRatio(baseline: Summary, other: Summary): string | null {
+  return baseline.cpu === null || other.cpu === null ? null : formatValue(baseline.cpu.ms / other.cpu.ms);
 }
 
 function formatSummary({ median, min, max, failures, cpu }: Summary): string {

@@ -1,9 +1,9 @@
-/** The rows of the comparison. Every write creates a new key, and reads use the keys of earlier writes. */
+/** The rows of the comparison. Writes create new keys or new versions, and reads use the keys of earlier writes. */
 import { hash, randomBytes } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import pMap from 'p-map';
 import { MAX_BODY_HANDLES } from '../../../src/platform/runtime/network/connection-limits.ts';
-import type { S3Client } from './s3-client.ts';
+import { WrongBodyError, type S3Client } from './s3-client.ts';
 import { DELETE_KEYS, FOLDER_KEYS, PAGE_KEYS, scatter, STORED_BYTES, type StoredObjects } from './stored-objects.ts';
 
 const KIB = 1024;
@@ -21,10 +21,17 @@ const MAX_WRITES = 50_000;
  */
 const UNCACHED_KEYS = 1.25 * MAX_BODY_HANDLES;
 const SMALL_GET_WARM_UP = { min: 200, max: 20_000, timeFactor: 1.5 };
+const VERSIONED_BUCKET = 'bench-versioned';
+/** Enough that no key collects many versions, which would slow MinIO down: it keeps their metadata in one file. */
+const VERSIONED_KEYS = 128;
+
+/** An S3 feature that some systems lack. */
+export type Feature = 'versioning' | 'sse-s3';
 
 export interface Workload {
   readonly label: string;
   readonly concurrency: number;
+  readonly requires?: Feature | undefined;
   /** The warm-up ends after `max` operations, or after `min` operations and `timeFactor` times the measuring time. */
   readonly warmUp: { readonly min: number; readonly max: number; readonly timeFactor: number };
   /** Defaults to `concurrency`. */
@@ -32,6 +39,8 @@ export interface Workload {
   readonly maxOperations: number;
   /** The number of objects or listing pages that the row cycles through. */
   readonly distinctReads?: number;
+  /** Runs before the warm-up. */
+  readonly prepare?: (session: Session) => Promise<unknown>;
   /** @param n - Counts from 0 through the warm-up and the measurement. */
   readonly operate: (session: Session, n: number) => Promise<unknown>;
   /** Runs after the measurement, for changes that no other row reads. */
@@ -53,6 +62,7 @@ interface ObjectSetOptions {
   /** The number of objects that reads cycle through. */
   readonly readKeys: number;
   readonly warmUpWrites: number;
+  readonly requires?: Feature;
 }
 
 /** Objects are overlapping windows of one random buffer: this needs no copies, yet defeats deduplication. */
@@ -71,7 +81,7 @@ class ObjectSet {
   }
 
   getKey(n: number): string {
-    return `${this.options.label.replaceAll(' ', '-')}/${n}`;
+    return `${this.options.label.replaceAll(/\W+/g, '-')}/${n}`;
   }
 
   getBody(n: number): Buffer {
@@ -121,6 +131,8 @@ export function createWorkloads(coldObjects?: number): Workload[] {
     new ObjectSet({ label: '64 MiB', bytes: 64 * MIB, concurrency: 4, readKeys: 4, warmUpWrites: 4 }),
     new ObjectSet({ label: 'Multipart 64 MiB', bytes: 64 * MIB, concurrency: 1, readKeys: 1, warmUpWrites: 2 }),
   ];
+  const versions = new ObjectSet({ ...single.options, readKeys: VERSIONED_KEYS, requires: 'versioning' });
+  const encrypted = new ObjectSet({ ...large.options, label: '2 MiB, SSE-S3', requires: 'sse-s3' });
   const workloads = [
     // The first rows also warm up the request path that all rows share, so they get more time.
     createPut(small, { isSigned: true, timeFactor: 2 }),
@@ -128,10 +140,13 @@ export function createWorkloads(coldObjects?: number): Workload[] {
     // One client would take up to half a minute to write the objects that the next row reads.
     { ...createPut(single, { isSigned: true, timeFactor: 0 }), warmUpConcurrency: 16 },
     createGet(single, { min: 200, max: 2000, timeFactor: 0.5 }),
+    createVersionedPut(versions),
     createPut(medium, { isSigned: true, timeFactor: 1 }),
     createGet(medium, { min: 200, max: 2000, timeFactor: 0.75 }),
     createPut(large, { isSigned: false, timeFactor: 0.5 }),
     createGet(large, { min: 48, max: 200, timeFactor: 0.5 }),
+    createPut(encrypted, { isSigned: false, timeFactor: 0.5 }),
+    createGet(encrypted, { min: 48, max: 200, timeFactor: 0.5 }),
     createPut(huge, { isSigned: false, timeFactor: 0 }),
     createGet(huge, { min: 4, max: 4, timeFactor: 0 }),
     createMultipartUpload(multipart),
@@ -194,28 +209,63 @@ function createDeleteObjects(storedCount: number): Workload {
 }
 
 function describeWrites(objects: ObjectSet, timeFactor: number): Omit<Workload, 'label' | 'operate'> {
-  const { concurrency, readKeys, warmUpWrites } = objects.options;
+  const { concurrency, readKeys, warmUpWrites, requires } = objects.options;
   const warmUp = { min: readKeys, max: warmUpWrites, timeFactor };
-  return { concurrency, warmUp, maxOperations: objects.maxMeasuredWrites };
+  return { concurrency, requires, warmUp, maxOperations: objects.maxMeasuredWrites };
 }
 
 function createPut(objects: ObjectSet, options: { readonly isSigned: boolean; readonly timeFactor: number }): Workload {
   const hashes = objects.mapBodies((body) => (options.isSigned ? hash('sha256', body) : 'UNSIGNED-PAYLOAD'));
+  const isEncrypted = objects.options.requires === 'sse-s3';
   return {
     label: `PUT ${objects.options.label}`,
     ...describeWrites(objects, options.timeFactor),
     operate: async (session, n) => {
-      const headers = { 'x-amz-content-sha256': hashes[n] ?? '' };
-      await session.client.send({ method: 'PUT', key: objects.getKey(n), headers, body: objects.getBody(n) });
+      const key = objects.getKey(n);
+      const headers = {
+        'x-amz-content-sha256': hashes[n] ?? '',
+        ...(isEncrypted && { 'x-amz-server-side-encryption': 'AES256' }),
+      };
+      const { encryption } = await session.client.send({ method: 'PUT', key, headers, body: objects.getBody(n) });
+      if (isEncrypted && encryption !== 'AES256') throw new WrongBodyError(`PUT ${key} was not encrypted`);
       objects.recordWrite(session, n);
     },
   };
 }
 
+/** The warm-up creates the keys, so every measured write makes a version noncurrent. */
+function createVersionedPut(objects: ObjectSet): Workload {
+  const hashes = objects.mapBodies((body) => hash('sha256', body));
+  const bucket = VERSIONED_BUCKET;
+  return {
+    label: `Versioned PUT ${objects.options.label}`,
+    ...describeWrites(objects, 0.5),
+    warmUpConcurrency: 16,
+    prepare: async ({ client }) => {
+      const body = Buffer.from('<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>');
+      await client.send({ method: 'PUT', bucket, key: '' });
+      await client.send({ method: 'PUT', bucket, key: '', query: 'versioning=', body });
+    },
+    operate: async ({ client }, n) => {
+      const key = objects.getKey(n % VERSIONED_KEYS);
+      const headers = { 'x-amz-content-sha256': hashes[n] ?? '' };
+      const { versionId } = await client.send({ method: 'PUT', bucket, key, headers, body: objects.getBody(n) });
+      if (versionId === 'null') throw new WrongBodyError(`PUT ${key} created no version`);
+    },
+  };
+}
+
 function createGet(objects: ObjectSet, warmUp: Workload['warmUp']): Workload {
-  const { label, concurrency, readKeys } = objects.options;
-  const operate = (session: Session, n: number): Promise<unknown> => getObject(session, objects, n);
-  return { label: `GET ${label}`, concurrency, warmUp, maxOperations: Infinity, distinctReads: readKeys, operate };
+  const { label, concurrency, readKeys, requires } = objects.options;
+  return {
+    label: `GET ${label}`,
+    concurrency,
+    requires,
+    warmUp,
+    maxOperations: Infinity,
+    distinctReads: readKeys,
+    operate: (session, n) => getObject(session, objects, n),
+  };
 }
 
 function getObject(session: Session, objects: ObjectSet, n: number): Promise<unknown> {
