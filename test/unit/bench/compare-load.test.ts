@@ -1,9 +1,13 @@
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
+import { createServer as createTlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { describe, expect, test } from '@jest/globals';
 import { runClosedLoop } from '../../bench/compare/load.ts';
 import { S3Client, WrongBodyError } from '../../bench/compare/s3-client.ts';
+import { StoredObjects } from '../../bench/compare/stored-objects.ts';
+import { createWorkloads, type Workload } from '../../bench/compare/workloads.ts';
+import { CERTIFICATE, CERTIFICATE_KEY, RENEWED_CERTIFICATE } from '../../support/gateway-certificate.ts';
 
 describe('runClosedLoop', () => {
   const LIMITS = { concurrency: 1, seconds: 1, minOperations: 1, maxOperations: Infinity };
@@ -35,9 +39,16 @@ describe('runClosedLoop', () => {
 });
 
 describe('S3Client', () => {
-  async function withClient<T>(server: Server, use: (client: S3Client) => Promise<T>): Promise<T> {
+  let workloads: Workload[] | undefined;
+
+  async function withClient<T>(
+    server: Server,
+    use: (client: S3Client) => Promise<T>,
+    certificate?: string,
+  ): Promise<T> {
     await once(server.listen(0, '127.0.0.1'), 'listening');
-    const client = new S3Client([`127.0.0.1:${(server.address() as AddressInfo).port}`], { id: 'id', secret: 's' });
+    const { port } = server.address() as AddressInfo;
+    const client = new S3Client([`127.0.0.1:${port}`], { id: 'id', secret: 's' }, certificate);
     try {
       return await use(client);
     } finally {
@@ -62,6 +73,36 @@ describe('S3Client', () => {
     });
     expect(connections).toBeLessThanOrEqual(2);
   });
+
+  test('uses TLS with a certificate, and trusts no other', async () => {
+    const get = (trusted: string): Promise<unknown> => {
+      const server = createTlsServer({ cert: CERTIFICATE, key: CERTIFICATE_KEY }, (_, response) => response.end('abc'));
+      return withClient(server, (client) => client.send({ method: 'GET', key: 'k' }), trusted);
+    };
+    await expect(get(CERTIFICATE)).resolves.toMatchObject({ text: 'abc' });
+    await expect(get(RENEWED_CERTIFICATE)).rejects.toThrow('certificate');
+  });
+
+  test.each([
+    ['Versioned PUT 64 KiB', 'x-amz-version-id', 'v1'],
+    ['PUT 2 MiB, SSE-S3', 'x-amz-server-side-encryption', 'AES256'],
+  ])(
+    'the row "%s" aborts if the response lacks %s',
+    async (label, header, value) => {
+      const workload = (workloads ??= createWorkloads()).find((candidate) => candidate.label === label);
+      const operate = (headers: Record<string, string>): Promise<unknown> => {
+        const server = createServer((request, response) => {
+          request.resume().on('end', () => response.writeHead(200, headers).end());
+        });
+        return withClient(server, async (client) =>
+          workload?.operate({ client, stored: new StoredObjects(client, 0), written: new Map() }, 0),
+        );
+      };
+      await operate({ [header]: value });
+      await expect(operate({})).rejects.toThrow(WrongBodyError);
+    },
+    60_000,
+  );
 
   test('accepts the expected body', async () => {
     await expect(receive(200, 'abc', 'abc')).resolves.toBeDefined();

@@ -31,6 +31,7 @@ const RESULTS: Results = {
   machine: '<R&D>',
   rounds: 3,
   seconds: 2,
+  s3Profile: 'minio',
   systems: [
     { name: 'dht', version: '1.0', configuration: 'fsync', comparedWith: ['Faster', 'Missing'] },
     { name: 'Faster', version: '2.0', configuration: 'no fsync' },
@@ -96,6 +97,33 @@ test('each baseline has its ratios and highlighted bars, and no system of a part
   expect(classes).toEqual(['baseline', 'other', 'baseline', 'other']);
 });
 
+test('CPU time has its own ratios, and a row that one system skipped has none', () => {
+  const samples = { dht: [{ value: 100, serverCpuMs: 6 }], Faster: [{ value: 200, serverCpuMs: 4 }] };
+  const rows = [
+    { label: 'PUT', concurrency: 1, samples },
+    { label: 'Skipped', concurrency: 1, samples: { dht: samples.dht } },
+    { label: 'Memory', samples: { dht: [{ value: 30 }], Faster: [{ value: 10 }] } },
+  ];
+  const lines = splitLines(renderRatios({ ...RESULTS, rows }));
+  expect(lines.filter((line) => /^\| \w|^Ratios/.test(line))).toEqual([
+    expect.stringContaining('throughput'),
+    '| PUT | 0.50 |',
+    '| Memory | 3.00 |',
+    expect.stringContaining('CPU time'),
+    '| PUT | 1.50 |',
+  ]);
+});
+
+test('the warm and the cold results each name their S3 profile and configuration', () => {
+  const cold = { ...RESULTS, coldObjects: 3000, s3Profile: 'aws' };
+  const [, page = ''] =
+    Object.entries(renderDocuments({ warm: RESULTS, cold })).find(([file]) => file.endsWith('performance.md')) ?? [];
+  const sections = page.slice(page.indexOf('## Results')).split('### 3,000 objects');
+  expect(sections.map((text) => /S3 profile (\w+)/.exec(text)?.[1])).toEqual(['minio', 'aws']);
+  for (const text of sections) expect(splitLines(text)).toContain('| dht | 1.0 | fsync |');
+  expect(renderChart(RESULTS)).toContain('S3 profile minio');
+});
+
 test('bars and whiskers share a scale that starts at zero', () => {
   const svg = renderChart(RESULTS);
   const findNumbers = (pattern: RegExp): number[][] => [...svg.matchAll(pattern)].map((m) => m.slice(1).map(Number));
@@ -132,6 +160,7 @@ test('runs add up to one table, unless their conditions differ', () => {
   const later = createRun([['Rival', 200]]);
   expect(splitLines(renderRatios(mergeResults(earlier, later)))).toContain('| PUT 4 KiB | 0.50 |');
   expect(mergeResults({ ...earlier, coldObjects: 3000 }, later)).toEqual(later);
+  expect(mergeResults({ ...earlier, s3Profile: 'aws' }, later)).toEqual(later);
 });
 
 test('the published documents match the published results', () => {
