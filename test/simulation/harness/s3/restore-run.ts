@@ -177,6 +177,9 @@ class RestoreRun {
 
   /** A deep check also compares the shards that the restore has rebuilt. */
   async #runFsck(): Promise<void> {
+    // Pings that the last partition has dropped can still get a member suspected.
+    await this.#sim.clock.sleep(3_000);
+    await this.#waitUntilServing();
     const [node, process] = assertDefined(
       [...this.#models].find(([candidate]) => candidate === this.#cluster.programs()[0]?.service),
       'a node',
