@@ -14,13 +14,15 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
     ['a partial copy destroys the shard', 'await this.inline.moveToFile({ key, bodyId });', ';'],
-    ['a damaged link gets no remains', 'await this.inline.moveToFile(source);', ''],
     ['a restart clears the mark of a pinned shard', ' && !isInlineShard(staged)', ''],
     [
       'the scrub clears the mark of a wrong shard',
       "shard !== undefined && this.getMark(key, bodyId)?.kind === 'mismatch'",
       'false',
     ],
+  ]),
+  ...createMutants('src/storage/store/unreferenced-bodies.ts', STORE, [
+    ['a damaged link gets no remains', 'await this.#deps.bodies.inline.moveToFile(', 'void ('],
   ]),
   ...createMutants('src/storage/bodies/body-links.ts', STORE, [
     ['a link destroys the shard', '!isInlineShard(this.#deps.bodies.locate(key, bodyId)) &&', ''],

@@ -397,7 +397,6 @@ export class LocalBodies {
     const { key, bodyId } = source;
     const listSources = (): readonly BodyReference[] => this.#remains.get(link.bodyId) ?? [];
     if (listSources().some((known) => known.bodyId === bodyId)) return true;
-    await this.inline.moveToFile(source);
     const hasDisplaced = (await this.displaced.listFiles(bodyId)).length > 0;
     if (!hasDisplaced && this.#deps.state.bodies.hasAcceptedBody(link.key, link.bodyId)) {
       const fileId = await this.files.getFileId(bodyId);

@@ -91,9 +91,12 @@ export class UnreferencedBodies {
    */
   shareRemains(source: UnreferencedBody, link: BodyReference): Promise<boolean> {
     const key = source.key ?? link.key;
-    return this.#deps.state.index.hold([key, link.key], () =>
-      this.#deps.bodies.shareRemains({ key, bodyId: source.bodyId }, link),
-    );
+    const { bodyId } = source;
+    return this.#deps.state.index.hold([source.key ?? NO_KEY, link.key], async () => {
+      // Under the link's key, the sweeper would look for the source's claims in the wrong register.
+      await this.#deps.bodies.inline.moveToFile({ key: source.key ?? NO_KEY, bodyId });
+      return await this.#deps.bodies.shareRemains({ key, bodyId }, link);
+    });
   }
 
   /**

@@ -50,11 +50,18 @@ test.each(['notifications', 'offsite'] as const)(
   300_000,
 );
 
-test('complete nodes satisfy every invariant with a code', async () => {
-  const { violations, counts } = await createCaseRun(seedToCase(1, [], '2+1'), 0).run();
-  expect(violations).toEqual([]);
-  expect(counts.get('shards swept')).toBeGreaterThan(0);
-}, 300_000);
+test.each([
+  ['shard files', 1],
+  ['inline shards too', 20_000_002],
+])(
+  'complete nodes satisfy every invariant with %s',
+  async (_, seed) => {
+    const { violations, counts } = await createCaseRun(seedToCase(seed, [], '2+1'), 0).run();
+    expect(violations).toEqual([]);
+    expect(counts.get('shards swept')).toBeGreaterThan(0);
+  },
+  300_000,
+);
 
 test('the same coded seed produces the same result', async () => {
   expect(await runComponent('registers', 3, 'random')).toEqual(await runComponent('registers', 3, 'random'));

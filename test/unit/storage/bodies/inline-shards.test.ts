@@ -312,12 +312,13 @@ describe('an inline shard of another slot (C8)', () => {
     expect(await f.read()).toEqual(INTACT);
   });
 
-  test('is offered to a damaged link', async () => {
+  test('is offered to a damaged link, without taking its key', async () => {
     const f = await Fixture.create();
     await stageShard(f.store, KEY, ID);
-    expect(await f.store.unreferenced.shareRemains({ key: KEY, bodyId: ID }, { key: OTHER_KEY, bodyId: LINK })).toBe(
-      true,
-    );
+    await f.restart('checkpoint');
+    const source = { key: null, bodyId: ID };
+    expect(await f.store.unreferenced.shareRemains(source, { key: OTHER_KEY, bodyId: LINK })).toBe(true);
+    expect(f.store.unreferenced.listUnreferenced(0)).toContainEqual(source);
     await f.store.unreferenced.dropUnreferenced([{ key: KEY, bodyId: ID }], 0);
     expect(await readDisplaced(f, LINK)).toEqual(INTACT);
   });
