@@ -70,6 +70,8 @@ const IDLE_TIMEOUT_MS = 32_000;
 /** Shorter than the server's deadline, to produce unknown outcomes. */
 const SHORT_TIMEOUT_MS = 1_500;
 const MAX_INLINE_BYTES = 131_072;
+const MIN_CODED_BYTES = 32_768;
+const INLINE_SHARD_PROBABILITY = 0.3;
 const LARGE_BODIES = { probability: 0.06, maxBytes: 700_000 };
 const CODED_BODIES = { probability: 0.4, maxBytes: 1_500_000 };
 const STAMP_INTERVAL_BYTES = 4096;
@@ -93,8 +95,11 @@ export function decodeWorkloadBody(body: Buffer): string | null {
 
 /**
  * Returns a body length in bytes: mostly tiny, sometimes near or above the size at which the server starts streaming.
+ * With a code, some are also of the size whose shards are stored in the log.
  */
 export function pickBodySize(random: SimRandom, { isCoded = false }: ClientDeps): number {
+  if (isCoded && chance(random, INLINE_SHARD_PROBABILITY))
+    return Math.floor(between(random, MIN_CODED_BYTES - 500, MAX_INLINE_BYTES));
   const { probability, maxBytes } = isCoded ? CODED_BODIES : LARGE_BODIES;
   return chance(random, probability)
     ? Math.floor(between(random, MAX_INLINE_BYTES - 500, maxBytes))

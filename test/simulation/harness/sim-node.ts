@@ -434,8 +434,10 @@ export class SimNode {
     // Searching the log is too slow for every sample. A bit flip may have hit the shard since, however.
     const shards = this.#inlineShards.get(store) ?? new Map<BodyId, StoredShard>();
     const known = this.disk.hasCorruptFile(SEGMENT_SUFFIX) ? undefined : shards.get(bodyId);
-    const shard = known ?? findInlineShard(this.disk, bodyId);
-    if (shard !== null) this.#inlineShards.set(store, shards.set(bodyId, shard));
+    // The node may have stored the shard of another slot before.
+    const shard = known?.index === location.shard?.index ? known : findInlineShard(this.disk, bodyId);
+    if (!shard || shard.index !== location.shard?.index) return null;
+    this.#inlineShards.set(store, shards.set(bodyId, shard));
     return shard;
   }
 
