@@ -6,10 +6,12 @@ const STORE = ['test/unit/storage/bodies/inline-shards.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/inline-shards.ts', STORE, [
     ['the version gate is ignored', '>= INLINE_SHARD_VERSION', '>= 0'],
-    ['a stored shard is replaced in the log', 'state.mayLogNameBodyFile(key, bodyId) ||', ''],
+    ['a stored shard is replaced in the log', ' || state.mayLogNameBodyFile(key, bodyId)', ''],
+    ['another slot replaces the shard', ' && isSameShard(previous?.shard, shard)', ''],
+    ['a link to a damaged shard counts', ' && isIntact', ''],
     ['a replaced shard is not moved to a file', 'await this.moveToFile(target);', ''],
     ['a rebuild hides an unknown file', 'bodies.inventory.mayBeUnknownOrphan(bodyId)', 'false'],
-    ['a damaged shard is copied as an intact one', ' || body.isDamaged === true || mayHaveFile', ' || mayHaveFile'],
+    ['a damaged shard is copied as an intact one', ' || isDamaged || ', ' || '],
     ['a restore misses a pinned source', 'stagedId.startsWith(prefix)', 'false'],
   ]),
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [

@@ -50,7 +50,7 @@ export interface BodyLinksDeps {
       check: 'size',
       origin: WriteOrigin,
     ) => ReturnType<BodyStore['openBody']>;
-    readonly inline: Pick<InlineShards, 'copy'>;
+    readonly inline: Pick<InlineShards, 'link'>;
   };
   /** Logs that the body's file is at its final path. Resolves when that is durable. */
   readonly logFile: (key: ObjectKey, bodyId: BodyId, content: BodyContent) => Promise<void>;
@@ -264,7 +264,7 @@ export class BodyLinks {
     const location = this.#deps.bodies.locate(sourceKey, sourceId);
     if (location === null) return 'missing';
     if (location.at !== BODY_IN_FILE)
-      return this.#deps.bodies.inline.copy({ key: sourceKey, bodyId: sourceId }, { key, bodyId }, 'upload', origin);
+      return this.#deps.bodies.inline.link({ key: sourceKey, bodyId: sourceId }, { key, bodyId }, 'upload', origin);
     const { size, shard } = location;
     const sourceMark = this.#deps.bodies.getMark(sourceKey, sourceId);
     const metadata = await readWithRetry(() => this.#deps.files.readMetadata(sourceId));

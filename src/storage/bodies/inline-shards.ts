@@ -2,14 +2,14 @@
  * Stores the shard of a small body in the log, where a full copy of that body would be too. That saves a file and its
  * two fsyncs. Such an *inline* shard is pinned, accepted, swept and compacted like any inline body.
  *
- * Only a body that is new to this node becomes inline, and nothing replaces it in place. Whatever needs a file, such as
- * a repair or a displaced shard, first moves the shard to one, so that the rules for files apply unchanged.
+ * An inline shard replaces no file, and only the same shard replaces it. Whatever else needs its bytes, such as a partial
+ * copy or a displaced shard, first moves it to a file, so that the rules for files apply unchanged.
  *
  * Unless stated otherwise, the caller must hold the keys that it passes until the call settles.
  *
  * Source: docs/internals/erasure-coding.md#small-bodies.
  */
-import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import { getShardSize, isSameShard } from '../../common/domain/bodies/erasure-code.ts';
 import { getMinVersion, INLINE_SHARD_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
@@ -40,6 +40,7 @@ export interface InlineShardsDeps {
   readonly bodies: {
     readonly locate: (key: ObjectKey, bodyId: BodyId) => BodyLocation | null;
     readonly getMark: (key: ObjectKey, bodyId: BodyId) => DamageMark | undefined;
+    readonly clearMark: (key: ObjectKey, bodyId: BodyId) => void;
     readonly has: BodyStore['hasBody'];
     readonly read: BodyStore['readBody'];
     readonly readDamaged: BodyStore['readDamagedChunk'];
@@ -50,8 +51,8 @@ export interface InlineShardsDeps {
   };
   /** Resolves when the record is durable, or at once if it is deferred to the log's next commit. */
   readonly logShard: (
-    record: Extract<LogRecord, { kind: 'stage' }>,
-    bytes: Buffer,
+    record: Extract<LogRecord, { kind: 'stage' | 'stage-link' }>,
+    bytes: Buffer | null,
     origin: WriteOrigin,
     isDeferred: boolean,
   ) => Promise<void>;
@@ -107,29 +108,38 @@ export class InlineShards {
   }
 
   /**
-   * Takes the place of a hard link to an inline body. The copy of a damaged one is a partial file, because its bytes
-   * must outlive their record too. Returns `missing` for an intact full copy, which the coordinator sends instead.
+   * Stages an inline body under another ID. A shard shares its source's log position. The copy of a damaged body is a
+   * partial file, because its bytes must outlive their record too. Returns `missing` for an intact full copy, which the
+   * coordinator sends instead.
    *
    * @param check - `upload` leaves the fsync to the pin or accept that follows.
    */
-  async copy(
+  async link(
     source: BodyReference,
     target: BodyReference,
     check: 'upload' | 'shard',
     origin: WriteOrigin,
   ): Promise<LinkOutcome> {
+    const { bodies, logShard } = this.#deps;
+    const location = bodies.locate(source.key, source.bodyId);
+    const isIntact = bodies.getMark(source.key, source.bodyId) === undefined;
+    if (location?.shard !== undefined && isIntact && !this.#mayHaveFile(target, check)) {
+      const { at, size, shard } = location;
+      await logShard({ kind: 'stage-link', ...target, at, size, shard }, null, origin, check !== 'shard');
+      return 'stored';
+    }
     const body = await this.#read(source);
     if (body === null || (body.shard === undefined && body.isDamaged !== true)) return 'missing';
     // A download may have finished meanwhile.
-    if (this.#deps.bodies.locate(target.key, target.bodyId) !== null) return 'stored';
+    if (bodies.locate(target.key, target.bodyId) !== null) return 'stored';
     return await this.#store(target, body, check, origin);
   }
 
   /**
-   * Copies this node's inline shard of the same data under another ID, if the body is not stored. Unlike the search for
+   * Links to this node's inline shard of the same data under another ID, if the body is not stored. Unlike the search for
    * a file, this visits every version of the object and every staged body. Holds the source by itself.
    */
-  async copyIdentical(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin): Promise<boolean | 'busy'> {
+  async linkIdentical(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin): Promise<boolean | 'busy'> {
     const { state, bodies } = this.#deps;
     const { bodyId, dataShards } = body;
     if (dataShards === undefined || !this.isEnabledFor(body.size) || bodies.locate(key, bodyId) !== null) return false;
@@ -142,7 +152,7 @@ export class InlineShards {
       const outcome = await state.index.hold(source.key, async () => {
         const isUsable =
           isInlineShard(bodies.locate(source.key, source.bodyId)) && bodies.has(source.key, source.bodyId);
-        return isUsable ? await this.copy(source, { key, bodyId }, 'shard', origin) : 'missing';
+        return isUsable ? await this.link(source, { key, bodyId }, 'shard', origin) : 'missing';
       });
       if (outcome === 'busy') return outcome;
       if (bodies.has(key, bodyId)) return true;
@@ -180,19 +190,26 @@ export class InlineShards {
 
   async #store(target: BodyReference, body: WholeBody, check: BodyCheck, origin: WriteOrigin): Promise<LinkOutcome> {
     const { key, bodyId } = target;
-    const { state, bodies } = this.#deps;
-    // The ID of an upload or a link is new, but an earlier process may have left a file of a rebuilt shard.
-    const isRebuilt = check === 'shard';
-    const mayHaveFile =
-      state.mayLogNameBodyFile(key, bodyId) ||
-      !bodies.files.isSettled(bodyId) ||
-      (isRebuilt ? bodies.inventory.mayBeUnknownOrphan(bodyId) : bodies.inventory.hasLeftover(bodyId));
-    if (body.shard === undefined || body.isDamaged === true || mayHaveFile) {
+    const { bodies, logShard } = this.#deps;
+    const { bytes, shard, isDamaged = false } = body;
+    const previous = bodies.locate(key, bodyId);
+    const isRepair = isInlineShard(previous) && isSameShard(previous?.shard, shard) && bodies.files.isSettled(bodyId);
+    if (shard === undefined || isDamaged || (!isRepair && this.#mayHaveFile(target, check))) {
       await this.moveToFile(target);
       return await this.#writeFile(target, body, origin);
     }
-    await this.#deps.logShard({ kind: 'stage', key, bodyId, shard: body.shard }, body.bytes, origin, !isRebuilt);
+    await logShard({ kind: 'stage', key, bodyId, shard }, bytes, origin, check !== 'shard' && !isRepair);
+    if (isRepair) bodies.clearMark(key, bodyId);
     return 'stored';
+  }
+
+  /** Also holds if the body is stored in any other way. */
+  #mayHaveFile({ key, bodyId }: BodyReference, check: BodyCheck): boolean {
+    const { state, bodies } = this.#deps;
+    // The ID of an upload or a link is new, but an earlier process may have left a file of a rebuilt shard.
+    const mayBeOrphan =
+      check === 'shard' ? bodies.inventory.mayBeUnknownOrphan(bodyId) : bodies.inventory.hasLeftover(bodyId);
+    return mayBeOrphan || state.mayLogNameBodyFile(key, bodyId) || !bodies.files.isSettled(bodyId);
   }
 
   async #writeFile(target: BodyReference, body: WholeBody, origin: WriteOrigin): Promise<LinkOutcome> {

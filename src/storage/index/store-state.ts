@@ -173,8 +173,10 @@ export class StoreState {
         this.#moveBody(record, at.bodyAt);
         return;
       case 'stage':
-        this.stagedMarks.delete(record.bodyId);
-        this.#stage(record.key, record.bodyId, { at: at.bodyAt, size: bodyBytes, shard: record.shard }, now);
+        this.#addBody(record.key, record.bodyId, { at: at.bodyAt, size: bodyBytes, shard: record.shard }, now);
+        return;
+      case 'stage-link':
+        this.#addBody(record.key, record.bodyId, record, now);
         return;
       case 'watermark':
         for (const buckets of findOverlappingBuckets(record.range, this.#keyBits))
@@ -217,7 +219,9 @@ export class StoreState {
         this.node.setPromiseCeiling(record.ballot);
         return;
       case 'body-file':
-        this.#addBodyFile(record, now);
+        this.#unreferencedBodyFiles.delete(record.bodyId);
+        this.#addBody(record.key, record.bodyId, { at: BODY_IN_FILE, size: record.size, shard: record.shard }, now);
+        this.onBodyReference?.(record.key, record.bodyId);
         return;
       case 'mark-body':
         this.#markBody(record);
@@ -237,19 +241,15 @@ export class StoreState {
     }
   }
 
-  #stage(key: ObjectKey, bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
-    if (key === NO_KEY) this.loadStaged(bodyId, location, now);
-    else this.staged.add(key, bodyId, location, now);
-  }
-
-  #addBodyFile({ key, bodyId, size, shard }: LogRecord & { kind: 'body-file' }, now: MonotonicMs): void {
-    this.#unreferencedBodyFiles.delete(bodyId);
+  /** A file or a shard replaces the body of the accepted record. An inline copy needs another accept for that. */
+  #addBody(key: ObjectKey, bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
+    const { at, shard } = location;
     this.stagedMarks.delete(bodyId);
-    const entry = this.index.find(key);
+    const entry = at === BODY_IN_FILE || shard !== undefined ? this.index.find(key) : null;
     if (entry?.bodyId === bodyId && (entry.shard === undefined || shard !== undefined))
-      this.index.setBodyPosition(key, BODY_IN_FILE, shard);
-    else this.#stage(key, bodyId, { at: BODY_IN_FILE, size, shard }, now);
-    this.onBodyReference?.(key, bodyId);
+      this.index.setBodyPosition(key, at, shard);
+    else if (key === NO_KEY) this.loadStaged(bodyId, location, now);
+    else this.staged.add(key, bodyId, location, now);
   }
 
   #markBody({ key, bodyId, damage }: LogRecord & { kind: 'mark-body' }): void {

@@ -438,8 +438,8 @@ export interface BodyStore {
   /**
    * Stages a large body of `sourceKey` for `key` as a hard link, and resolves once that is durable. The two bodies are
    * then independent: either can be dropped without affecting the other. Repeating the call is harmless. If the file
-   * system refuses the link, the data is copied instead. So is an inline shard, whose copy becomes durable only with
-   * its pin or accept.
+   * system refuses the link, the data is copied instead. The link to an inline shard becomes durable only with its
+   * pin or accept.
    *
    * @param newBodyId - Derived from `sourceBodyId` with `deriveLinkId`.
    * @throws DhtError if the node is out of capacity or the file operation fails. Nothing is staged in that case.
@@ -458,7 +458,7 @@ export interface BodyStore {
    * or it cannot be linked, or to `busy` if the body's file is being written or replaced, or there is no space
    * to link a shard. Never rejects.
    *
-   * @param sources - `all` also copies an inline shard. Finding it costs more than a rebuild.
+   * @param sources - `all` includes the inline shards. Finding one costs more than a rebuild.
    */
   linkIdenticalBody(
     key: ObjectKey,

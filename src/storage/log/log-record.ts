@@ -74,8 +74,17 @@ export type LogRecord =
       readonly shard?: ShardId | undefined;
       readonly record: ObjectRecord;
     }
-  /** An uncommitted (staged) object body, or its shard, follows this record. */
+  /** An uncommitted (staged) object body follows this record. A shard may instead replace that of the accepted record. */
   | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId; readonly shard?: ShardId | undefined }
+  /** Stages the inline shard at `at`, of `size` bytes, under another ID. The two IDs are independent, like hard links. */
+  | {
+      readonly kind: 'stage-link';
+      readonly key: ObjectKey;
+      readonly bodyId: BodyId;
+      readonly at: number;
+      readonly size: number;
+      readonly shard?: ShardId | undefined;
+    }
   /** Drops a staged body, unless the key's accepted record references it. Also ends a pin that holds no shard. */
   | { readonly kind: 'discard-body'; readonly key: ObjectKey; readonly bodyId: BodyId }
   /** Raises the minimum Paxos promise of every key in the range. */
@@ -241,6 +250,7 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   'base-entry': [43, struct({ key, value: rowValue })],
   'drop-discarded': [44, struct({ keys: list(key, MAX_LIST_LENGTH, 20) })],
   'mark-body': [45, struct({ key, bodyId, damage: optional(oneOf(['corrupt', 'mismatch'])) })],
+  'stage-link': [46, appendShard(struct({ key, bodyId, at: u64, size: u64 }))],
 };
 
 const KINDS = new Map(Object.entries(FORMATS).map(([kind, [type]]) => [type, kind as Kind]));
@@ -255,7 +265,8 @@ const NO_KEYS: readonly ObjectKey[] = [];
 export function listRecordKeys(record: LogRecord): readonly ObjectKey[] {
   if (record.kind === 'drop-registers' || record.kind === 'drop-discarded') return record.keys;
   if (record.kind === 'purge') return record.entries.map((entry) => entry.key);
-  if (record.kind === 'stage' || record.kind === 'release-pin' || record.kind === 'base-entry') return NO_KEYS;
+  if (record.kind === 'stage' && record.shard === undefined) return NO_KEYS;
+  if (record.kind === 'release-pin' || record.kind === 'base-entry') return NO_KEYS;
   return 'key' in record && record.key !== null ? [record.key] : NO_KEYS;
 }
 

@@ -105,7 +105,8 @@ export class LogCleaner {
 
   /** Log bytes that no accepted record references. */
   get garbageBytes(): number {
-    return this.#deps.log.bytes - this.#deps.state.index.totals.logBytes;
+    // An inline shard counts once for each of its links.
+    return Math.max(0, this.#deps.log.bytes - this.#deps.state.index.totals.logBytes);
   }
 
   /** The log growth between two rounds. Their walks thus read no more than the log grows. */

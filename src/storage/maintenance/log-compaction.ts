@@ -66,7 +66,7 @@ const MAX_LISTED_ITEMS = 250_000;
 /** If a window has more bytes than this for each item, its items are read one by one. */
 const MAX_READ_BYTES_PER_ITEM = 256 * 1024;
 
-/** Parsing misses a body that another key has accepted, so a segment that is compacted again gets a walk. */
+/** Parsing misses a body that another key has accepted or linked, so a segment that is compacted again gets a walk. */
 const parsedSegments = new WeakSet<Segment>();
 
 /** A record or body that may be live. */

@@ -218,7 +218,7 @@ export class LocalBodyStore implements BodyStore {
   ): Promise<boolean | 'busy'> {
     const { links, inline } = this.#deps.bodies;
     const link = async (): Promise<boolean | 'busy'> =>
-      (await links.linkIdentical(key, body)) || (sources === 'all' && (await inline.copyIdentical(key, body, origin)));
+      (await links.linkIdentical(key, body)) || (sources === 'all' && (await inline.linkIdentical(key, body, origin)));
     const failure = body.dataShards === undefined ? false : 'busy';
     if ((this.#deps.log.failure ?? this.#deps.admission.checkChange(true, origin)) !== null) return failure;
     // A retry cannot get past a bad sector.

@@ -1,5 +1,5 @@
 /** Reads the shards in the log of a simulated node directly from its disk, so that it changes no timing. */
-import type { BodyId } from '../../../src/common/domain/ids.ts';
+import { getLinkPrefix, type BodyId } from '../../../src/common/domain/ids.ts';
 import { UNKNOWN_DIGEST } from '../../../src/common/domain/registers/stored-object.ts';
 import { crc32 } from '../../../src/common/encoding/crc32.ts';
 import { BODY_PREFIX_BYTES, RECORD_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
@@ -22,13 +22,19 @@ const LAYOUTS = [
   { type: getRecordTypeNumber('move-body'), before: 1, after: 10 },
 ];
 
-/** Returns the newest intact copy. The store may have deleted the shard since, because the log keeps its garbage. */
-export function findInlineShard(disk: SimDisk, bodyId: BodyId): InlineShard | null {
-  const id = Buffer.from(bodyId, 'hex');
+/**
+ * Returns the newest intact shard of the body or of a link to it, which may share its bytes. The store may have deleted
+ * the shard since, because the log keeps its garbage.
+ *
+ * @param index - The wanted shard number, by default any.
+ */
+export function findInlineShard(disk: SimDisk, bodyId: BodyId, index?: number): InlineShard | null {
+  const id = Buffer.from(getLinkPrefix(bodyId), 'hex');
   for (const [path, bytes] of [...disk.snapshot(SEGMENT_SUFFIX)].reverse())
     for (let at = bytes.lastIndexOf(id); at > 0; at = bytes.lastIndexOf(id, at - 1)) {
       const shard = parseShardAround(bytes, at);
-      if (shard !== null) return { ...shard, path, bodyId, digest: UNKNOWN_DIGEST };
+      if (shard !== null && shard.index === (index ?? shard.index))
+        return { ...shard, path, bodyId, digest: UNKNOWN_DIGEST };
     }
   return null;
 }

@@ -435,8 +435,9 @@ export class SimNode {
     const shards = this.#inlineShards.get(store) ?? new Map<BodyId, StoredShard>();
     const known = this.disk.hasCorruptFile(SEGMENT_SUFFIX) ? undefined : shards.get(bodyId);
     // The node may have stored the shard of another slot before.
-    const shard = known?.index === location.shard?.index ? known : findInlineShard(this.disk, bodyId);
-    if (!shard || shard.index !== location.shard?.index) return null;
+    const shard =
+      known?.index === location.shard?.index ? known : findInlineShard(this.disk, bodyId, location.shard?.index);
+    if (!shard) return null;
     this.#inlineShards.set(store, shards.set(bodyId, shard));
     return shard;
   }

@@ -20,6 +20,10 @@ const [KEY, ID] = [buildKeyAt(1, 2), bodyId(3)];
 
 test.each<[LogRecord, string]>([
   [{ kind: 'stage', key: KEY, bodyId: ID, shard: SHARD }, `${KEY}${ID}0f11`],
+  [
+    { kind: 'stage-link', key: KEY, bodyId: ID, at: AT, size: 22, shard: SHARD },
+    `${KEY}${ID}0000fedcba98765400000000000000160f11`,
+  ],
   [{ kind: 'move-body', key: null, bodyId: ID, from: AT, shard: SHARD }, `00${ID}0000fedcba9876540f11`],
 ])('log record %#', (record, hex) => {
   const writer = new BinaryWriter(64);

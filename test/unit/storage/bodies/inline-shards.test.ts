@@ -154,9 +154,9 @@ describe('the shard of a small body', () => {
 
   test('is a file if the rebuild may replace one that the log does not name', async () => {
     const f = await Fixture.create({ bodies: { ...BODIES, inventoryPauseMs: 1 } });
-    // The inventory of a store with a file pauses, and the clock stands still. A replacement is a file.
+    // The inventory of a store with a file pauses, and the clock stands still. Another slot's shard needs a file.
     await putShard(f.store, buildKeyAt(5), bodyId(5), 1);
-    await stageShard(f.store, buildKeyAt(5), bodyId(5), SLOT, 'shard');
+    await stageShard(f.store, buildKeyAt(5), bodyId(5), 0, 'shard');
     await f.restart();
     await stageShard(f.store, KEY, ID, SLOT, 'shard');
     await stageShard(f.store, OTHER_KEY, bodyId(2), SLOT, 'upload');
@@ -223,21 +223,28 @@ describe('a pinned inline shard', () => {
 });
 
 describe('a link to an inline shard', () => {
-  test('is an independent copy in the log', async () => {
-    const f = await Fixture.create();
-    await putShard(f.store, KEY, ID, 1);
-    expect(await f.store.bodies.linkBody(OTHER_KEY, KEY, ID, LINK)).toBe('stored');
-    await f.store.registers.accept(OTHER_KEY, OTHER_KEY, ballot(1), buildCodedRecord(1, LINK));
-    await f.remove();
-    await f.store.pins.releasePin(KEY, ID, 'delete');
-    await f.restart();
-    expect([await f.read(), await f.read(OTHER_KEY, LINK), f.countFiles()]).toEqual([null, INTACT, 0]);
-  });
+  test.each(['log', 'checkpoint', 'compaction'] as const)(
+    'shares its bytes, and outlives its source and a %s',
+    async (event) => {
+      const f = await Fixture.create(event === 'compaction' ? BUSY_LOG : {});
+      await putShard(f.store, KEY, ID, 1);
+      expect(await f.store.bodies.linkBody(OTHER_KEY, KEY, ID, LINK)).toBe('stored');
+      await f.store.registers.accept(OTHER_KEY, OTHER_KEY, ballot(1), buildCodedRecord(1, LINK));
+      await f.remove();
+      await f.store.pins.releasePin(KEY, ID, 'delete');
+      const log = Buffer.concat([...f.disk.snapshot('.seg').values()]);
+      if (event === 'compaction') await f.compact();
+      else expect(log.indexOf(getShard())).toBe(log.lastIndexOf(getShard()));
+      await f.restart(event === 'log' ? event : 'checkpoint');
+      expect([await f.read(), await f.read(OTHER_KEY, LINK), f.countFiles()]).toEqual([null, INTACT, 0]);
+    },
+  );
 
   test('keeps the bytes of a damaged source, but does not count as stored', async () => {
     const f = await Fixture.create();
     await putShard(f.store, KEY, ID, 1);
     f.flipBit(-8);
+    await f.verify();
     expect(await f.store.bodies.linkBody(OTHER_KEY, KEY, ID, LINK)).toBe('stored');
     expect([peek(f.store).hasBody(OTHER_KEY, LINK), await f.read(OTHER_KEY, LINK)]).toEqual([false, null]);
     const remains = await f.store.bodies.readDamagedChunk(OTHER_KEY, LINK, 0, SHARD_BYTES);
@@ -256,8 +263,12 @@ describe('a link to an inline shard', () => {
 });
 
 describe('a damaged inline shard', () => {
-  test.each(['corrupt', 'wrong'])('that is %s stops counting until it is rebuilt', async (damage) => {
-    const f = await Fixture.create();
+  test.each([
+    ['corrupt', 'memory'],
+    ['wrong', 'memory'],
+    ['corrupt', 'the index'],
+  ])('that is %s and marked in %s stops counting until it is rebuilt, which needs no file', async (damage, marks) => {
+    const f = await Fixture.create({ bodies: { ...BODIES, damageMarksMax: marks === 'memory' ? 10 : 0 } });
     await putShard(f.store, KEY, ID, 1);
     if (damage === 'corrupt') f.flipBit();
     else await f.store.registers.hold(KEY, () => f.store.bodies.markWrongShard(KEY, ID));
@@ -267,6 +278,7 @@ describe('a damaged inline shard', () => {
     await stageShard(f.store, KEY, ID, SLOT, 'shard');
     await f.restart();
     expect([await f.read(), await f.verify(), f.store.bodies.mayLackBodies(true)]).toEqual([INTACT, true, false]);
+    expect(f.countFiles()).toBe(0);
   });
 
   test('keeps its mark while it is pinned, and loses it with the pin', async () => {
@@ -306,8 +318,8 @@ describe('an inline shard of another slot (C8)', () => {
     const f = await Fixture.create();
     await putShard(f.store, KEY, ID, 1);
     await assignSlot(f.store, 0);
-    // A replacement is a file.
-    for (let i = 0; i < 2; i++) await stageShard(f.store, OTHER_KEY, LINK, 0, 'shard');
+    // The shard that replaces another slot's is a file.
+    for (const index of [1, 0]) await stageShard(f.store, OTHER_KEY, LINK, index, 'shard');
     expect(await f.store.bodies.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body)).toBe(false);
     expect(await f.read()).toEqual(INTACT);
   });
@@ -377,6 +389,10 @@ describe('a stopped node', () => {
       if (i === 1) await f.store.pins.releasePin(key, id, 'retain');
       if (i === 3) await f.pin(key, id);
     }
+    all.push([buildKeyAt(1, 1), deriveLinkId(bodyId(1), '1'.repeat(16))]);
+    const [linkKey, linkId] = assertDefined(all.at(-1), 'a link');
+    await f.store.bodies.linkBody(linkKey, buildKeyAt(1), bodyId(1), linkId);
+    await f.store.registers.accept(linkKey, linkKey, ballot(1), buildCodedRecord(1, linkId));
     await f.restart('checkpoint');
     await f.store.close();
     for (const [path] of f.disk.files()) if (path.includes('/index')) f.disk.loseFile(path);
