@@ -21,7 +21,9 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import { getStoredSize } from '../index/entry-format.ts';
+import { toBodyLocation } from '../index/body-locator.ts';
+import { getStoredSize, type IndexEntry } from '../index/entry-format.ts';
+import { isInlineShard } from '../index/staged-bodies.ts';
 import { ALL_POSITIONS, SKIP_GAPS, type EntryVisitor } from '../index/key-index.ts';
 import { parseDamagedBatch, type ParsedRecord } from '../log/damaged-batch.ts';
 import { WindowedReader, WINDOW_BYTES } from '../log/windowed-reader.ts';
@@ -254,13 +256,27 @@ class Compaction {
     if (key === null || entry === null || entry.recordAt !== at) return true;
     const loaded = parseAcceptedRecord(stored, item.bytes);
     if (loaded !== null)
-      return this.#append(
-        { kind: 'move-record', key, name: loaded.name, ballot: entry.accepted, from: at, record: loaded.record },
-        null,
+      return (
+        this.#restateLink(key, entry, segment) &&
+        this.#append(
+          { kind: 'move-record', key, name: loaded.name, ballot: entry.accepted, from: at, record: loaded.record },
+          null,
+        )
       );
     this.corruptSegments.add(segment.number);
     this.#deps.onCorruption(`checksum mismatch in the record at log position ${at}`, key);
     return true;
+  }
+
+  /**
+   * A moved record has no body position, and the record next to a shared shard names only its first ID. A salvage without
+   * an index therefore needs a new link to a shard that stays in another segment.
+   */
+  #restateLink(key: ObjectKey, entry: IndexEntry, segment: Segment): boolean {
+    const location = toBodyLocation(entry);
+    const { bodyId } = entry;
+    if (bodyId === null || !isInlineShard(location) || findSegment([segment], location.at) !== null) return true;
+    return this.#append({ kind: 'stage-link', key, bodyId, ...location }, null);
   }
 
   #append(record: LogRecord, body: Buffer | null): boolean {

@@ -81,13 +81,13 @@ class Fixture {
     await this.open();
   }
 
-  /** Overwrites another key until compaction has removed the first segment. */
-  async compact(): Promise<void> {
-    const hasFirstSegment = (): boolean => this.disk.files().some(([path]) => path.endsWith('000001.seg'));
+  /** Overwrites another key until compaction has removed the segment, by default the first. */
+  async compact(segment = '000001.seg'): Promise<void> {
+    const hasSegment = (): boolean => this.disk.files().some(([path]) => path.endsWith(segment));
     const key = buildKeyAt(9);
-    for (let rounds = 0; hasFirstSegment(); rounds++) {
+    for (let rounds = 0; hasSegment(); rounds++) {
       const i = ++this.#fillerCount;
-      if (rounds === 100) throw new Error('The first segment is not compacted.');
+      if (rounds === 100) throw new Error('The segment is not compacted.');
       await this.store.bodies.stage(key, bodyId(1000 + i), Buffer.alloc(40));
       await this.store.registers.accept(key, 'filler', ballot(i), buildLiveRecord(ballot(i), bodyId(1000 + i), 40));
       await waitTicks(1);
@@ -408,5 +408,28 @@ describe('a stopped node', () => {
     f.clock.advance(2 * BODY_LIMITS.stagingTtlMs);
     await waitTicks(10);
     for (const [key, id] of all) expect([id, await f.read(key, id)]).toEqual([id, INTACT]);
+  });
+
+  test('finds a link without an index after compaction has dropped the record that made it', async () => {
+    const f = await Fixture.create(createSmallLogOptions(600));
+    await putShard(f.store, KEY, ID, 1);
+    // A live neighbor keeps the shard's segment from being compacted.
+    await f.store.bodies.stage(buildKeyAt(7), bodyId(700), Buffer.alloc(2500));
+    await f.store.registers.accept(buildKeyAt(7), 'neighbor', ballot(1), buildLiveRecord(ballot(1), bodyId(700), 2500));
+    const getLastSegment = (): string => f.disk.files().findLast(([path]) => path.endsWith('.seg'))?.[0] ?? '';
+    for (let i = 1; getLastSegment().endsWith('000001.seg'); i++)
+      await f.store.registers.promise(buildKeyAt(8), 'filler', ballot(i), {
+        bodyId: bodyId(i),
+        bytes: Buffer.alloc(9),
+      });
+    await f.store.bodies.linkBody(OTHER_KEY, KEY, ID, LINK);
+    await f.store.registers.accept(OTHER_KEY, OTHER_KEY, ballot(1), buildCodedRecord(1, LINK));
+    const segments = [...f.disk.snapshot('.seg')].filter(([, bytes]) => bytes.includes(LINK, 0, 'hex'));
+    for (const [path] of segments) await f.compact(path);
+    await f.store.close();
+    for (const [path] of f.disk.files()) if (path.includes('/index')) f.disk.loseFile(path);
+    const outcome = await ReadOnlyStore.open(createStoreDeps(f.disk.boot()), DIRECTORY);
+    if (outcome.kind !== 'opened') throw new Error(outcome.kind);
+    expect(await outcome.store.readInlineBody(OTHER_KEY)).toEqual(getShard());
   });
 });
