@@ -41,7 +41,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a salvaged shard expires', 'key === NO_KEY', 'false'],
   ]),
   ...createMutants('src/storage/maintenance/log-compaction.ts', STORE, [
-    ['compaction drops the position of a link', 'this.#restateLink(key, entry, segment) &&', ''],
+    ['compaction drops the position of a link', 'this.#logShardPosition(entry, segment) &&', ''],
   ]),
   ...createMutants('src/kv/offline/salvage.ts', STORE, [
     ['salvage drops a retained shard', 'isInlineShard(location) &&', 'false &&'],

@@ -203,8 +203,8 @@ export class UploadSessions {
   }
 
   /**
-   * Stages a body as a hard link to another one. Replies once a file's link is durable (R1). A damaged source also counts as
-   * linked: the ACCEPT then downloads the body or establishes that it is lost.
+   * Stages a body as a hard link to another one. Replies once a file's link is durable (R1). A damaged source also
+   * counts as linked: the ACCEPT then downloads the body or establishes that it is lost.
    */
   async link({ name, bodyId, sourceName, sourceBodyId, freesSpace }: LinkRequest): Promise<LinkReply | FaultReply> {
     const { store, views, sleeper, lostBodies } = this.#deps;

@@ -2,8 +2,8 @@
  * Stores the shard of a small body in the log, where a full copy of that body would be too. That saves a file and its
  * two fsyncs. Such an *inline* shard is pinned, accepted, swept and compacted like any inline body.
  *
- * An inline shard replaces no file, and only the same shard replaces it. Whatever else needs its bytes, such as a partial
- * copy or a displaced shard, first moves it to a file, so that the rules for files apply unchanged.
+ * An inline shard replaces no file, and only the same shard replaces it. Whatever else needs its bytes, such as a
+ * partial copy or a displaced shard, first moves it to a file, so that the rules for files apply unchanged.
  *
  * Unless stated otherwise, the caller must hold the keys that it passes until the call settles.
  *
@@ -136,8 +136,8 @@ export class InlineShards {
   }
 
   /**
-   * Links to this node's inline shard of the same data under another ID, if the body is not stored. Unlike the search for
-   * a file, this visits every version of the object and every staged body. Holds the source by itself.
+   * Links to this node's inline shard of the same data under another ID, if the body is not stored. Unlike the search
+   * for a file, this visits every version of the object and every staged body. Holds the source by itself.
    */
   async linkIdentical(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin): Promise<boolean | 'busy'> {
     const { state, bodies } = this.#deps;

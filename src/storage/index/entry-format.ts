@@ -7,8 +7,9 @@
  *
  * A Paxos ballot is epoch 4 | hybrid logical clock timestamp 7 | interned node number 2. Log position 0 means "none".
  * The kind byte has two bits for the kind, two for the damage, and four flags. Unless a shard is in the log, the last
- * three bytes of its body distance or position are k, the shard number, and 0 or BODY_IN_FILE. An inline shard needs its
- * position, but its body is small. It therefore has a kind of its own, and k and its number are the high bits of the size.
+ * three bytes of its body distance or position are k, the shard number, and 0 or BODY_IN_FILE. An inline shard needs
+ * its position, but its body is small. It therefore has a kind of its own, and k and its number are the high bits of
+ * the size.
  *
  * An entry is compact if its three ballots are equal and its values fit, which is typical unless a write is in flight.
  */

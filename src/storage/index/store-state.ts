@@ -187,6 +187,7 @@ export class StoreState {
         return;
       case 'drop-discarded':
       case 'base-entry':
+      case 'shard-position':
         return;
       case 'purge':
         for (const { key, ballot } of record.entries) {
@@ -245,7 +246,8 @@ export class StoreState {
   #addBody(key: ObjectKey, bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
     const { at, shard } = location;
     this.stagedMarks.delete(bodyId);
-    const entry = at === BODY_IN_FILE || shard !== undefined ? this.index.find(key) : null;
+    const mayReplace = key !== NO_KEY && (at === BODY_IN_FILE || shard !== undefined);
+    const entry = mayReplace ? this.index.find(key) : null;
     if (entry?.bodyId === bodyId && (entry.shard === undefined || shard !== undefined))
       this.index.setBodyPosition(key, at, shard);
     else if (key === NO_KEY) this.loadStaged(bodyId, location, now);

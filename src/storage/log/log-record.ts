@@ -74,9 +74,9 @@ export type LogRecord =
       readonly shard?: ShardId | undefined;
       readonly record: ObjectRecord;
     }
-  /** An uncommitted (staged) object body follows this record. A shard may instead replace that of the accepted record. */
+  /** An uncommitted (staged) object body follows this record. A shard may instead replace the accepted one. */
   | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId; readonly shard?: ShardId | undefined }
-  /** Stages the inline shard at `at`, of `size` bytes, under another ID. The two IDs are independent, like hard links. */
+  /** Stages the inline shard at `at`, of `size` bytes, under another ID, like a hard link. */
   | {
       readonly kind: 'stage-link';
       readonly key: ObjectKey;
@@ -117,6 +117,14 @@ export type LogRecord =
       readonly ballot: Ballot;
       readonly from: number;
       readonly record: ObjectRecord;
+    }
+  /** Compaction: where the inline shard of the next `move-record` stays. Only a salvage uses it. */
+  | {
+      readonly kind: 'shard-position';
+      readonly bodyId: BodyId;
+      readonly at: number;
+      readonly size: number;
+      readonly shard?: ShardId | undefined;
     }
   /** Compaction: moves the body at log offset `from` to just after this record. `key` is null for a staged body. */
   | {
@@ -251,6 +259,7 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   'drop-discarded': [44, struct({ keys: list(key, MAX_LIST_LENGTH, 20) })],
   'mark-body': [45, struct({ key, bodyId, damage: optional(oneOf(['corrupt', 'mismatch'])) })],
   'stage-link': [46, appendShard(struct({ key, bodyId, at: u64, size: u64 }))],
+  'shard-position': [47, appendShard(struct({ bodyId, at: u64, size: u64 }))],
 };
 
 const KINDS = new Map(Object.entries(FORMATS).map(([kind, [type]]) => [type, kind as Kind]));

@@ -257,7 +257,7 @@ class Compaction {
     const loaded = parseAcceptedRecord(stored, item.bytes);
     if (loaded !== null)
       return (
-        this.#restateLink(key, entry, segment) &&
+        this.#logShardPosition(entry, segment) &&
         this.#append(
           { kind: 'move-record', key, name: loaded.name, ballot: entry.accepted, from: at, record: loaded.record },
           null,
@@ -269,14 +269,14 @@ class Compaction {
   }
 
   /**
-   * A moved record has no body position, and the record next to a shared shard names only its first ID. A salvage without
-   * an index therefore needs a new link to a shard that stays in another segment.
+   * A moved record has no body position, and the record next to a shared shard names only its first ID. A salvage
+   * without an index must therefore be told where a shard in another segment is.
    */
-  #restateLink(key: ObjectKey, entry: IndexEntry, segment: Segment): boolean {
+  #logShardPosition(entry: IndexEntry, segment: Segment): boolean {
     const location = toBodyLocation(entry);
     const { bodyId } = entry;
     if (bodyId === null || !isInlineShard(location) || findSegment([segment], location.at) !== null) return true;
-    return this.#append({ kind: 'stage-link', key, bodyId, ...location }, null);
+    return this.#append({ kind: 'shard-position', bodyId, ...location }, null);
   }
 
   #append(record: LogRecord, body: Buffer | null): boolean {
@@ -323,7 +323,7 @@ async function* parseSegment(
 
 function toItem({ record, start, end, bodyBytes }: ParsedRecord, payloadAt: number): LiveItem | null {
   if ('record' in record) return { position: payloadAt + start, bytes: end - start, key: record.key, bodyId: null };
-  if (bodyBytes === null || !('staged' in record || 'bodyId' in record)) return null;
+  if (bodyBytes === null || !('key' in record) || !('staged' in record || 'bodyId' in record)) return null;
   const bodyId = 'staged' in record ? record.staged : record.bodyId;
   return { position: payloadAt + end, bytes: bodyBytes, key: record.key, bodyId };
 }

@@ -18,8 +18,8 @@ import type { LogSegments, Segment } from '../log/log-segments.ts';
 
 /** Compaction precedes each body with a `move-body` record, which is dead at once. An upper bound of its size. */
 const MOVE_RECORD_BYTES = 64;
-/** It may also precede the record of an inline shard with a `stage-link`. */
-const LINK_RECORD_BYTES = 64;
+/** It may also precede the record of an inline shard with a `shard-position`. */
+const POSITION_RECORD_BYTES = 64;
 /** The typical size of a row in the key table. */
 export const INDEX_ROW_BYTES = 110;
 /** A changed entry is flushed to two tables with two copies each, whose blocks are not full. */
@@ -60,7 +60,7 @@ export class SegmentUsage {
     const { recordAt, recordBytes, bodyAt } = entry;
     if (recordAt === 0) return;
     const isInlineShard = bodyAt > BODY_IN_FILE && entry.shard !== undefined;
-    this.#add(recordAt, recordBytes, isInlineShard ? LINK_RECORD_BYTES : 0, rowBytes);
+    this.#add(recordAt, recordBytes, isInlineShard ? POSITION_RECORD_BYTES : 0, rowBytes);
     if (bodyAt > BODY_IN_FILE) this.addBody(bodyAt, getStoredSize(entry));
   }
 

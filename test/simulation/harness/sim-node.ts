@@ -424,7 +424,7 @@ export class SimNode {
     return this.#expectsLostBodies || this.disk.isCorrupt(bodyId) || this.disk.hasCorruptFile(SEGMENT_SUFFIX);
   }
 
-  /** Returns the body's shard file or inline shard. While the node is down, the latter may be one that it has deleted. */
+  /** Returns the body's shard. While the node is down, an inline one may be a shard that it has deleted. */
   findShard(bodyId: BodyId, key: ObjectKey): StoredShard | null {
     const file = findShardFile(this.disk, bodyId);
     const store = this.instance()?.store;

@@ -96,8 +96,8 @@ export function codesSmallBodies(seed: number): boolean {
 }
 
 /**
- * Returns the options of a new cluster, which stores small shards inline. Some of the runs that have such shards instead
- * stand for an upgraded cluster, which stores them in files.
+ * Returns the options of a new cluster, which stores small shards inline. Some of the runs that have such shards
+ * instead stand for an upgraded cluster, which stores them in files.
  */
 export function selectClusterFormat(seed: number): Pick<RingOptions, 's3Profile'> {
   return codesSmallBodies(seed) && seed % 7 !== 0 ? NEW_CLUSTER : {};

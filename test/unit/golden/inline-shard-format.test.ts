@@ -24,6 +24,7 @@ test.each<[LogRecord, string]>([
     { kind: 'stage-link', key: KEY, bodyId: ID, at: AT, size: 22, shard: SHARD },
     `${KEY}${ID}0000fedcba98765400000000000000160f11`,
   ],
+  [{ kind: 'shard-position', bodyId: ID, at: AT, size: 22, shard: SHARD }, `${ID}0000fedcba98765400000000000000160f11`],
   [{ kind: 'move-body', key: null, bodyId: ID, from: AT, shard: SHARD }, `00${ID}0000fedcba9876540f11`],
 ])('log record %#', (record, hex) => {
   const writer = new BinaryWriter(64);

@@ -18,7 +18,7 @@ import type { LiveRecord } from '../../../common/domain/registers/stored-object.
 import type { SkippedLogRange } from '../../../common/ports/offline-salvage.ts';
 import type { ParsedRecord } from '../../log/damaged-batch.ts';
 import { BATCH_HEADER_BYTES, BODY_IN_FILE } from '../../log/log-format.ts';
-import { listRecordKeys, type LogRecord } from '../../log/log-record.ts';
+import { listRecordKeys, NO_KEY, type LogRecord } from '../../log/log-record.ts';
 import { LogSegments, type Segment } from '../../log/log-segments.ts';
 import type { RegisterSummary } from '../../io/store.ts';
 import { catchDamaged, catchUnreadable } from '../../io/unreadable.ts';
@@ -306,6 +306,7 @@ class LossyReplay {
 
   /** Compaction moves only live data, so a move is valid even if the record that it follows was skipped. */
   #adaptMove(record: LogRecord): LogRecord {
+    if (record.kind === 'shard-position') return { ...record, kind: 'stage-link', key: NO_KEY };
     if (record.kind === 'move-body' && record.key !== null) {
       const entry = this.#state.index.find(record.key);
       if (entry?.bodyId === record.bodyId) return { ...record, from: entry.bodyAt };

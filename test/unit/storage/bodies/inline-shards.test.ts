@@ -423,9 +423,12 @@ describe('a stopped node', () => {
         bytes: Buffer.alloc(9),
       });
     await f.store.bodies.linkBody(OTHER_KEY, KEY, ID, LINK);
-    await f.store.registers.accept(OTHER_KEY, OTHER_KEY, ballot(1), buildCodedRecord(1, LINK));
+    await f.store.registers.accept(OTHER_KEY, 'the name of the link', ballot(1), buildCodedRecord(1, LINK));
     const segments = [...f.disk.snapshot('.seg')].filter(([, bytes]) => bytes.includes(LINK, 0, 'hex'));
     for (const [path] of segments) await f.compact(path);
+    // Compaction budgets for one copy of the name. With a second, it would rewrite its own output on a full volume.
+    const logs = Buffer.concat([...f.disk.snapshot('.seg').values()]);
+    expect(logs.toString('latin1').split('the name of the link')).toHaveLength(2);
     await f.store.close();
     for (const [path] of f.disk.files()) if (path.includes('/index')) f.disk.loseFile(path);
     const outcome = await ReadOnlyStore.open(createStoreDeps(f.disk.boot()), DIRECTORY);
