@@ -2,8 +2,9 @@
  * Verifies the signature chain of an aws-chunked body on the calling thread.
  * Source: [S3] "Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks".
  */
-import { createHash, createHmac, hash, timingSafeEqual } from 'node:crypto';
+import { createHash, createHmac, hash } from 'node:crypto';
 import type { ChunkSignature, ChunkSigningContext } from '../domain/bodies/digests.ts';
+import { constantTimeEqual } from './constant-time.ts';
 
 const EMPTY_SHA256 = hash('sha256', '', 'hex');
 
@@ -42,7 +43,6 @@ export class ChunkVerifier {
     const digests = kind === 'PAYLOAD' ? [EMPTY_SHA256, digest] : [digest];
     const text = [`AWS4-HMAC-SHA256-${kind}`, timestamp, scope, this.#previousSignature, ...digests].join('\n');
     this.#previousSignature = createHmac('sha256', key).update(text).digest('hex');
-    const [expected, actual] = [Buffer.from(this.#previousSignature), Buffer.from(value)];
-    return expected.length === actual.length && timingSafeEqual(expected, actual);
+    return constantTimeEqual(value, this.#previousSignature);
   }
 }

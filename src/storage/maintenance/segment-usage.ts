@@ -8,7 +8,7 @@
  *
  * What a pin holds is not live, so compaction does not copy it. Its segment stays until the pin has ended.
  */
-import type { PinnedShard } from '../index/staged-bodies.ts';
+import { isInlineShard, type PinnedShard } from '../index/staged-bodies.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { getStoredSize, type IndexEntry } from '../index/entry-format.ts';
 import { ALL_POSITIONS, type EntryVisitor } from '../index/key-index.ts';
@@ -59,8 +59,8 @@ export class SegmentUsage {
   addEntry(entry: LogPositions, rowBytes = INDEX_ROW_BYTES): void {
     const { recordAt, recordBytes, bodyAt } = entry;
     if (recordAt === 0) return;
-    const isInlineShard = bodyAt > BODY_IN_FILE && entry.shard !== undefined;
-    this.#add(recordAt, recordBytes, isInlineShard ? POSITION_RECORD_BYTES : 0, rowBytes);
+    const overheadBytes = isInlineShard({ at: bodyAt, shard: entry.shard }) ? POSITION_RECORD_BYTES : 0;
+    this.#add(recordAt, recordBytes, overheadBytes, rowBytes);
     if (bodyAt > BODY_IN_FILE) this.addBody(bodyAt, getStoredSize(entry));
   }
 

@@ -7,9 +7,10 @@
  *
  * Source: [S3] "Authenticating Requests (AWS Signature Version 4)", "Signing and authenticating REST requests".
  */
-import { createHmac, hash, timingSafeEqual } from 'node:crypto';
+import { createHmac, hash } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { ChunkSigningContext } from '../../../common/domain/bodies/digests.ts';
+import { constantTimeEqual } from '../../../common/encoding/constant-time.ts';
 import { CHECKSUM_ALGORITHMS, startChecksum } from '../../../model/records/checksums.ts';
 import { S3Error } from '../errors/s3-error.ts';
 import { toHeaders } from '../request/header-values.ts';
@@ -660,12 +661,6 @@ function memoize<T extends object | number | null>(parse: (text: string) => T): 
     }
     return result;
   };
-}
-
-function constantTimeEqual(actual: string, expected: string): boolean {
-  const a = Buffer.from(actual);
-  const b = Buffer.from(expected);
-  return a.length === b.length && timingSafeEqual(a, b);
 }
 
 const EMPTY_BODY_CHECKSUMS = new Map(
