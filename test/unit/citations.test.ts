@@ -1,5 +1,5 @@
 /**
- * Checks that references in comments and documents resolve: rules and sections of docs/internals/protocol.md, papers in
+ * Checks that references in comments and documents resolve: rules and sections of docs/internals/protocol, papers in
  * docs/internals/references.md, invariants in test/README.md, and file paths.
  */
 import { readdirSync, readFileSync } from 'node:fs';
@@ -78,8 +78,11 @@ const SOURCE_FILES = readTexts(['src/', 'test/', 'loadtest/'], '.ts').filter(
 );
 const DOCUMENTS = readTexts([''], '.md');
 
-const PROTOCOL = read('docs/internals/protocol.md');
-const PROTOCOL_ANCHORS = extractAnchors(PROTOCOL);
+/** A citation names no page, so that a section can move without a change to the source. */
+const PROTOCOL_PAGES = readTexts(['docs/internals/protocol/'], '.md');
+const PROTOCOL_ANCHOR_LIST = PROTOCOL_PAGES.flatMap(({ text }) => [...extractAnchors(text)]);
+const PROTOCOL_ANCHORS = new Set(PROTOCOL_ANCHOR_LIST);
+const RULES = read('docs/internals/protocol/rules.md');
 const PAPERS = read('docs/internals/references.md')
   .split('\n')
   .filter((line) => line.startsWith('| ') && !line.startsWith('| key '))
@@ -135,6 +138,10 @@ describe('citations', () => {
     expect(collectProblems([...SOURCE_FILES, ...DOCUMENTS], findBrokenCitations)).toEqual([]);
   });
 
+  test('every anchor of the protocol is on only one page', () => {
+    expect(PROTOCOL_ANCHOR_LIST.filter((anchor, index) => PROTOCOL_ANCHOR_LIST.indexOf(anchor) !== index)).toEqual([]);
+  });
+
   test('every protocol rule and every listed paper is cited', () => {
     const comments = SOURCE_FILES.map(({ text }) => extractComments(text)).join('\n');
     const cited = new Set(findMatches(comments, RULE).map((rule) => rule.toLowerCase()));
@@ -156,25 +163,22 @@ describe('citations', () => {
     expect(findBrokenCitations(comment)).toEqual(['nowhere', 'R99', 'I99', 'Unknown']);
     expect(findMissingFiles(comment)).toEqual(['layout/nothing.ts']);
     expect(
-      findBrokenLinks(
-        '[a](docs/nothing.md) [b](docs/internals/protocol.md#nowhere) [c](docs/internals/protocol.md#r1)',
-        'README.md',
-      ),
-    ).toEqual(['docs/nothing.md#', 'docs/internals/protocol.md#nowhere']);
+      findBrokenLinks('[a](nothing.md) [b](rules.md#nowhere) [c](rules.md#r1)', 'docs/internals/protocol/README.md'),
+    ).toEqual(['nothing.md#', 'rules.md#nowhere']);
   });
 });
 
-describe('the rules in docs/internals/protocol.md', () => {
+describe('the rules in docs/internals/protocol/rules.md', () => {
   /** Rows of the table that maps each rule flag to the tests that must fail when the rule is disabled. */
   const rows = read('test/simulation/must-fail/README.md')
     .split('\n')
     .filter((line) => line.startsWith('| '))
     .map((line) => line.split('|').map((cell) => cell.trim()));
 
-  test.each(findMatches(PROTOCOL, /^### (<a id="r\d+">.*)$/gm))(
+  test.each(findMatches(RULES, /^## (<a id="r\d+">.*)$/gm))(
     '%s lists the same rule flags and tests as the must-fail table',
     (heading) => {
-      const section = PROTOCOL.slice(PROTOCOL.indexOf(heading)).split('\n### ')[0] as string;
+      const section = RULES.slice(RULES.indexOf(heading)).split('\n## ')[0] as string;
       const [, flags = '', tests = ''] = /^Flags: (.*?) Must-fail tests: (.*)$/m.exec(section) ?? [];
       const names = findMatches(flags, /`(\w+)`/g);
       const flagRows = rows.filter((cells) => names.some((name) => cells[3] === `\`${name}\``));

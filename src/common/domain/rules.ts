@@ -2,7 +2,7 @@
  * One flag per protocol rule. Production always uses ALL_RULES. Tests disable one rule at a time to prove that the
  * simulator detects the resulting bug.
  *
- * The L (layout) and R (register) numbers refer to docs/internals/protocol.md. A layout assigns token ranges to nodes,
+ * The L (layout) and R (register) numbers refer to docs/internals/protocol. A layout assigns token ranges to nodes,
  * is versioned by an epoch, and is chosen by Paxos among the voters. A register is the Paxos state of one key. A
  * watermark is the highest ballot of a purged tombstone.
  * Source: protocol#layouts, protocol#registers, protocol#tests.

@@ -1,7 +1,7 @@
 /**
  * Guards a stored format that needs a peer protocol version on every member. Write such a format only once its version
  * is enabled. Enabling is permanent: the layout records it, and no older node can then join or restart, so enable a
- * version only when a format needs it. Source: docs/internals/protocol.md#version-gate.
+ * version only when a format needs it. Source: docs/internals/protocol/wire.md#version-gate.
  */
 export interface VersionGate {
   /** Whether the cluster requires `version`, as far as this node knows. Sends no request. */

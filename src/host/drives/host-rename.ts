@@ -5,7 +5,7 @@
  * A rename is a new manifest, in which each node has its new port and lists the directory names that it may still have.
  * The supervisor then renames each node directory when it finds one, so a crash or an absent drive only delays that.
  *
- * @see docs/internals/protocol.md#renaming
+ * @see docs/internals/protocol/membership.md#renaming
  */
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { parseAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';

@@ -1,7 +1,7 @@
 /**
  * Decides when a host of `dht server` generates, adopts or hands out the cluster secret. Does no I/O.
  *
- * @see docs/internals/protocol.md#enrollment
+ * @see docs/internals/protocol/membership.md#enrollment
  */
 import * as z from 'zod';
 import type { RootKeyVerdict } from '../drives/drive-state.ts';

@@ -2,7 +2,7 @@
  * Lets the hosts of `dht server` share a random cluster secret, given only the same root credentials. Each connection
  * carries one request and one reply, as lines of JSON.
  *
- * @see docs/internals/protocol.md#enrollment
+ * @see docs/internals/protocol/membership.md#enrollment
  */
 import { hash } from 'node:crypto';
 import type { AuditLog } from '../../api/http/telemetry/audit-log.ts';

@@ -5,7 +5,7 @@
  * publishes an ECDH public key instead, whose private key exists only in its memory, and the nodes that have the root
  * key encrypt it for that. A key that an earlier release has stored is deleted.
  *
- * @see docs/internals/protocol.md#root-key-exchange
+ * @see docs/internals/protocol/membership.md#root-key-exchange
  */
 import { createECDH } from 'node:crypto';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';

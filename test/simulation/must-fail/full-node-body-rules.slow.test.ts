@@ -1,7 +1,7 @@
 /**
  * The full-node simulation must find a violation when a protocol rule about object bodies is disabled. These
  * rules need body files, so the in-memory simulation in register-rules.slow.test.ts cannot cover all of them. The R
- * numbers cite docs/internals/protocol.md.
+ * numbers cite docs/internals/protocol.
  */
 import { describe, test } from '@jest/globals';
 import { expectViolation, type RuleTest } from './expect-violation.ts';

@@ -1,6 +1,6 @@
 /**
  * The full-node simulation must find a violation when a tombstone GC or node identity rule is disabled. The
- * R numbers cite docs/internals/protocol.md.
+ * R numbers cite docs/internals/protocol.
  *
  * `purgeRaisesWatermark` is tested in explorer-rules.slow.test.ts instead, because only one seed in several hundred
  * detects that it is disabled.

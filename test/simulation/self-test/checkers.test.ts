@@ -1,6 +1,6 @@
 /**
  * Runs each of the simulator's invariant checkers on a valid state and on an invalid one. Codes such as I8 refer to the
- * invariants in docs/internals/protocol.md.
+ * invariants in docs/internals/protocol.
  */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT, type Ballot } from '../../../src/common/domain/registers/ballot.ts';

@@ -1,6 +1,6 @@
 /**
  * Checks ring arithmetic, preference lists and cluster layouts against reference implementations. I3 and I4 are
- * invariants in docs/internals/protocol.md.
+ * invariants in docs/internals/protocol.
  */
 import { describe, expect, test } from '@jest/globals';
 import { scaled } from '../../support/long-run.ts';

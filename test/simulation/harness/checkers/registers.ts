@@ -1,6 +1,6 @@
 /**
  * Samples each node periodically and checks three invariants of its per-key Paxos state. The codes refer to
- * docs/internals/protocol.md.
+ * docs/internals/protocol.
  *
  * I8: A key's promised and accepted ballots never decrease, even across restarts. The exceptions are when the node
  * discards a token range after a layout change (L10), stops replicating the key (R15), or purges the key's tombstone

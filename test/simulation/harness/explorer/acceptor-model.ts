@@ -1,7 +1,7 @@
 /**
  * Models a Paxos acceptor for the register model checker, using the production decision functions. Every change except
  * a promise is durable immediately, and object bodies are always available. Codes such as R1 and I8 cite
- * docs/internals/protocol.md.
+ * docs/internals/protocol.
  *
  * Each transition asserts that the promised and accepted ballots never decrease (I8). The exceptions are purging a
  * tombstone, which raises the watermark (the highest purged ballot), and discarding data after a layout change.

@@ -1,7 +1,7 @@
 /**
  * Safety rules for the model checker of the Paxos instance that decides the cluster layout. Tests disable one rule to
  * inject a bug. The two rules declared here exist only in the model checker, because randomized simulations would
- * rarely detect their absence. L1 is a rule in docs/internals/protocol.md.
+ * rarely detect their absence. L1 is a rule in docs/internals/protocol.
  */
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
 
