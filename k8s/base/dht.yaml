@@ -8,10 +8,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -25,7 +25,6 @@ spec:
       - key: dht/eviction
         operator: NotIn
         values: [blocked, allowed]
-
 ---
 # Source: dht/templates/poddisruptionbudget.yaml
 # Two budgets share the blocked pods. Neither can select enough pods to permit an eviction. A single one would have to
@@ -36,10 +35,10 @@ metadata:
   name: dht-blocked-first
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   # Rounds up to the first pod, even during a scale-down to one pod. A count would be unmet while no pod is selected.
@@ -54,7 +53,6 @@ spec:
       - key: statefulset.kubernetes.io/pod-name
         operator: In
         values: [dht-0]
-
 ---
 # Source: dht/templates/poddisruptionbudget.yaml
 # Two budgets share the blocked pods. Neither can select enough pods to permit an eviction. A single one would have to
@@ -65,10 +63,10 @@ metadata:
   name: dht-blocked
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -91,10 +89,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 
@@ -108,10 +106,10 @@ metadata:
   name: dht-cluster
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -135,10 +133,10 @@ metadata:
   name: dht-declaration
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
 
 ---
@@ -149,10 +147,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # Nodes read the desired replica count with get. They never list or watch StatefulSets.
@@ -231,10 +229,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -253,10 +251,10 @@ metadata:
   name: dht-console
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: console
 spec:
@@ -279,10 +277,10 @@ metadata:
   name: dht-headless
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: peer
 spec:
@@ -311,10 +309,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: gateway
 spec:
@@ -341,10 +339,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.6.0
+    helm.sh/chart: dht-0.7.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: node
   annotations:
@@ -423,7 +421,7 @@ spec:
               app.kubernetes.io/component: node
       containers:
         - name: dht
-          image: dht:0.6.0
+          image: dht:0.7.0
           imagePullPolicy: IfNotPresent
           # Run Node.js directly, because a shell or npm wrapper would swallow SIGTERM.
           command: ["node", "/opt/dht/bin/dht.js", "node"]
