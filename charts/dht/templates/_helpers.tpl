@@ -310,7 +310,7 @@ true
 {{- $sizes := list .spec.resources.requests.storage $.Values.persistence.size | toStrings -}}
 {{- /* Sizes in different units can be equal. */ -}}
 {{- if and (ne (first $sizes) (last $sizes)) (eq (trimAll "0123456789" (first $sizes)) (trimAll "0123456789" (last $sizes))) -}}
-{{- $errors = append $errors (printf "persistence.size must stay %s; see docs/operations/kubernetes.md#expand-volumes" (first $sizes)) -}}
+{{- $errors = append $errors (printf "persistence.size must stay %s; see docs/operations/kubernetes-volumes.md#expand-volumes" (first $sizes)) -}}
 {{- end -}}
 {{- end -}}
 {{- $ports := list .Values.gateway.port .Values.console.port .Values.peer.port .Values.admin.port (default 9465 .Values.probes.port) | toStrings -}}

@@ -72,7 +72,8 @@ const BROKEN_AFTER_MS = 30_000;
 const MIN_EVENT_INTERVAL_MS = 10_000;
 /** Kubernetes deletes an event after an hour. */
 const REPEATED_EVENT_INTERVAL_MS = 600_000;
-const GUIDE = 'docs/operations/kubernetes.md';
+const DRAIN_GUIDE = 'docs/operations/kubernetes-hosts.md#if-the-drain-waits';
+const SCALE_DOWN_GUIDE = 'docs/operations/kubernetes-scaling.md#undo-a-scale-down';
 
 export class DisruptionGuard {
   readonly #deps: DisruptionGuardDeps;
@@ -311,9 +312,9 @@ export class DisruptionGuard {
     let warning = drainWait && `Drains wait: ${drainWait}`;
     if (problem !== null) warning = `Drains are not guarded: ${problem}`;
     else if (!isApiReachable) warning = `Drains may wait: ${this.#options.podName} cannot read the Kubernetes API`;
-    const message = warning && `${warning}. See ${GUIDE}#if-the-drain-waits.`;
+    const message = warning && `${warning}. See ${DRAIN_GUIDE}.`;
     const scaleDown = state && (describeBlockedScaleDown(state, this.#options) ?? describeStoppedSurplus(state));
-    const advice = scaleDown && `${scaleDown} See ${GUIDE}#undo-a-scale-down.`;
+    const advice = scaleDown && `${scaleDown} See ${SCALE_DOWN_GUIDE}.`;
     const secretWarning = this.#deps.api?.secrets.deletionWarning ?? null;
     node.setPlatformWarnings([secretWarning, advice, message].filter((text) => text !== null));
     this.#drainsBlocked.set(Number(message !== null && problem === null));

@@ -1,5 +1,5 @@
-/** Which code blocks of the Kubernetes guide run as tests. */
-import { type CodeBlock, listCodeBlocks } from './guide.ts';
+/** Which code blocks of the Kubernetes guides run as tests. */
+import { type CodeBlock, listGuideBlocks } from './guide.ts';
 
 /** How many blocks of each section guide.release.ts runs. It checks these counts, and follows this order. */
 export const TESTED_SECTIONS = {
@@ -15,6 +15,7 @@ export const TESTED_SECTIONS = {
   'Move a pod to another host': 1,
   'Expand volumes': 1,
   Scale: 1,
+  'Check the result': 1,
   'Undo a scale-down': 1,
   Upgrade: 1,
   'Restart all pods': 1,
@@ -35,5 +36,5 @@ export const UNTESTED_STEPS = [
 ] as const;
 
 export function listRunnableBlocks(): CodeBlock[] {
-  return listCodeBlocks().filter(({ text }) => !UNTESTED_STEPS.some(({ start }) => text.startsWith(start)));
+  return listGuideBlocks().filter(({ text }) => !UNTESTED_STEPS.some(({ start }) => text.startsWith(start)));
 }

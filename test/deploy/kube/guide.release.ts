@@ -1,5 +1,5 @@
 /**
- * Runs docs/operations/kubernetes.md, one test per section; select with `-t`. Needs a disposable cluster with three
+ * Runs docs/operations/kubernetes*.md, one test per section; select with `-t`. Needs a disposable cluster with three
  * schedulable hosts and expandable local volumes, and the local ports 8080 and 9080. It cordons and powers off hosts.
  */
 import { afterAll, afterEach, beforeAll, expect } from '@jest/globals';
@@ -231,7 +231,7 @@ const TESTS: Record<Section, (next: NextBlock) => Promise<void>> = {
     await run(block, { POD: 'dht-2' });
     expect(await countHosts()).toBe(2);
     await expectEventually(async () => {
-      expect(JSON.stringify(await fetchRing())).toContain('kubernetes.md#move-a-pod-to-another-host');
+      expect(JSON.stringify(await fetchRing())).toContain('kubernetes-volumes.md#move-a-pod-to-another-host');
     });
     await borrowHost('dht-2');
     await runUnderLoad(() => run(block, { POD: 'dht-2' }));
@@ -260,6 +260,14 @@ const TESTS: Record<Section, (next: NextBlock) => Promise<void>> = {
     await run(block, { REPLICAS: '0' });
     expect(await listPods()).toEqual([]);
     await run(block, { REPLICAS: '3' });
+  },
+
+  async 'Check the result'(next) {
+    await waitUntilHealthy();
+    const output = await run(next());
+    expect(output).toMatch(/^dht-2 +1\/1 +Running/m);
+    expect(output).toContain('Healthy: all nodes are up and all data is fully replicated.');
+    expect(output).toContain('(stable), 3 nodes, replication factor 3.');
   },
 
   async 'Undo a scale-down'(next) {

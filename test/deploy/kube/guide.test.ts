@@ -1,11 +1,11 @@
 import { expect, test } from '@jest/globals';
 import { listRunnableBlocks, TESTED_SECTIONS, UNTESTED_STEPS } from './guide-coverage.ts';
-import { Guide, listCodeBlocks, readCommands } from './guide.ts';
+import { Guide, listGuideBlocks, readCommands } from './guide.ts';
 
 process.env['TEST_KUBE_CONTEXT'] = 'unused';
 const guide = new Guide('unused');
 
-test('every code block of the Kubernetes guide is either tested or listed as untested', () => {
+test('every code block of the Kubernetes guides is either tested or listed as untested', () => {
   const expected = Object.entries(TESTED_SECTIONS).flatMap(([heading, count]) => Array<string>(count).fill(heading));
   expect(
     listRunnableBlocks()
@@ -15,7 +15,7 @@ test('every code block of the Kubernetes guide is either tested or listed as unt
 });
 
 test.each([...UNTESTED_STEPS])('the untested step "$start" is exactly one block', ({ start }) => {
-  expect(listCodeBlocks().filter(({ text }) => text.startsWith(start))).toHaveLength(1);
+  expect(listGuideBlocks().filter(({ text }) => text.startsWith(start))).toHaveLength(1);
 });
 
 test.each(['Replace a volume', 'Move a pod to another host'])(

@@ -1,11 +1,19 @@
-/** Runs the commands of the Kubernetes guide on the test cluster. Needs Bash, Helm and kubectl. */
+/** Runs the commands of the Kubernetes guides on the test cluster. Needs Bash, Helm and kubectl. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import path from 'node:path';
 import { HELM, readText, ROOT } from '../chart/chart-files.ts';
 import { runInKubeContext } from './kube-context.ts';
 
-export const GUIDE_PATH = path.join(ROOT, 'docs/operations/kubernetes.md');
+/** Sections are found by heading, so a heading with commands must be unique across these pages. */
+const GUIDE_PAGES = [
+  'kubernetes.md',
+  'kubernetes-testing.md',
+  'kubernetes-scaling.md',
+  'kubernetes-volumes.md',
+  'kubernetes-hosts.md',
+  'kubernetes-upgrade.md',
+];
 const NAMESPACE_LABEL = 'dht-test-namespace';
 const TIMEOUT_MS = 600_000;
 
@@ -26,7 +34,7 @@ export interface RunOptions {
   readonly timeoutMs?: number;
 }
 
-export function listCodeBlocks(file = GUIDE_PATH): CodeBlock[] {
+export function listCodeBlocks(file: string): CodeBlock[] {
   const blocks: CodeBlock[] = [];
   let heading = '';
   for (const [, title, language = '', text = ''] of readText(file).matchAll(/^#+ (.+)|^ *```(.*)\n([^]*?)^ *```/gm)) {
@@ -36,9 +44,15 @@ export function listCodeBlocks(file = GUIDE_PATH): CodeBlock[] {
   return blocks;
 }
 
+/** Returns the code blocks of all Kubernetes guides, except those that show output. */
+export function listGuideBlocks(): CodeBlock[] {
+  const blocks = GUIDE_PAGES.flatMap((page) => listCodeBlocks(path.join(ROOT, 'docs/operations', page)));
+  return blocks.filter(({ language }) => language !== 'text');
+}
+
 /** Returns the shell blocks of a section, without those of its subsections. */
 export function readCommands(heading: string): string[] {
-  const blocks = listCodeBlocks().filter((block) => block.heading === heading && block.language === 'sh');
+  const blocks = listGuideBlocks().filter((block) => block.heading === heading && block.language === 'sh');
   if (blocks.length === 0) throw new Error(`The guide has no commands under "${heading}"`);
   return blocks.map(({ text }) => text);
 }
