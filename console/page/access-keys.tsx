@@ -1,7 +1,7 @@
 /** The list of a user's access keys, and the page on which users manage their own. */
 import type { JSX } from 'preact';
 import { useContext, useState } from 'preact/hooks';
-import type { KeyJson as Key } from '../../src/common/domain/http/api-types.ts';
+import type { KeyJson as Key } from '../../src/common/domain/http/identity-types.ts';
 import { ALL_FEDERATED_USERS } from '../../src/common/domain/identity/identity-names.ts';
 import { formatLostRecords } from '../../src/common/domain/formatting/lost-item-text.ts';
 import {

@@ -1,5 +1,5 @@
 import { useEffect, useState } from 'preact/hooks';
-import type { UsageJson } from '../../src/common/domain/http/api-types.ts';
+import type { UsageJson } from '../../src/common/domain/http/bucket-types.ts';
 import { GetBucketUsage } from '../../src/common/operations/buckets.ts';
 import { api } from './api.ts';
 import type { BucketInfo } from './objects.ts';

@@ -1,7 +1,7 @@
 /** Lists the buckets and prefixes that the user can access. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { BucketFeature } from '../../src/common/domain/http/api-types.ts';
+import type { BucketFeature } from '../../src/common/domain/http/bucket-types.ts';
 import { apiFetch } from './api.ts';
 import { BucketSettings } from './bucket-settings.tsx';
 import { useCurrentUsage, type CountedBucket } from './bucket-usage.ts';

@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
-import type { CodingJson, ToleranceJson } from '../../src/common/domain/http/api-types.ts';
+import type { CodingJson, ToleranceJson } from '../../src/common/domain/http/cluster-types.ts';
 import { formatDuration } from '../../src/common/domain/formatting/duration-text.ts';
 import { RING_EVENT_KINDS } from '../../src/common/domain/status/ring-events.ts';
 import { describeTolerance } from '../../src/common/domain/formatting/tolerance-text.ts';

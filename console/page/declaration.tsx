@@ -1,6 +1,6 @@
 /** The section of the Users view that shows the state of --declaration-file. */
 import type { JSX } from 'preact';
-import type { DeclarationStatusJson } from '../../src/common/domain/http/api-types.ts';
+import type { DeclarationStatusJson } from '../../src/common/domain/http/configuration-types.ts';
 import { GetDeclarationStatus } from '../../src/common/operations/configuration.ts';
 import { api } from './api.ts';
 import { formatCount, formatDate } from './formats.ts';

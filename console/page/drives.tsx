@@ -1,7 +1,7 @@
 /** The cluster's drives, grouped by host, and the dialogs that service one. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { DriveJson, HostJson } from '../../src/common/domain/http/api-types.ts';
+import type { DriveJson, HostJson } from '../../src/common/domain/http/drive-types.ts';
 import { formatDuration } from '../../src/common/domain/formatting/duration-text.ts';
 import { BringDriveOnline, ReplaceDrive, TakeDriveOffline } from '../../src/common/operations/drives.ts';
 import type { MemberView, RingView } from '../../src/node/status/node-service.ts';

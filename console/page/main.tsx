@@ -1,7 +1,7 @@
 /** Console entry point: session handling and hash-based routing. */
 import { render, type JSX } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import type { SessionJson as Session } from '../../src/common/domain/http/api-types.ts';
+import type { SessionJson as Session } from '../../src/common/domain/http/identity-types.ts';
 import {
   ConsoleSignIn,
   ConsoleSignInByOidc,

@@ -1,7 +1,8 @@
 /** Metrics page: requests, bucket sizes, disk use, replication lag and the results of `dht fsck`. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import type { FsckSummaryJson, LagJson } from '../../src/common/domain/http/api-types.ts';
+import type { LagJson } from '../../src/common/domain/http/activity-types.ts';
+import type { FsckSummaryJson } from '../../src/common/domain/http/fsck-types.ts';
 import { formatDuration } from '../../src/common/domain/formatting/duration-text.ts';
 import {
   GetActivity,

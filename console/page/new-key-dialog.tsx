@@ -4,7 +4,7 @@
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { NewKeyJson as NewKey } from '../../src/common/domain/http/api-types.ts';
+import type { NewKeyJson as NewKey } from '../../src/common/domain/http/identity-types.ts';
 import { formatDate } from './formats.ts';
 import { CopyField, Dialog } from './widgets.tsx';
 

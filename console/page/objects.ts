@@ -1,5 +1,5 @@
 /** S3 bucket and object operations used by the console. */
-import type { BucketSummaryJson } from '../../src/common/domain/http/api-types.ts';
+import type { BucketSummaryJson } from '../../src/common/domain/http/bucket-types.ts';
 import { GetBucketPermissions, ListBuckets } from '../../src/common/operations/buckets.ts';
 import {
   api,

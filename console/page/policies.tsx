@@ -1,7 +1,7 @@
 /** The sections of the Users view that manage groups and identity policies. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useContext, useState } from 'preact/hooks';
-import type { GroupDetailsJson, GroupJson, PolicyJson } from '../../src/common/domain/http/api-types.ts';
+import type { GroupDetailsJson, GroupJson, PolicyJson } from '../../src/common/domain/http/identity-types.ts';
 import { describeEditableClaims } from '../../src/common/domain/identity/jwt-claims.ts';
 import { formatLostRecords } from '../../src/common/domain/formatting/lost-item-text.ts';
 import {

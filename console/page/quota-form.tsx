@@ -1,7 +1,7 @@
 /** Bucket quota form, with current usage. */
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
-import type { QuotaJson as Quota } from '../../src/common/domain/http/api-types.ts';
+import type { QuotaJson as Quota } from '../../src/common/domain/http/bucket-types.ts';
 import { DeleteBucketQuota, GetBucketQuota, PutBucketQuota } from '../../src/common/operations/buckets.ts';
 import { api } from './api.ts';
 import { formatBytes, formatCount, formatDate } from './formats.ts';

@@ -1,7 +1,7 @@
 /** Request rate, errors and latency of the whole cluster, by S3 operation. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { ActivityJson, RequestStatsJson } from '../../src/common/domain/http/api-types.ts';
+import type { ActivityJson, RequestStatsJson } from '../../src/common/domain/http/activity-types.ts';
 import { LineChart } from './charts.tsx';
 
 /** A rate over a shorter time is mostly noise. */

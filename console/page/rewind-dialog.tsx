@@ -1,7 +1,7 @@
 /** Rewinds a folder to an earlier time. A dry run with the same options must come first. */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { RewindOutcome, RewindPageJson, RewindStartJson } from '../../src/common/domain/http/api-types.ts';
+import type { RewindOutcome, RewindPageJson, RewindStartJson } from '../../src/common/domain/http/bucket-types.ts';
 import { RewindBucket, StartRewind } from '../../src/common/operations/buckets.ts';
 import { api } from './api.ts';
 import { formatCount } from './formats.ts';

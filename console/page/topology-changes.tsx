@@ -10,7 +10,7 @@ import type {
   ConversionJson,
   PreviewJson as Preview,
   TopologyChangeJson,
-} from '../../src/common/domain/http/api-types.ts';
+} from '../../src/common/domain/http/topology-types.ts';
 import { formatDuration } from '../../src/common/domain/formatting/duration-text.ts';
 import { formatRecoveryNote } from '../../src/common/domain/bodies/erasure-code.ts';
 import {

@@ -1,7 +1,11 @@
 /** Management of users, permissions and access keys. */
 import type { JSX } from 'preact';
 import { useContext, useState } from 'preact/hooks';
-import type { GrantJson as Grant, KeyJson as Key, UserJson as User } from '../../src/common/domain/http/api-types.ts';
+import type {
+  GrantJson as Grant,
+  KeyJson as Key,
+  UserJson as User,
+} from '../../src/common/domain/http/identity-types.ts';
 import { formatLostRecords } from '../../src/common/domain/formatting/lost-item-text.ts';
 import {
   CreateAccessKey,

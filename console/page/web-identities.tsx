@@ -1,7 +1,7 @@
 /** The OIDC subjects that may act as a user, as with `dht user trust`. */
 import type { JSX } from 'preact';
 import { useContext } from 'preact/hooks';
-import type { UserJson } from '../../src/common/domain/http/api-types.ts';
+import type { UserJson } from '../../src/common/domain/http/identity-types.ts';
 import { ChangeUserTrust } from '../../src/common/operations/identities.ts';
 import { api } from './api.ts';
 import { showErrorToast, showToast } from './toast.tsx';

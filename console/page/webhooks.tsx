@@ -1,7 +1,7 @@
 /** Webhooks page: the destinations of bucket notifications, their backlog, and test events. */
 import type { JSX } from 'preact';
 import { useContext } from 'preact/hooks';
-import type { WebhookLagJson } from '../../src/common/domain/http/api-types.ts';
+import type { WebhookLagJson } from '../../src/common/domain/http/activity-types.ts';
 import { formatDuration } from '../../src/common/domain/formatting/duration-text.ts';
 import { GetWebhookLag } from '../../src/common/operations/cluster.ts';
 import { formatLostRecords } from '../../src/common/domain/formatting/lost-item-text.ts';

@@ -1,5 +1,5 @@
 /** The request, the report and the health rule of `dht minio-files delete`. */
-import type { RingJson } from '../common/domain/http/api-types.ts';
+import type { RingJson } from '../common/domain/http/cluster-types.ts';
 import { SALVAGE_AUTHOR } from '../common/domain/cluster/restore.ts';
 import type { Endpoint } from './copy/endpoint.ts';
 

@@ -6,7 +6,7 @@ import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { quotaSchema } from '../../src/common/domain/http/api-types.ts';
+import { quotaSchema } from '../../src/common/domain/http/bucket-types.ts';
 import { readPeakRssMiB, readRssMiB } from '../support/process-memory.ts';
 import type { RealNode } from '../support/real-cluster.ts';
 import { measureBackupLatency } from './million-backup.ts';

@@ -1,6 +1,6 @@
 /** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
 import type { BackupJson } from '../../src/common/domain/http/backup-types.ts';
-import type { DriveServiceJson } from '../../src/common/domain/http/api-types.ts';
+import type { DriveServiceJson } from '../../src/common/domain/http/drive-types.ts';
 import { NO_TOLERANCE } from '../../src/node/status/health/tolerance.ts';
 import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import { DhtError } from '../../src/common/domain/errors/error-catalog.ts';

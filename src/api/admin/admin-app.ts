@@ -1,7 +1,7 @@
 /** The request listener of the admin port: health checks, metrics, and node and cluster management. */
 import type { RequestListener } from 'node:http';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
-import type { SignInLinkJson } from '../../common/domain/http/api-types.ts';
+import type { SignInLinkJson } from '../../common/domain/http/identity-types.ts';
 import { CreateSignInLink } from '../../common/operations/cluster.ts';
 import { GetAdminOpenApi } from '../../common/operations/process.ts';
 import type { FsckResultStore } from '../../maintenance/fsck/result-store.ts';

@@ -1,4 +1,4 @@
-import type { ClusterSecretJson } from '../../common/domain/http/api-types.ts';
+import type { ClusterSecretJson } from '../../common/domain/http/encryption-types.ts';
 import * as operations from '../../common/operations/cluster-secret.ts';
 import type { SecretProtection } from '../../iam/identity/secret-protection.ts';
 import { implement, type Implementation } from '../http/routing/dispatcher.ts';

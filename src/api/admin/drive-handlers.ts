@@ -1,5 +1,5 @@
 /** Takes a drive of any host out of service, brings it back, or accepts its replacement. */
-import type { DriveServiceJson } from '../../common/domain/http/api-types.ts';
+import type { DriveServiceJson } from '../../common/domain/http/drive-types.ts';
 import type { DriveAction } from '../../common/domain/drives/drive-control.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { BringDriveOnline, ReplaceDrive, TakeDriveOffline } from '../../common/operations/drives.ts';

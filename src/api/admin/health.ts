@@ -1,7 +1,7 @@
 /**
  * The health checks. The admin port returns each result with its reason; the Kubernetes probes port omits the reason.
  */
-import type { healthSchema } from '../../common/domain/http/api-types.ts';
+import type { healthSchema } from '../../common/domain/http/cluster-types.ts';
 import type { Operation } from '../../common/operations/operation.ts';
 import * as operations from '../../common/operations/process.ts';
 import type { Clock } from '../../common/ports/clock.ts';

@@ -1,4 +1,5 @@
-import type { PreviewJson, RingJson } from '../../common/domain/http/api-types.ts';
+import type { RingJson } from '../../common/domain/http/cluster-types.ts';
+import type { PreviewJson } from '../../common/domain/http/topology-types.ts';
 import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import * as operations from '../../common/operations/cluster.ts';

@@ -1,6 +1,6 @@
 /** What the status says about off-site copies: their last verification, and the buckets whose replication is held. */
 import pMap from 'p-map';
-import type { RingJson } from '../../common/domain/http/api-types.ts';
+import type { RingJson } from '../../common/domain/http/cluster-types.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { RESYNC_PREFIX } from '../../documents/reserved-names.ts';

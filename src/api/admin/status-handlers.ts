@@ -1,12 +1,7 @@
 /** The status of the node and the cluster, the results of `dht fsck`, and cluster-wide figures for the console. */
-import type {
-  FsckResultsJson,
-  FsckSummaryJson,
-  NodeJson,
-  ReplicationLagJson,
-  RingJson,
-  WebhookLagJson,
-} from '../../common/domain/http/api-types.ts';
+import type { ReplicationLagJson, WebhookLagJson } from '../../common/domain/http/activity-types.ts';
+import type { NodeJson, RingJson } from '../../common/domain/http/cluster-types.ts';
+import type { FsckResultsJson, FsckSummaryJson } from '../../common/domain/http/fsck-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import * as operations from '../../common/operations/cluster.ts';
 import type { ValidInput } from '../../common/operations/operation.ts';

@@ -1,6 +1,6 @@
 /** Signs users of the console in and out, with an access key, a sign-in link or single sign-on. */
 import type { IncomingMessage } from 'node:http';
-import type { SessionJson } from '../../common/domain/http/api-types.ts';
+import type { SessionJson } from '../../common/domain/http/identity-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { RemoveMember } from '../../common/operations/cluster.ts';
 import * as operations from '../../common/operations/console.ts';

@@ -6,7 +6,7 @@
  * same-origin requests with the console's usual CSRF protection.
  */
 import type { IncomingMessage } from 'node:http';
-import type { SessionJson } from '../../common/domain/http/api-types.ts';
+import type { SessionJson } from '../../common/domain/http/identity-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';

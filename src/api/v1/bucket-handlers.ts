@@ -5,7 +5,7 @@ import type {
   BucketSummaryJson,
   QuotaJson,
   UsageJson,
-} from '../../common/domain/http/api-types.ts';
+} from '../../common/domain/http/bucket-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import * as operations from '../../common/operations/buckets.ts';

@@ -1,5 +1,6 @@
 /** Webhooks, replication targets, KMS keys, declarations, and the export and import of the configuration. */
-import type { KmsKeyJson, WebhookJson } from '../../common/domain/http/api-types.ts';
+import type { KmsKeyJson } from '../../common/domain/http/encryption-types.ts';
+import type { WebhookJson } from '../../common/domain/http/webhook-types.ts';
 import { formatTargetArn } from '../../common/domain/targets/notification-target.ts';
 import { webhookDefinitionSchema } from '../../common/domain/targets/webhook.ts';
 import * as operations from '../../common/operations/configuration.ts';

@@ -1,6 +1,6 @@
 /** Users, access keys, identity policies and groups. */
 import { isDeepStrictEqual } from 'node:util';
-import type { GroupJson, KeyJson, PolicyJson, UserJson } from '../../common/domain/http/api-types.ts';
+import type { GroupJson, KeyJson, PolicyJson, UserJson } from '../../common/domain/http/identity-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { isFederatedName } from '../../common/domain/identity/identity-names.ts';
 import * as operations from '../../common/operations/identities.ts';

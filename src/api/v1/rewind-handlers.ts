@@ -1,6 +1,6 @@
 /** Authorizes and audits a rewind. Each key needs the permissions of the equivalent CopyObject or DeleteObject. */
 import * as z from 'zod';
-import type { RewindPageJson } from '../../common/domain/http/api-types.ts';
+import type { RewindPageJson } from '../../common/domain/http/bucket-types.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { DhtError, ERRORS } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_OBJECT_NAME_BYTES } from '../../common/domain/limits.ts';

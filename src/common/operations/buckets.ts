@@ -1,6 +1,16 @@
 /** Bucket operations that have no S3 equivalent. */
 import * as z from 'zod';
-import * as api from '../domain/http/api-types.ts';
+import {
+  bucketListSchema,
+  currentUsageSchema,
+  hostListSchema,
+  permissionsSchema,
+  quotaSchema,
+  rewindPageSchema,
+  rewindStartSchema,
+  sandboxSchema,
+} from '../domain/http/bucket-types.ts';
+import { replicationPageSchema, restorePageSchema, restoreStepSchema } from '../domain/http/replication-types.ts';
 import { MAX_OBJECT_KEY_BYTES, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
 import { keyText, responseField, boundedText } from './inputs.ts';
 import { ADMIN_READ, ADMIN_WRITE, AUTHENTICATED, defineOperation } from './operation.ts';
@@ -25,7 +35,7 @@ export const ListBuckets = defineOperation({
   port: 'gateway',
   permission: 's3:ListAllMyBuckets',
   credentials: AUTHENTICATED,
-  output: api.bucketListSchema,
+  output: bucketListSchema,
 });
 
 export const GetBucketPermissions = defineOperation({
@@ -36,7 +46,7 @@ export const GetBucketPermissions = defineOperation({
   permission: 'none',
   credentials: AUTHENTICATED,
   query: z.object({ prefix: boundedText(MAX_OBJECT_NAME_BYTES).default('').describe('The key prefix to evaluate.') }),
-  output: api.permissionsSchema,
+  output: permissionsSchema,
 });
 
 export const GetBucketUsage = defineOperation({
@@ -46,7 +56,7 @@ export const GetBucketUsage = defineOperation({
   port: 'gateway',
   permission: 'none',
   credentials: AUTHENTICATED,
-  output: api.currentUsageSchema,
+  output: currentUsageSchema,
 });
 
 export const GetBucketQuota = defineOperation({
@@ -56,7 +66,7 @@ export const GetBucketQuota = defineOperation({
   port: 'gateway',
   permission: 's3:GetBucketQuota',
   credentials: AUTHENTICATED,
-  output: api.quotaSchema,
+  output: quotaSchema,
   errors: BUCKET_NOT_FOUND,
 });
 
@@ -70,7 +80,7 @@ export const PutBucketQuota = defineOperation({
   body: z
     .strictObject({ bytes: quotaLimit, objects: quotaLimit, used: responseField })
     .refine(({ bytes, objects }) => bytes !== null || objects !== null, 'Specify bytes, objects, or both'),
-  output: api.quotaSchema,
+  output: quotaSchema,
   errors: BUCKET_NOT_FOUND,
 });
 
@@ -112,7 +122,7 @@ export const StartRewind = defineOperation({
   summary: 'Begin a rewind, which will keep all later writes. Changes no object',
   ...REWIND,
   body: z.strictObject(REWIND_SCOPE),
-  output: api.rewindStartSchema,
+  output: rewindStartSchema,
 });
 
 export const RewindBucket = defineOperation({
@@ -134,7 +144,7 @@ export const RewindBucket = defineOperation({
       cursor: z.string().max(16_384).nullable().default(null).describe('The cursor of the previous page.'),
     })
     .refine(({ id, dryRun }) => dryRun === (id === null), 'Specify either id or dryRun'),
-  output: api.rewindPageSchema,
+  output: rewindPageSchema,
 });
 
 export const GetBucketSandbox = defineOperation({
@@ -143,7 +153,7 @@ export const GetBucketSandbox = defineOperation({
   summary: "Get the hosts under which a bucket's pages may run scripts",
   ...ADMIN_READ,
   effects: ['s3:GetBucketWebsite'],
-  output: api.sandboxSchema,
+  output: sandboxSchema,
   errors: BUCKET_NOT_FOUND,
 });
 
@@ -154,7 +164,7 @@ export const PutBucketSandbox = defineOperation({
   ...ADMIN_WRITE,
   effects: ['s3:PutBucketWebsite'],
   body: z.strictObject({
-    exemptHosts: api.hostListSchema.describe('Each is HOST[:PORT]. An empty list restores the sandbox.'),
+    exemptHosts: hostListSchema.describe('Each is HOST[:PORT]. An empty list restores the sandbox.'),
   }),
   errors: { ...BUCKET_NOT_FOUND, DHT_ERR_CONFLICT: "Authentication is disabled, or a host is the console's." },
 });
@@ -168,7 +178,7 @@ export const VerifyBucketReplication = defineOperation({
   body: z
     .strictObject({ cursor: replicationCursor, deep: z.boolean().default(false).describe('Also compare every byte.') })
     .prefault({}),
-  output: api.replicationPageSchema,
+  output: replicationPageSchema,
   errors: TARGET_ERRORS,
 });
 
@@ -179,7 +189,7 @@ export const ListRestorableObjects = defineOperation({
   ...ADMIN_WRITE,
   effects: ['s3:ListBucket'],
   body: z.strictObject({ from: restoreSource, cursor: replicationCursor }).prefault({}),
-  output: api.restorePageSchema,
+  output: restorePageSchema,
   errors: TARGET_ERRORS,
 });
 
@@ -190,7 +200,7 @@ export const RestoreReplicatedObject = defineOperation({
   ...ADMIN_WRITE,
   effects: ['s3:PutObject', 's3:PutObjectTagging'],
   body: z.strictObject({ from: restoreSource, key: z.string().min(1).max(4096) }),
-  output: api.restoreStepSchema,
+  output: restoreStepSchema,
   errors: TARGET_ERRORS,
 });
 

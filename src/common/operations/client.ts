@@ -4,7 +4,7 @@
  * This file is part of the console's bundle, so it may not import schemas.
  */
 import type * as z from 'zod';
-import type { DeepReadonly } from '../domain/http/api-types.ts';
+import type { DeepReadonly } from '../domain/http/schema-parts.ts';
 import { encodeRequest, type EncodedRequest, type Input, type Operation, type Output } from './operation.ts';
 
 /** The input is optional if all of its properties are. */

@@ -1,5 +1,5 @@
 /** The protection of the cluster secret on the drives, and the recovery from its loss. */
-import { clusterSecretSchema } from '../domain/http/api-types.ts';
+import { clusterSecretSchema } from '../domain/http/encryption-types.ts';
 import { AUTHENTICATED, defineOperation } from './operation.ts';
 
 const CLUSTER_SECRET = {

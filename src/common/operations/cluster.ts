@@ -1,6 +1,17 @@
 /** Node and cluster management. As in Chord, the routes call the cluster a "ring". */
 import * as z from 'zod';
-import * as api from '../domain/http/api-types.ts';
+import { activitySchema, replicationLagSchema, webhookLagSchema } from '../domain/http/activity-types.ts';
+import { capacitySchema, eventSchema, nodeSchema, ringSchema } from '../domain/http/cluster-types.ts';
+import { fsckPageSchema, fsckReportSchema, fsckResultsSchema, fsckSummarySchema } from '../domain/http/fsck-types.ts';
+import { signInLinkSchema } from '../domain/http/identity-types.ts';
+import {
+  adoptionSchema,
+  discardSchema,
+  lostItemPageSchema,
+  recordDiscardSchema,
+} from '../domain/http/lost-item-types.ts';
+import { explanationSchema } from '../domain/http/object-types.ts';
+import { previewSchema, topologyChangeSchema } from '../domain/http/topology-types.ts';
 import { CODE_SYNTAX, parseCode } from '../domain/bodies/erasure-code.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
 import { parseAddress } from '../domain/cluster/node-address.ts';
@@ -39,7 +50,7 @@ export const GetNode = defineOperation({
       .optional()
       .describe('The cursor of the previous page.'),
   }),
-  output: api.nodeSchema,
+  output: nodeSchema,
 });
 
 export const GetCluster = defineOperation({
@@ -47,7 +58,7 @@ export const GetCluster = defineOperation({
   route: 'GET /v1/ring',
   summary: "Get this node's view of the members, liveness, token ranges, rebalancing and redundancy",
   ...STATUS,
-  output: api.ringSchema,
+  output: ringSchema,
 });
 
 export const GetCapacity = defineOperation({
@@ -55,7 +66,7 @@ export const GetCapacity = defineOperation({
   route: 'GET /v1/ring/capacity',
   summary: 'Get the disk usage of each member, and the data that remains to be streamed',
   ...STATUS,
-  output: api.capacitySchema,
+  output: capacitySchema,
 });
 
 export const StreamEvents = defineOperation({
@@ -64,7 +75,7 @@ export const StreamEvents = defineOperation({
   summary: 'Stream cluster events as server-sent events, starting with the retained history',
   ...STATUS,
   headers: { 'Last-Event-ID': 'Resume after this event.' },
-  output: api.eventSchema,
+  output: eventSchema,
   outputType: 'text/event-stream',
   errors: { DHT_ERR_OVERLOADED: 'Too many event streams are open.' },
 });
@@ -77,7 +88,7 @@ export const ExplainPlacement = defineOperation({
   effects: ['s3:ListBucket', 's3:GetObject'],
   requires: 'node',
   query: z.object({ name: z.string().describe('The object key.') }),
-  output: api.explanationSchema,
+  output: explanationSchema,
 });
 
 export const PreviewMembershipChange = defineOperation({
@@ -95,7 +106,7 @@ export const PreviewMembershipChange = defineOperation({
       ({ add, remove }) => (add === undefined) !== (remove === undefined),
       'Specify either add=HOST or remove=MEMBER',
     ),
-  output: api.previewSchema,
+  output: previewSchema,
   errors: { DHT_ERR_REQUEST_INVALID: 'The member does not exist.' },
 });
 
@@ -113,7 +124,7 @@ export const RemoveMember = defineOperation({
       .describe('Remove a member that is down even if it may have the last copies or shards.'),
   }),
   maxBodyBytes: MAX_MEMBER_BYTES,
-  output: api.ringSchema,
+  output: ringSchema,
   status: 202,
   errors: {
     DHT_ERR_REQUEST_INVALID: 'The member does not exist.',
@@ -158,7 +169,7 @@ export const ChangeTopology = defineOperation({
       'A code determines the replication factor',
     )
     .refine(({ code, weights }) => code === undefined || weights === undefined, 'Change code and weights separately'),
-  output: api.topologyChangeSchema,
+  output: topologyChangeSchema,
   errors: {
     DHT_ERR_REQUEST_INVALID: 'A member does not exist.',
     DHT_ERR_CONFLICT: 'Rejected, for the reason shown by a dry run, or not confirmed.',
@@ -175,7 +186,7 @@ export const JoinCluster = defineOperation({
       .array(z.string().refine((seed) => (parseAddress(seed)?.port ?? 0) !== 0, 'Expected host:port'))
       .max(MAX_SEEDS),
   }),
-  output: api.nodeSchema,
+  output: nodeSchema,
   errors: {
     DHT_ERR_CONFLICT: 'The node belongs to another cluster.',
     DHT_ERR_NO_SEED_ANSWERED: 'No seed responded in time.',
@@ -192,7 +203,7 @@ export const LeaveCluster = defineOperation({
       'Skip the safety checks, and leave even if fewer nodes than the replication factor would remain.',
     ),
   }),
-  output: api.nodeSchema,
+  output: nodeSchema,
   status: 202,
   errors: { DHT_ERR_CONFLICT: 'The node cannot leave safely, or not in its current state.' },
 });
@@ -208,7 +219,7 @@ export const RecoverCluster = defineOperation({
     acceptDataLoss: z.boolean().default(false),
     acceptSystemRecordLoss: z.boolean().default(false),
   }),
-  output: api.ringSchema,
+  output: ringSchema,
   errors: {
     DHT_ERR_CONFLICT:
       'Nothing to recover, data loss was not accepted (see "detail"), or a surviving node rejected the recovery.',
@@ -229,7 +240,7 @@ export const CheckObjects = defineOperation({
       .optional()
       .describe('The cursor of the previous page, which must have the same prefix and deep.'),
   }),
-  output: api.fsckPageSchema,
+  output: fsckPageSchema,
   errors: { DHT_ERR_NOT_FOUND: 'The prefix matches neither a bucket nor an object.' },
 });
 
@@ -239,7 +250,7 @@ export const GetCheckResults = defineOperation({
   summary: 'Get the last runs of dht fsck and the known damage',
   ...ADMIN_STATUS,
   effects: LIST_VERSIONS,
-  output: api.fsckResultsSchema,
+  output: fsckResultsSchema,
 });
 
 export const RecordCheckResults = defineOperation({
@@ -250,9 +261,9 @@ export const RecordCheckResults = defineOperation({
   permission: 'admin',
   credentials: PERMANENT_DIRECT,
   effects: LIST_VERSIONS,
-  body: api.fsckReportSchema,
+  body: fsckReportSchema,
   maxBodyBytes: MAX_FSCK_REPORT_BYTES,
-  output: api.fsckResultsSchema,
+  output: fsckResultsSchema,
 });
 
 export const GetCheckSummary = defineOperation({
@@ -261,7 +272,7 @@ export const GetCheckSummary = defineOperation({
   summary: 'Get the stored results of dht fsck, without names',
   ...STATUS,
   requires: 'quorum',
-  output: api.fsckSummarySchema,
+  output: fsckSummarySchema,
 });
 
 export const ListLostItems = defineOperation({
@@ -278,7 +289,7 @@ export const ListLostItems = defineOperation({
       .optional()
       .describe('The cursor of the previous page.'),
   }),
-  output: api.lostItemPageSchema,
+  output: lostItemPageSchema,
 });
 
 const LOST_VERSION = {
@@ -302,7 +313,7 @@ export const AdoptLostObject = defineOperation({
   ...LOST_VERSION,
   effects: ['s3:PutObject', 's3:GetObject', 's3:GetObjectVersion'],
   bodyType: '*/*',
-  output: api.adoptionSchema,
+  output: adoptionSchema,
   errors: {
     DHT_ERR_NOT_FOUND: 'The version does not exist.',
     DHT_ERR_CONFLICT: 'The version is not lost, or the copy does not match or cannot be verified.',
@@ -315,7 +326,7 @@ export const DiscardLostObject = defineOperation({
   summary: 'Permanently delete a lost version, but not its off-site copy',
   ...LOST_VERSION,
   effects: ['s3:DeleteObject', 's3:DeleteObjectVersion', 's3:ListBucketVersions'],
-  output: api.discardSchema,
+  output: discardSchema,
   errors: {
     DHT_ERR_NOT_FOUND: 'The version does not exist.',
     DHT_ERR_CONFLICT: 'The version is not lost.',
@@ -335,7 +346,7 @@ export const DiscardLostRecord = defineOperation({
     record: boundedText(MAX_OBJECT_NAME_BYTES).describe('The key that ListLostItems reports, such as bucket/photos.'),
     ...dryRunQuery.shape,
   }),
-  output: api.recordDiscardSchema,
+  output: recordDiscardSchema,
   errors: { DHT_ERR_NOT_FOUND: 'The record does not exist.', DHT_ERR_CONFLICT: 'The record is not lost.' },
 });
 
@@ -345,7 +356,7 @@ export const GetActivity = defineOperation({
   summary: 'Get the requests of the last 15 minutes and the replication lag, for the whole cluster',
   ...STATUS,
   requires: 'quorum',
-  output: api.activitySchema,
+  output: activitySchema,
 });
 
 export const GetReplicationLag = defineOperation({
@@ -354,7 +365,7 @@ export const GetReplicationLag = defineOperation({
   summary: 'Get the lag of each replicated bucket',
   ...ADMIN_STATUS,
   effects: ['s3:ListAllMyBuckets', 's3:GetReplicationConfiguration'],
-  output: api.replicationLagSchema,
+  output: replicationLagSchema,
 });
 
 export const GetWebhookLag = defineOperation({
@@ -363,7 +374,7 @@ export const GetWebhookLag = defineOperation({
   summary: 'Get the backlog of each webhook and broker',
   ...ADMIN_STATUS,
   effects: [],
-  output: api.webhookLagSchema,
+  output: webhookLagSchema,
 });
 
 export const CreateSignInLink = defineOperation({
@@ -374,7 +385,7 @@ export const CreateSignInLink = defineOperation({
   permission: 'admin',
   credentials: ['access-key'],
   effects: [],
-  output: api.signInLinkSchema,
+  output: signInLinkSchema,
 });
 
 export const SetS3Profile = defineOperation({
@@ -386,7 +397,7 @@ export const SetS3Profile = defineOperation({
   credentials: PERMANENT_DIRECT,
   effects: ['s3:PutBucketPublicAccessBlock', 's3:PutBucketCORS', 's3:AbortMultipartUpload'],
   body: z.strictObject({ profile: z.enum(S3_PROFILES) }),
-  output: api.ringSchema.pick({ s3Profile: true }),
+  output: ringSchema.pick({ s3Profile: true }),
   errors: {
     DHT_ERR_CONFLICT: 'A rebalance is running, or the cluster has no profile yet and a member is down or not upgraded.',
   },

@@ -1,6 +1,15 @@
 /** Cluster-wide configuration: webhooks, replication targets, KMS keys, declarations, and export and import. */
 import * as z from 'zod';
-import * as api from '../domain/http/api-types.ts';
+import {
+  configFileSchema,
+  configImportSchema,
+  declarationPlanSchema,
+  declarationStatusSchema,
+} from '../domain/http/configuration-types.ts';
+import { SSE_KEY_HOLDERS, kmsKeyListSchema, kmsKeySchema, sseKeySchema } from '../domain/http/encryption-types.ts';
+import { lostMinioRulesSchema } from '../domain/http/migration-types.ts';
+import { targetListSchema, targetSchema } from '../domain/http/replication-types.ts';
+import { webhookListSchema, webhookSchema, webhookTestSchema } from '../domain/http/webhook-types.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_DECLARATION_BYTES } from '../domain/limits.ts';
 import { TARGET_FIELDS } from '../domain/targets/replication-target.ts';
 import { WEBHOOK_FIELDS } from '../domain/targets/webhook.ts';
@@ -40,7 +49,7 @@ export const ListWebhooks = defineOperation({
   summary: 'List the webhooks and brokers of bucket notifications, without their secrets',
   ...ADMIN_READ,
   effects: ['s3:ListAllMyBuckets'],
-  output: api.webhookListSchema,
+  output: webhookListSchema,
 });
 
 export const PutWebhook = defineOperation({
@@ -53,7 +62,7 @@ export const PutWebhook = defineOperation({
     ...WEBHOOK_FIELDS,
     replace: z.boolean().default(false).describe('Replace the webhook if it exists.'),
   }),
-  output: api.webhookSchema,
+  output: webhookSchema,
   errors: { DHT_ERR_CONFLICT: 'The webhook already exists.', ...NO_SECRET },
 });
 
@@ -76,7 +85,7 @@ export const TestWebhook = defineOperation({
   summary: 'Send a test event',
   ...ADMIN_WRITE,
   effects: [],
-  output: api.webhookTestSchema,
+  output: webhookTestSchema,
   errors: {
     DHT_ERR_NOT_FOUND: 'The webhook does not exist.',
     DHT_ERR_CONFLICT: 'The receiver did not accept the event.',
@@ -89,7 +98,7 @@ export const ListReplicationTargets = defineOperation({
   summary: 'List replication targets, without their secret keys',
   ...ADMIN_READ,
   effects: ['s3:ListAllMyBuckets'],
-  output: api.targetListSchema,
+  output: targetListSchema,
 });
 
 export const PutReplicationTarget = defineOperation({
@@ -105,7 +114,7 @@ export const PutReplicationTarget = defineOperation({
     secretKey: TARGET_FIELDS.secret,
     replace: z.boolean().default(false).describe('Replace the target if it exists.'),
   }),
-  output: api.targetSchema,
+  output: targetSchema,
   errors: { DHT_ERR_CONFLICT: 'The target already exists.', ...NO_SECRET },
 });
 
@@ -128,7 +137,7 @@ export const RecordMinioConversion = defineOperation({
   summary: 'Mark the cluster as converted from MinIO, which disables the ACLs of new buckets. For dht server only',
   ...ADMIN_WRITE,
   effects: ['s3:PutBucketOwnershipControls'],
-  body: z.strictObject({ lostRules: api.lostMinioRulesSchema }),
+  body: z.strictObject({ lostRules: lostMinioRulesSchema }),
 });
 
 export const DismissLostMinioRules = defineOperation({
@@ -146,7 +155,7 @@ export const ListKmsKeys = defineOperation({
   ...ADMIN_READ,
   effects: [],
   query: pageQuery,
-  output: api.kmsKeyListSchema,
+  output: kmsKeyListSchema,
 });
 
 export const CreateKmsKey = defineOperation({
@@ -155,7 +164,7 @@ export const CreateKmsKey = defineOperation({
   summary: 'Create a KMS key',
   ...ADMIN_WRITE,
   effects: [],
-  output: api.kmsKeySchema,
+  output: kmsKeySchema,
   errors: { DHT_ERR_CONFLICT: 'The key already exists.', ...NO_SECRET },
 });
 
@@ -165,7 +174,7 @@ export const RotateKmsKey = defineOperation({
   summary: 'Add a key version for new writes',
   ...ADMIN_WRITE,
   effects: [],
-  output: api.kmsKeySchema,
+  output: kmsKeySchema,
   errors: { ...KMS_KEY_ERRORS, DHT_ERR_CONFLICT: 'The key is external, or has too many versions.' },
 });
 
@@ -175,7 +184,7 @@ export const DisableKmsKey = defineOperation({
   summary: 'Disable a KMS key (effective on all nodes within seconds)',
   ...ADMIN_WRITE,
   effects: [],
-  output: api.kmsKeySchema,
+  output: kmsKeySchema,
   errors: KMS_KEY_ERRORS,
 });
 
@@ -185,7 +194,7 @@ export const EnableKmsKey = defineOperation({
   summary: 'Enable a KMS key',
   ...ADMIN_WRITE,
   effects: [],
-  output: api.kmsKeySchema,
+  output: kmsKeySchema,
   errors: KMS_KEY_ERRORS,
 });
 
@@ -195,7 +204,7 @@ export const GetSseKey = defineOperation({
   summary: 'Show what holds the key of SSE-S3 and SSE-KMS, and check that this node can unwrap it',
   ...ADMIN_READ,
   effects: [],
-  output: api.sseKeySchema,
+  output: sseKeySchema,
 });
 
 export const MoveSseKey = defineOperation({
@@ -204,8 +213,8 @@ export const MoveSseKey = defineOperation({
   summary: 'Move the SSE key to Vault, or back under the cluster secret',
   ...ADMIN_WRITE,
   effects: [],
-  body: z.strictObject({ holder: z.enum(api.SSE_KEY_HOLDERS), force: skipsVersions }),
-  output: api.sseKeySchema,
+  body: z.strictObject({ holder: z.enum(SSE_KEY_HOLDERS), force: skipsVersions }),
+  output: sseKeySchema,
   errors: SSE_KEY_ERRORS,
 });
 
@@ -216,7 +225,7 @@ export const RotateSseKey = defineOperation({
   ...ADMIN_WRITE,
   effects: [],
   body: z.strictObject({ force: skipsVersions }),
-  output: api.sseKeySchema,
+  output: sseKeySchema,
   errors: SSE_KEY_ERRORS,
 });
 
@@ -227,7 +236,7 @@ export const RewrapSseKey = defineOperation({
   ...ADMIN_WRITE,
   effects: [],
   body: z.strictObject({ force: skipsVersions }),
-  output: api.sseKeySchema,
+  output: sseKeySchema,
   errors: SSE_KEY_ERRORS,
 });
 
@@ -237,7 +246,7 @@ export const GetDeclarationStatus = defineOperation({
   summary: 'Get the applied revision of the declaration, and its conflicts',
   ...ADMIN_READ,
   effects: ['s3:ListAllMyBuckets'],
-  output: api.declarationStatusSchema,
+  output: declarationStatusSchema,
 });
 
 export const ValidateDeclaration = defineOperation({
@@ -249,7 +258,7 @@ export const ValidateDeclaration = defineOperation({
   body: z.strictObject({ text: z.string().describe('The file, in YAML or JSON.') }),
   // Escaping quotes and line breaks can double the size of the file.
   maxBodyBytes: 2 * MAX_DECLARATION_BYTES,
-  output: api.declarationPlanSchema,
+  output: declarationPlanSchema,
 });
 
 /** A POST, so that the audit log records an export even if it omits reads. */
@@ -260,7 +269,7 @@ export const ExportConfig = defineOperation({
   ...ADMIN_WRITE,
   yieldsCredentials: true,
   effects: READ_BUCKETS,
-  output: api.configFileSchema,
+  output: configFileSchema,
   errors: NO_SECRET,
 });
 
@@ -272,7 +281,7 @@ export const ImportConfig = defineOperation({
   yieldsCredentials: true,
   effects: [...READ_BUCKETS, ...CREATE_BUCKETS],
   body: z.strictObject({
-    file: api.configFileSchema,
+    file: configFileSchema,
     secrets: z
       .array(z.string().max(4096))
       .max(2)
@@ -282,6 +291,6 @@ export const ImportConfig = defineOperation({
     offset: z.int().min(0).default(0).describe('The offset that the previous page returned.'),
   }),
   maxBodyBytes: MAX_CONFIG_FILE_BYTES,
-  output: api.configImportSchema,
+  output: configImportSchema,
   errors: NO_SECRET,
 });

@@ -1,6 +1,6 @@
 /** The console's own operations. Its page reaches all others through the relays. */
 import * as z from 'zod';
-import { sessionSchema } from '../domain/http/api-types.ts';
+import { sessionSchema } from '../domain/http/identity-types.ts';
 import { defineOperation } from './operation.ts';
 
 const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;

@@ -1,6 +1,6 @@
 /** Servicing the drives of a supervisor, through any node of the cluster. */
 import * as z from 'zod';
-import { driveServiceSchema } from '../domain/http/api-types.ts';
+import { driveServiceSchema } from '../domain/http/drive-types.ts';
 import { boundedText } from './inputs.ts';
 import { AUTHENTICATED, defineOperation } from './operation.ts';
 

@@ -1,6 +1,18 @@
 /** Users, access keys, identity policies and groups. */
 import * as z from 'zod';
-import * as api from '../domain/http/api-types.ts';
+import {
+  groupDetailsSchema,
+  groupListSchema,
+  groupSchema,
+  keyListSchema,
+  keySchema,
+  newKeySchema,
+  policyListSchema,
+  policySchema,
+  userListSchema,
+  userSchema,
+} from '../domain/http/identity-types.ts';
+import { iamImportSchema } from '../domain/http/migration-types.ts';
 import { MAX_IAM_EXPORT_BYTES, MAX_WEB_IDENTITIES } from '../domain/limits.ts';
 import { PROVIDER_NAME, RECORD_NAME, SUBJECT } from '../domain/identity/identity-names.ts';
 import { ROLES, USER_PERMISSIONS } from '../domain/identity/permissions.ts';
@@ -61,7 +73,7 @@ export const ListUsers = defineOperation({
   summary: 'List users, in name order',
   ...IDENTITY_READ,
   query: pageQuery,
-  output: api.userListSchema,
+  output: userListSchema,
 });
 
 export const GetUser = defineOperation({
@@ -69,7 +81,7 @@ export const GetUser = defineOperation({
   route: 'GET /v1/users/:targetUser',
   summary: 'Get a user',
   ...IDENTITY_READ,
-  output: api.userSchema,
+  output: userSchema,
   errors: USER_NOT_FOUND,
 });
 
@@ -87,7 +99,7 @@ export const PutUser = defineOperation({
       groups: recordNames.optional().describe('If omitted, the memberships stay.'),
       isDisabled: z.boolean().optional().describe('If omitted, the status stays.'),
       ...PRECONDITION_FIELDS,
-      webIdentities: api.userSchema.shape.webIdentities
+      webIdentities: userSchema.shape.webIdentities
         .unwrap()
         .max(MAX_WEB_IDENTITIES)
         .optional()
@@ -98,7 +110,7 @@ export const PutUser = defineOperation({
     })
     .refine(...HAS_ONE_PRECONDITION)
     .prefault({}),
-  output: api.userSchema,
+  output: userSchema,
   errors: {
     DHT_ERR_NOT_FOUND: 'A policy or group does not exist, or the user with the given version does not.',
     DHT_ERR_CONFLICT: 'The user already exists, or does not have the given version.',
@@ -114,7 +126,7 @@ export const UpdateUser = defineOperation({
     join: recordNames.optional().describe('Groups to join.'),
     leave: recordNames.optional().describe('Groups to leave.'),
   }),
-  output: api.userSchema,
+  output: userSchema,
   errors: { DHT_ERR_NOT_FOUND: 'The user, a policy or a group does not exist.' },
 });
 
@@ -137,7 +149,7 @@ export const ChangeUserTrust = defineOperation({
     subject: z.string().regex(SUBJECT, 'Expected 1 to 255 printable characters').describe('The "sub" claim.'),
     trusted: z.boolean().describe('False removes the trust.'),
   }),
-  output: api.userSchema,
+  output: userSchema,
   errors: { DHT_ERR_NOT_FOUND: 'The user or the provider does not exist.' },
 });
 
@@ -152,7 +164,7 @@ export const ListAccessKeys = defineOperation({
       .optional()
       .describe(`Returns only this user's keys, in a single page. "*:*" selects all single sign-on users.`),
   }),
-  output: api.keyListSchema,
+  output: keyListSchema,
 });
 
 export const CreateAccessKey = defineOperation({
@@ -179,7 +191,7 @@ export const CreateAccessKey = defineOperation({
       'Specify both accessKey and secretKey, or neither to generate them',
     )
     .prefault({}),
-  output: api.newKeySchema,
+  output: newKeySchema,
   errors: {
     ...USER_NOT_FOUND,
     DHT_ERR_CONFLICT: 'The access key already exists.',
@@ -202,7 +214,7 @@ export const UpdateAccessKey = defineOperation({
     description: z.string().nullish(),
     expires: expiry.nullish(),
   }),
-  output: api.keySchema,
+  output: keySchema,
   errors: KEY_NOT_FOUND,
 });
 
@@ -235,7 +247,7 @@ export const ListPolicies = defineOperation({
   summary: 'List the built-in and stored identity policies, in name order',
   ...IDENTITY_READ,
   query: pageQuery,
-  output: api.policyListSchema,
+  output: policyListSchema,
 });
 
 export const GetPolicy = defineOperation({
@@ -243,7 +255,7 @@ export const GetPolicy = defineOperation({
   route: 'GET /v1/policies/:targetPolicy',
   summary: 'Get an identity policy',
   ...IDENTITY_READ,
-  output: api.policySchema,
+  output: policySchema,
   errors: { DHT_ERR_NOT_FOUND: 'The policy does not exist.' },
 });
 
@@ -253,7 +265,7 @@ export const PutPolicy = defineOperation({
   summary: 'Create or replace an identity policy',
   ...IDENTITY_WRITE,
   body: z.strictObject({ document: policyText, ...PRECONDITION_FIELDS }).refine(...HAS_ONE_PRECONDITION),
-  output: api.policySchema,
+  output: policySchema,
   errors: {
     DHT_ERR_NOT_FOUND: 'The policy with the given version does not exist.',
     DHT_ERR_CONFLICT: 'The policy already exists or does not have the given version, or there are too many.',
@@ -278,7 +290,7 @@ export const ListGroups = defineOperation({
   summary: 'List groups, in name order',
   ...IDENTITY_READ,
   query: pageQuery,
-  output: api.groupListSchema,
+  output: groupListSchema,
 });
 
 export const GetGroup = defineOperation({
@@ -286,7 +298,7 @@ export const GetGroup = defineOperation({
   route: 'GET /v1/groups/:targetGroup',
   summary: 'Get a group and its members',
   ...IDENTITY_READ,
-  output: api.groupDetailsSchema,
+  output: groupDetailsSchema,
   errors: { DHT_ERR_NOT_FOUND: 'The group does not exist.' },
 });
 
@@ -298,7 +310,7 @@ export const PutGroup = defineOperation({
   body: z
     .strictObject({ policies: recordNames.exactOptional(), isDisabled: z.boolean().exactOptional(), mode: createMode })
     .prefault({}),
-  output: api.groupSchema,
+  output: groupSchema,
   errors: {
     DHT_ERR_NOT_FOUND: 'A policy does not exist.',
     DHT_ERR_CONFLICT: 'The group already exists, or there are too many.',
@@ -311,7 +323,7 @@ export const UpdateGroup = defineOperation({
   summary: 'Attach or detach policies, or enable or disable a group',
   ...IDENTITY_WRITE,
   body: groupChange,
-  output: api.groupSchema,
+  output: groupSchema,
   errors: { DHT_ERR_NOT_FOUND: 'The group or a policy does not exist.' },
 });
 
@@ -339,5 +351,5 @@ export const ImportIam = defineOperation({
     offset: z.int().nonnegative(),
   }),
   maxBodyBytes: MAX_IAM_EXPORT_BYTES * 1.5,
-  output: api.iamImportSchema,
+  output: iamImportSchema,
 });

@@ -3,7 +3,8 @@
  * themselves.
  */
 import * as z from 'zod';
-import { listPageSchema, problemSchema, receiptSchema } from '../domain/http/api-types.ts';
+import { listPageSchema, receiptSchema } from '../domain/http/object-types.ts';
+import { problemSchema } from '../domain/http/schema-parts.ts';
 import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_BYTES } from '../domain/limits.ts';
 import { pageSize } from './inputs.ts';
 import { ANYONE, AUTHENTICATED, defineOperation } from './operation.ts';

@@ -5,7 +5,7 @@
  * This file is part of the console's bundle, so it may import only types.
  */
 import type * as z from 'zod';
-import type { InferJson } from '../domain/http/api-types.ts';
+import type { InferJson } from '../domain/http/schema-parts.ts';
 import type { ErrorCode } from '../domain/errors/error-catalog.ts';
 import type { Role } from '../domain/identity/permissions.ts';
 

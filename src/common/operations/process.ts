@@ -1,6 +1,6 @@
 /** Operations that describe the process, and work before its node has started. */
 import * as z from 'zod';
-import { healthSchema } from '../domain/http/api-types.ts';
+import { healthSchema } from '../domain/http/cluster-types.ts';
 import { ANYONE, AUTHENTICATED, defineOperation, PERMANENT_DIRECT } from './operation.ts';
 
 const OPEN = { port: 'admin', credentials: ANYONE, requires: 'process' } as const;

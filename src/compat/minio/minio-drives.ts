@@ -1,5 +1,5 @@
 /** Describes hosts and drives in MinIO's terms. */
-import type { DriveJson } from '../../common/domain/http/api-types.ts';
+import type { DriveJson } from '../../common/domain/http/drive-types.ts';
 import { formatAddress, parseAddress } from '../../common/domain/cluster/node-address.ts';
 
 /** Returns a host's S3 address. All hosts use the same port, unless their names contain it; see `getMachine`. */

@@ -2,7 +2,7 @@
  * MinIO's gauges for drives, nodes, health and capacity. Its "node" is a host, and its "drive" is one of dht's nodes.
  * The cluster appears as one erasure set, with the margin of its worst token range.
  */
-import type { DriveJson, HostJson } from '../../common/domain/http/api-types.ts';
+import type { DriveJson, HostJson } from '../../common/domain/http/drive-types.ts';
 import type { Labels } from '../../common/ports/meter.ts';
 import type { RingView } from '../../node/status/node-service.ts';
 import { isReadable, isWritable } from './health-routes.ts';

@@ -5,7 +5,7 @@
  * @see docs/guides/encryption.md#what-a-drive-yields
  */
 import pMap from 'p-map';
-import type { ClusterSecretJson, SecretState } from '../../common/domain/http/api-types.ts';
+import type { ClusterSecretJson, SecretState } from '../../common/domain/http/encryption-types.ts';
 import type { BackupStartJson } from '../../common/domain/http/backup-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';

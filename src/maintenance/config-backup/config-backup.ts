@@ -7,7 +7,11 @@ import { isDeepStrictEqual } from 'node:util';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import pMap from 'p-map';
 import { toDotPath } from 'zod/v4/core';
-import { CONFIG_FORMAT, type ConfigFileJson, type ConfigImportJson } from '../../common/domain/http/api-types.ts';
+import {
+  CONFIG_FORMAT,
+  type ConfigFileJson,
+  type ConfigImportJson,
+} from '../../common/domain/http/configuration-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { throwIfDisconnected, type IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
 import { countJsonValues } from '../../common/domain/http/json-values.ts';

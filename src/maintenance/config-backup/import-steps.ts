@@ -1,6 +1,6 @@
 /** Decides on each entry of a configuration file, and creates it if the cluster neither has nor has revoked it. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ConfigImportJson } from '../../common/domain/http/api-types.ts';
+import type { ConfigImportJson } from '../../common/domain/http/configuration-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';

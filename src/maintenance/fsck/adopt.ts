@@ -3,7 +3,7 @@
  * with it the version ID, metadata and lock. Source: protocol#adopt-and-discard.
  */
 import { LRUCache } from 'lru-cache';
-import type { AdoptionJson } from '../../common/domain/http/api-types.ts';
+import type { AdoptionJson } from '../../common/domain/http/lost-item-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';

@@ -2,7 +2,7 @@
  * Replaces a lost system record at an operator's request, with the value that grants and deletes the least.
  * Source: docs/operations/lost-data.md.
  */
-import type { RecordDiscardJson } from '../../common/domain/http/api-types.ts';
+import type { RecordDiscardJson } from '../../common/domain/http/lost-item-types.ts';
 import { getBallotWallMs, HLC_STEPS_PER_MS } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';

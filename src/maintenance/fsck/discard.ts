@@ -2,7 +2,7 @@
  * Removes a lost version at an operator's request. A discard publishes no event, so replication keeps the off-site
  * copy. Source: protocol#adopt-and-discard.
  */
-import type { DiscardJson } from '../../common/domain/http/api-types.ts';
+import type { DiscardJson } from '../../common/domain/http/lost-item-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Registers, UpdateRequest } from '../../common/domain/registers/register-update.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';

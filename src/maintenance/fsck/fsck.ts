@@ -3,7 +3,7 @@
  * any node can serve the next page. Source: docs/operations/fsck.md.
  */
 import pMap from 'p-map';
-import type { FsckFindingJson, FsckPageJson } from '../../common/domain/http/api-types.ts';
+import type { FsckFindingJson, FsckPageJson } from '../../common/domain/http/fsck-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { parseCursor } from '../../common/domain/registers/list-cursor.ts';

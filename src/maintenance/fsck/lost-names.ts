@@ -1,6 +1,6 @@
 /** Translates lost registers to the buckets, keys and versions that users know. */
 import pMap from 'p-map';
-import type { LostItemJson } from '../../common/domain/http/api-types.ts';
+import type { LostItemJson } from '../../common/domain/http/lost-item-types.ts';
 import { ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { LostItem } from '../../common/domain/status/lost-items.ts';
 import { SYSTEM_PREFIX } from '../../common/domain/registers/partition.ts';

@@ -1,5 +1,5 @@
 /** Classifies what a check observed. Pure. docs/operations/fsck.md describes the causes. */
-import { FSCK_STATUSES, type FsckFindingJson } from '../../common/domain/http/api-types.ts';
+import { FSCK_STATUSES, type FsckFindingJson } from '../../common/domain/http/fsck-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { ReplicaReport, ShardCheck, ShardReport } from '../../common/ports/replica-checker.ts';

@@ -1,5 +1,5 @@
 /** The results of `dht fsck` in a system record, and their metrics. */
-import type { FsckReportJson, FsckResultsJson } from '../../common/domain/http/api-types.ts';
+import type { FsckReportJson, FsckResultsJson } from '../../common/domain/http/fsck-types.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';

@@ -4,7 +4,7 @@ import {
   type FsckReportJson,
   type FsckResultsJson,
   type KnownDamageJson,
-} from '../../common/domain/http/api-types.ts';
+} from '../../common/domain/http/fsck-types.ts';
 
 type Damage = Pick<KnownDamageJson, 'isDeep' | 'foundAt'>;
 

@@ -1,7 +1,7 @@
 /** Reads and writes the state of a conversion on the drives of this host. */
 import { posix } from 'node:path';
 import { coalesce } from '../../api/admin/coalesce.ts';
-import type { RingJson } from '../../common/domain/http/api-types.ts';
+import type { RingJson } from '../../common/domain/http/cluster-types.ts';
 import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { isInUseError } from '../../common/domain/drives/lock-files.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';

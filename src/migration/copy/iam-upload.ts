@@ -1,5 +1,5 @@
 /** `dht import --iam`: sends MinIO's IAM export to a node, which creates the users, keys, groups and policies. */
-import type { IamImportJson } from '../../common/domain/http/api-types.ts';
+import type { IamImportJson } from '../../common/domain/http/migration-types.ts';
 import { ImportIam } from '../../common/operations/identities.ts';
 import { encodeRequest, type Input } from '../../common/operations/operation.ts';
 import { parseJsonAs } from './bucket-settings.ts';

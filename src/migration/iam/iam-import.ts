@@ -5,7 +5,7 @@
  * Each entry is decided from the export and the cluster alone, so that the pages need no state between them.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { IamImportJson } from '../../common/domain/http/api-types.ts';
+import type { IamImportJson } from '../../common/domain/http/migration-types.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { RECORD_NAME } from '../../common/domain/identity/identity-names.ts';
 import { isPlaceholderPolicy, PLACEHOLDER_POLICIES } from '../../common/domain/identity/placeholder-policy.ts';

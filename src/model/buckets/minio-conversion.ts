@@ -4,7 +4,7 @@
  * MinIO has no ACLs, so its operators do not look for grants, and its clients send ACLs that were never meant to take
  * effect. In such a cluster, new buckets therefore have ACLs disabled, and buckets without ACLs ignore them.
  */
-import type { LostMinioRulesJson } from '../../common/domain/http/api-types.ts';
+import type { LostMinioRulesJson } from '../../common/domain/http/migration-types.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import type { Documents } from '../../documents/documents.ts';

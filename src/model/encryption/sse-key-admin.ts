@@ -1,5 +1,5 @@
 /** What an operator does with the SSE key, and is told about it. Source: docs/reference/encryption.md. */
-import type { SseKeyJson } from '../../common/domain/http/api-types.ts';
+import type { SseKeyJson } from '../../common/domain/http/encryption-types.ts';
 import { isKeyUnavailable } from './key-service-client.ts';
 import type { KmsKeys } from './kms-keys.ts';
 import type { SseKey, SseKeyChange, SseKeyRecord } from './sse-key.ts';

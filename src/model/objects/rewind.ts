@@ -3,7 +3,7 @@
  * stateless: each call handles one page of the version listing. See docs/reference/rewind.md.
  */
 import pMap from 'p-map';
-import { REWIND_OUTCOMES, type RewindOutcome } from '../../common/domain/http/api-types.ts';
+import { REWIND_OUTCOMES, type RewindOutcome } from '../../common/domain/http/bucket-types.ts';
 import { getBallotWallMs } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';

@@ -11,7 +11,8 @@
  * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { DriveServiceJson, UnusedSpaceJson } from '../../common/domain/http/api-types.ts';
+import type { DriveServiceJson } from '../../common/domain/http/drive-types.ts';
+import type { UnusedSpaceJson } from '../../common/domain/http/fsck-types.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { DependencyOutage } from '../../common/domain/status/dependency.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';

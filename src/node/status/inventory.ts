@@ -1,6 +1,6 @@
 /** Lists the cluster's hosts and their drives. The CLI, the console, the metrics and `mc admin info` all show this. */
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
-import type { DriveJson, HostJson } from '../../common/domain/http/api-types.ts';
+import type { DriveJson, HostJson } from '../../common/domain/http/drive-types.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { LayoutMember } from '../../common/domain/cluster/layout.ts';
 import type { DriveFault } from '../../rpc/protocol/health-messages.ts';

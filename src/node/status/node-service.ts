@@ -3,19 +3,15 @@
  * commands.
  *
  * The views are serialized as the JSON API responses, so their field names are public. Most are derived from the
- * schemas in api-types.ts, which documents the fields.
+ * schemas in common/domain/http, which document the fields.
  */
 import type { BackupJson, BackupStatusJson } from '../../common/domain/http/backup-types.ts';
 import type { RingEventKind } from '../../common/domain/status/ring-events.ts';
-import type {
-  DriveServiceJson,
-  ExplanationJson,
-  NodeJson,
-  PreviewJson,
-  RingJson,
-  TopologyChangeJson,
-  UnusedSpaceJson,
-} from '../../common/domain/http/api-types.ts';
+import type { NodeJson, RingJson } from '../../common/domain/http/cluster-types.ts';
+import type { DriveServiceJson } from '../../common/domain/http/drive-types.ts';
+import type { UnusedSpaceJson } from '../../common/domain/http/fsck-types.ts';
+import type { ExplanationJson } from '../../common/domain/http/object-types.ts';
+import type { PreviewJson, TopologyChangeJson } from '../../common/domain/http/topology-types.ts';
 import type { WeightSetting } from '../../common/domain/cluster/topology.ts';
 import type { S3Profile } from '../../common/domain/cluster/s3-profile.ts';
 import type { DriveAction } from '../../common/domain/drives/drive-control.ts';

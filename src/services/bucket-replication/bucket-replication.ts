@@ -1,6 +1,6 @@
 /** One-way replication of buckets to other S3 services. Source: protocol#outbox. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ReplicationPageJson } from '../../common/domain/http/api-types.ts';
+import type { ReplicationPageJson } from '../../common/domain/http/replication-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';

@@ -1,6 +1,6 @@
 /** Compares a bucket with its destination, one page at a time: first the source's keys, then the target's. */
 import pMap from 'p-map';
-import type { ReplicationDifferenceJson } from '../../common/domain/http/api-types.ts';
+import type { ReplicationDifferenceJson } from '../../common/domain/http/replication-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';

@@ -3,7 +3,7 @@
  * in the destination bucket names them, because a restore must know of them when the source no longer exists.
  * On a target that can hide keys, an empty report stays to show that the copy was verified. Source: protocol#outbox.
  */
-import { gapReportSchema, type ReplicationDifferenceJson } from '../../common/domain/http/api-types.ts';
+import { gapReportSchema, type ReplicationDifferenceJson } from '../../common/domain/http/replication-types.ts';
 import { ignoreCode, isResponse, S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { TargetClient } from './target-client.ts';

@@ -8,7 +8,7 @@ import type {
   ReplicationDifferenceJson,
   RestorePageJson,
   RestoreStepJson,
-} from '../../common/domain/http/api-types.ts';
+} from '../../common/domain/http/replication-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { isDataLost } from '../../common/domain/registers/lost-record.ts';

@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
-import type { ReplicationDifferenceJson } from '../../common/domain/http/api-types.ts';
+import type { ReplicationDifferenceJson } from '../../common/domain/http/replication-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { ignoreLost, isDataLost } from '../../common/domain/registers/lost-record.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';

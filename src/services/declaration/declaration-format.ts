@@ -15,7 +15,7 @@ import {
 } from 'yaml';
 import * as z from 'zod';
 import { toDotPath } from 'zod/v4/core';
-import { hostListSchema } from '../../common/domain/http/api-types.ts';
+import { hostListSchema } from '../../common/domain/http/bucket-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_DECLARATION_BYTES, MAX_WEB_IDENTITIES } from '../../common/domain/limits.ts';
 import { toAnonymousPolicy } from '../../iam/access/anonymous-policy.ts';

@@ -5,7 +5,7 @@ import {
   DECLARATION_STATES,
   type DeclarationPlanJson,
   type DeclarationStatusJson,
-} from '../../common/domain/http/api-types.ts';
+} from '../../common/domain/http/configuration-types.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_DECLARATION_BYTES } from '../../common/domain/limits.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';

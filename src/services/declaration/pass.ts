@@ -6,7 +6,7 @@
  * 2. A new revision rewrites every managed record, even an unchanged one, so that older compare-and-swaps fail.
  * 3. Absence has no version to compare, so a record is created without permissions, and filled in by a second write.
  */
-import type { DeclarationEntryJson } from '../../common/domain/http/api-types.ts';
+import type { DeclarationEntryJson } from '../../common/domain/http/configuration-types.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { Document, Documents } from '../../documents/documents.ts';

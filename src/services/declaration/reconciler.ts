@@ -1,5 +1,5 @@
 /** Applies a declaration to the cluster. Any number of nodes may do so at once, each with its own file. */
-import type { DeclarationPlanJson, DeclarationStatusJson } from '../../common/domain/http/api-types.ts';
+import type { DeclarationPlanJson, DeclarationStatusJson } from '../../common/domain/http/configuration-types.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Declaration } from './declaration-format.ts';
 import { applyBuckets, type DeclaredBucketsDeps } from './declared-buckets.ts';

@@ -1,6 +1,6 @@
 /** The system record that orders declarations. It holds the highest revision that any node has accepted. */
 import { createHash } from 'node:crypto';
-import type { DeclarationEntryJson } from '../../common/domain/http/api-types.ts';
+import type { DeclarationEntryJson } from '../../common/domain/http/configuration-types.ts';
 import { ifUnchanged, type Documents } from '../../documents/documents.ts';
 import { DECLARATION_NAME } from '../../documents/reserved-names.ts';
 

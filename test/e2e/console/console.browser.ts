@@ -7,7 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Page } from 'playwright-core';
-import type { DriveJson, HostJson } from '../../../src/common/domain/http/api-types.ts';
+import type { DriveJson, HostJson } from '../../../src/common/domain/http/drive-types.ts';
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import type { CapacityView } from '../../../src/node/status/node-service.ts';
 import {

@@ -5,7 +5,7 @@
 import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
-import type { FsckPageJson } from '../../../src/common/domain/http/api-types.ts';
+import type { FsckPageJson } from '../../../src/common/domain/http/fsck-types.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import type { ExplainView } from '../../../src/node/status/node-service.ts';
 import { pick, type SimRandom } from '../../simulation/harness/sim-random.ts';

@@ -8,7 +8,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { S3_PROFILES } from '../../../src/common/domain/cluster/s3-profile.ts';
-import type { NewKeyJson, UserJson } from '../../../src/common/domain/http/api-types.ts';
+import type { NewKeyJson, UserJson } from '../../../src/common/domain/http/identity-types.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { RealCluster } from '../../support/real-cluster.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';

@@ -1,7 +1,8 @@
 /** Identity policies, groups and inline policies, from the /v1 routes to their effect on S3 and /v1 requests. */
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
-import type { ConfigImportJson, PolicyListJson } from '../../../src/common/domain/http/api-types.ts';
+import type { ConfigImportJson } from '../../../src/common/domain/http/configuration-types.ts';
+import type { PolicyListJson } from '../../../src/common/domain/http/identity-types.ts';
 import type { MonotonicMs } from '../../../src/common/domain/instant.ts';
 import { PLACEHOLDER_POLICIES } from '../../../src/common/domain/identity/placeholder-policy.ts';
 import { restrictUser } from '../../../src/iam/access/principal.ts';

@@ -1,7 +1,7 @@
 /** What a key that users create for themselves can do. access-matrix.test.ts covers who may create one. */
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
-import type { NewKeyJson } from '../../../src/common/domain/http/api-types.ts';
+import type { NewKeyJson } from '../../../src/common/domain/http/identity-types.ts';
 import { MAX_SELF_SERVICE_KEYS_PER_HOUR, type Credential } from '../../../src/iam/identity/identities.ts';
 import { S3Gateway } from '../../support/s3-gateway.ts';
 

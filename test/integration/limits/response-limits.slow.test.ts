@@ -10,7 +10,8 @@ import { wrap } from '../../../src/iam/identity/key-wrapping.ts';
 import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
 import { authorizeOwner } from '../../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
-import type { BucketListJson, ConfigFileJson } from '../../../src/common/domain/http/api-types.ts';
+import type { BucketListJson } from '../../../src/common/domain/http/bucket-types.ts';
+import type { ConfigFileJson } from '../../../src/common/domain/http/configuration-types.ts';
 
 const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 let gateway: S3Gateway;

@@ -3,13 +3,12 @@ import { hash, randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { createReplicationStatus } from '../../../src/api/admin/replication-status.ts';
+import type { ConfigFileJson, ConfigImportJson } from '../../../src/common/domain/http/configuration-types.ts';
 import type {
-  ConfigFileJson,
-  ConfigImportJson,
   ReplicationPageJson,
   RestorePageJson,
   RestoreStepJson,
-} from '../../../src/common/domain/http/api-types.ts';
+} from '../../../src/common/domain/http/replication-types.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import type { HttpRequest, HttpResponse } from '../../../src/common/ports/http-client.ts';
 import { ReplicationMetrics } from '../../../src/services/bucket-replication/replication-metrics.ts';

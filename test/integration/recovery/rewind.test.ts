@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../src/cli/commands/command-line.ts';
-import type { RewindPageJson, RewindStartJson } from '../../../src/common/domain/http/api-types.ts';
+import type { RewindPageJson, RewindStartJson } from '../../../src/common/domain/http/bucket-types.ts';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { Credential } from '../../../src/iam/identity/identities.ts';
 import { toKeyParent } from '../../../src/iam/sts/sessions.ts';

@@ -1,7 +1,7 @@
 /** An object looks the same through the S3 and /v1 APIs, whichever of them wrote it. */
 import { hash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import type { ListPageJson } from '../../../src/common/domain/http/api-types.ts';
+import type { ListPageJson } from '../../../src/common/domain/http/object-types.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { ROOT_KEY, S3Gateway, type BearerRequestInit } from '../../support/s3-gateway.ts';
 

@@ -4,7 +4,7 @@ import { hash, randomBytes } from 'node:crypto';
 import { promisify } from 'node:util';
 import { S3, type GetObjectCommandInput, type PutObjectCommandInput } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import type { QuotaJson } from '../../../src/common/domain/http/api-types.ts';
+import type { QuotaJson } from '../../../src/common/domain/http/bucket-types.ts';
 import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';

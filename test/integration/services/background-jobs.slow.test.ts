@@ -1,7 +1,7 @@
 /** Lifecycle rules and usage on real processes, each of which scans only its own token ranges. */
 import { hash } from 'node:crypto';
 import { afterEach, expect, test } from '@jest/globals';
-import type { QuotaJson } from '../../../src/common/domain/http/api-types.ts';
+import type { QuotaJson } from '../../../src/common/domain/http/bucket-types.ts';
 import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 
 const TEST_TIMEOUT_MS = 240_000;

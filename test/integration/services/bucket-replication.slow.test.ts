@@ -1,7 +1,7 @@
 /** Replicates between two in-memory gateways. The tests run the outbox themselves, and can intercept any request. */
 import { hash, randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
-import type { ReplicationPageJson } from '../../../src/common/domain/http/api-types.ts';
+import type { ReplicationPageJson } from '../../../src/common/domain/http/replication-types.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import { NoResponseError, type HttpRequest, type HttpResponse } from '../../../src/common/ports/http-client.ts';
 import { REPLICATION_SUBSCRIPTION } from '../../../src/model/buckets/replication-rules.ts';

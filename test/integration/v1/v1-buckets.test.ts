@@ -1,6 +1,7 @@
 /** Bucket usage and ownership transfer through /v1. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import type { BucketListJson, UserJson } from '../../../src/common/domain/http/api-types.ts';
+import type { BucketListJson } from '../../../src/common/domain/http/bucket-types.ts';
+import type { UserJson } from '../../../src/common/domain/http/identity-types.ts';
 import type { Credential } from '../../../src/iam/identity/identities.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
 

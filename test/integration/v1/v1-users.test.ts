@@ -1,6 +1,6 @@
 /** Conditional updates and input validation of users and policies in /v1. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import type { PolicyJson, UserJson } from '../../../src/common/domain/http/api-types.ts';
+import type { PolicyJson, UserJson } from '../../../src/common/domain/http/identity-types.ts';
 import { S3Gateway } from '../../support/s3-gateway.ts';
 
 const PATH = '/v1/users/anna';

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
-import type { ConfigImportJson } from '../../../src/common/domain/http/api-types.ts';
+import type { ConfigImportJson } from '../../../src/common/domain/http/configuration-types.ts';
 import { SYSTEM_PREFIX } from '../../../src/common/domain/registers/partition.ts';
 import { Documents } from '../../../src/documents/documents.ts';
 import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';

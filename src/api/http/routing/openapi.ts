@@ -1,6 +1,6 @@
 /** Derives the OpenAPI document of a port from the table of operations. Source: [OpenAPI 3.1]. */
 import * as z from 'zod';
-import { problemSchema } from '../../../common/domain/http/api-types.ts';
+import { problemSchema } from '../../../common/domain/http/schema-parts.ts';
 import { ERRORS, type ErrorCode } from '../../../common/domain/errors/error-catalog.ts';
 import type { Operation, Port } from '../../../common/operations/operation.ts';
 import type { GetAdminOpenApi, GetGatewayOpenApi } from '../../../common/operations/process.ts';

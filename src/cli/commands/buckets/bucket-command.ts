@@ -1,6 +1,6 @@
 /** `dht bucket`: manages buckets, their quotas, owners and sandbox exemptions. */
 import type { Command } from 'commander';
-import type { QuotaJson, UsageJson } from '../../../common/domain/http/api-types.ts';
+import type { QuotaJson, UsageJson } from '../../../common/domain/http/bucket-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import {
   DeleteBucketQuota,

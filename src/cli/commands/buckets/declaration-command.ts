@@ -1,6 +1,6 @@
 /** `dht declaration`: shows the state of the declared buckets, users and policies, and previews a file. */
 import type { Command } from 'commander';
-import type { DeclarationPlanJson, DeclarationStatusJson } from '../../../common/domain/http/api-types.ts';
+import type { DeclarationPlanJson, DeclarationStatusJson } from '../../../common/domain/http/configuration-types.ts';
 import { MAX_DECLARATION_BYTES } from '../../../common/domain/limits.ts';
 import { GetDeclarationStatus, ValidateDeclaration } from '../../../common/operations/configuration.ts';
 import type { CommandContext } from '../command-context.ts';

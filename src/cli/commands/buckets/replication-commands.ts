@@ -4,7 +4,7 @@ import type {
   ReplicationDifferenceJson,
   ReplicationPageJson,
   TargetJson,
-} from '../../../common/domain/http/api-types.ts';
+} from '../../../common/domain/http/replication-types.ts';
 import { VerifyBucketReplication } from '../../../common/operations/buckets.ts';
 import {
   DeleteReplicationTarget,

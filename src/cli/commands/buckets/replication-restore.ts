@@ -1,6 +1,6 @@
 /** `dht replication restore` and `resume`. The nodes move the data; this side only schedules the steps. */
 import pMap from 'p-map';
-import type { RestorePageJson } from '../../../common/domain/http/api-types.ts';
+import type { RestorePageJson } from '../../../common/domain/http/replication-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import {
   ListRestorableObjects,

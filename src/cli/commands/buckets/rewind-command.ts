@@ -1,7 +1,7 @@
 /** `dht rewind`: returns a versioned bucket to an earlier state. The nodes do the work, one page per request. */
 import { InvalidArgumentError, type Command } from 'commander';
 import * as z from 'zod';
-import { REWIND_OUTCOMES, type RewindOutcome, type RewindPageJson } from '../../../common/domain/http/api-types.ts';
+import { REWIND_OUTCOMES, type RewindOutcome, type RewindPageJson } from '../../../common/domain/http/bucket-types.ts';
 import { RewindBucket, StartRewind } from '../../../common/operations/buckets.ts';
 import { parseDuration } from '../../../common/domain/formatting/duration-text.ts';
 import type { CommandContext } from '../command-context.ts';

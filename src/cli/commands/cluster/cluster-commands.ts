@@ -1,11 +1,14 @@
 /** `dht status`, `explain`, `join`, `leave` and `recover`, which use the admin port. */
 import { Option, type Command } from 'commander';
 import * as z from 'zod';
-import { nodeSchema, previewSchema, ringSchema } from '../../../common/domain/http/api-types.ts';
+import { nodeSchema, ringSchema } from '../../../common/domain/http/cluster-types.ts';
+import { previewSchema } from '../../../common/domain/http/topology-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { formatBackupStatus } from '../recovery/backup-command.ts';
 import { formatDuration } from '../../../common/domain/formatting/duration-text.ts';
-import type { CodingJson, ExplanationJson, PreviewJson, RingJson } from '../../../common/domain/http/api-types.ts';
+import type { CodingJson, RingJson } from '../../../common/domain/http/cluster-types.ts';
+import type { ExplanationJson } from '../../../common/domain/http/object-types.ts';
+import type { PreviewJson } from '../../../common/domain/http/topology-types.ts';
 import { describeTolerance } from '../../../common/domain/formatting/tolerance-text.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
 import {

@@ -1,5 +1,5 @@
 /** The hosts and drives in the output of `dht status`. */
-import type { DriveJson, HostJson } from '../../../common/domain/http/api-types.ts';
+import type { DriveJson, HostJson } from '../../../common/domain/http/drive-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { formatDuration } from '../../../common/domain/formatting/duration-text.ts';
 import { formatTable } from '../output.ts';

@@ -1,7 +1,8 @@
 /** `dht topology`: changes the replication factor, the erasure code, the weights and the S3 profile. */
 import { Argument, type Command } from 'commander';
 import * as z from 'zod';
-import { ringSchema, type ConversionJson, type TopologyChangeJson } from '../../../common/domain/http/api-types.ts';
+import { ringSchema } from '../../../common/domain/http/cluster-types.ts';
+import type { ConversionJson, TopologyChangeJson } from '../../../common/domain/http/topology-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { formatCode, formatRecoveryNote } from '../../../common/domain/bodies/erasure-code.ts';

@@ -1,5 +1,5 @@
 import type * as z from 'zod';
-import { receiptSchema, type ListPageJson } from '../../../common/domain/http/api-types.ts';
+import { receiptSchema, type ListPageJson } from '../../../common/domain/http/object-types.ts';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { IdempotencyKeyGenerator } from '../../../common/domain/registers/operation-key.ts';
 import { ApiClient } from '../../../common/operations/client.ts';

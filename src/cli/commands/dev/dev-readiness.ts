@@ -1,5 +1,6 @@
 import * as z from 'zod';
-import { ringSchema, signInLinkSchema } from '../../../common/domain/http/api-types.ts';
+import { ringSchema } from '../../../common/domain/http/cluster-types.ts';
+import { signInLinkSchema } from '../../../common/domain/http/identity-types.ts';
 import { CreateSignInLink, GetCluster } from '../../../common/operations/cluster.ts';
 import { CheckReadiness } from '../../../common/operations/process.ts';
 import type { OperationRoute } from '../../../common/operations/operation.ts';

@@ -1,7 +1,7 @@
 /** `dht minio-files delete`: frees the space of MinIO's files after `dht server` has converted them. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Command } from 'commander';
-import type { RingJson } from '../../../common/domain/http/api-types.ts';
+import type { RingJson } from '../../../common/domain/http/cluster-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { GetCluster } from '../../../common/operations/cluster.ts';

@@ -5,7 +5,7 @@ import {
   configFileSchema,
   type ConfigFileJson,
   type ConfigImportJson,
-} from '../../../common/domain/http/api-types.ts';
+} from '../../../common/domain/http/configuration-types.ts';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { MAX_CONFIG_FILE_BYTES } from '../../../common/domain/limits.ts';
 import { ExportConfig, ImportConfig } from '../../../common/operations/configuration.ts';

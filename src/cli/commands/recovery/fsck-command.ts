@@ -1,15 +1,15 @@
 /** `dht fsck`, and the same report at the end of `dht recover`. */
 import type { Command } from 'commander';
+import { ringSchema } from '../../../common/domain/http/cluster-types.ts';
 import {
   MAX_LISTED_DAMAGE,
-  ringSchema,
   type FsckFindingJson,
   type FsckPageJson,
   type FsckReportJson,
   type FsckResultsJson,
   type FsckRunJson,
   type UnusedSpaceJson,
-} from '../../../common/domain/http/api-types.ts';
+} from '../../../common/domain/http/fsck-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import type { SkippedRange } from '../../../common/domain/registers/object-operation.ts';

@@ -1,6 +1,6 @@
 /** `dht lost`: list, adopt and discard the items that have no intact copy. */
 import type { Command } from 'commander';
-import type { DiscardJson } from '../../../common/domain/http/api-types.ts';
+import type { DiscardJson } from '../../../common/domain/http/lost-item-types.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { formatLostItem, formatLostRecords } from '../../../common/domain/formatting/lost-item-text.ts';

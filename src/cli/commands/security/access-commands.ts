@@ -1,7 +1,7 @@
 /** `dht user` and `dht key`: manage users, grants and access keys. */
 import type { Command } from 'commander';
 import * as z from 'zod';
-import type { GrantJson } from '../../../common/domain/http/api-types.ts';
+import type { GrantJson } from '../../../common/domain/http/identity-types.ts';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../../common/domain/limits.ts';
 import { ListBuckets } from '../../../common/operations/buckets.ts';

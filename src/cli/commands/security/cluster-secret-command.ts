@@ -1,6 +1,6 @@
 /** `dht cluster-secret`: keeps the secret off the drives, backs it up, and recovers from its loss. */
 import type { Command } from 'commander';
-import type { ClusterSecretJson, SecretState } from '../../../common/domain/http/api-types.ts';
+import type { ClusterSecretJson, SecretState } from '../../../common/domain/http/encryption-types.ts';
 import {
   GetClusterSecretStatus,
   ProtectClusterSecret,

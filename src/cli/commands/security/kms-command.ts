@@ -1,6 +1,6 @@
 /** `dht kms`: manage the named keys of SSE-KMS. `dht sse-key`: manage the key that Vault can hold. */
 import { Argument, type Command } from 'commander';
-import { SSE_KEY_HOLDERS, type KmsKeyJson, type SseKeyJson } from '../../../common/domain/http/api-types.ts';
+import { SSE_KEY_HOLDERS, type KmsKeyJson, type SseKeyJson } from '../../../common/domain/http/encryption-types.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../../common/domain/limits.ts';
 import {
   CreateKmsKey,

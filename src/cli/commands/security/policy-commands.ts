@@ -1,7 +1,7 @@
 /** `dht policy` and `dht group`: manage identity policies and groups. */
 import type { Command } from 'commander';
 import * as z from 'zod';
-import { userSchema } from '../../../common/domain/http/api-types.ts';
+import { userSchema } from '../../../common/domain/http/identity-types.ts';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { describeEditableClaims } from '../../../common/domain/identity/jwt-claims.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../../common/domain/limits.ts';

@@ -1,6 +1,6 @@
 /** `dht user trust` and `dht user untrust`: manage the web identities that may act as a user. */
 import type { Command } from 'commander';
-import type { UserJson } from '../../../common/domain/http/api-types.ts';
+import type { UserJson } from '../../../common/domain/http/identity-types.ts';
 import { ChangeUserTrust, GetUser } from '../../../common/operations/identities.ts';
 import type { Input } from '../../../common/operations/operation.ts';
 import type { CommandContext } from '../command-context.ts';

@@ -1,4 +1,4 @@
-import type { LostItemJson } from '../http/api-types.ts';
+import type { LostItemJson } from '../http/lost-item-types.ts';
 
 /** Names a lost item on one line, such as "photos/a.mp4 version null (data of part 3)". */
 export function formatLostItem({ kind, bucket, key, versionId, uploadId, partNumber, lost }: LostItemJson): string {

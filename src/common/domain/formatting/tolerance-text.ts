@@ -1,5 +1,5 @@
 /** Words the cluster's tolerance for the CLI and the console. */
-import type { ToleranceJson } from '../http/api-types.ts';
+import type { ToleranceJson } from '../http/cluster-types.ts';
 import { formatRecoveryNote } from '../bodies/erasure-code.ts';
 
 /** Returns phrases such as "2 drives or 1 host". Zones appear only if one can be spared. */

@@ -1,4 +1,4 @@
-/** Response bodies that describe backups. See api-types.ts. */
+/** Response bodies that describe backups. See schema-parts.ts. */
 import * as z from 'zod';
 
 const strings = z.array(z.string()).readonly();

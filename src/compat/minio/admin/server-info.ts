@@ -1,6 +1,6 @@
 /** `mc admin info`. Each host is a server, and has the version and uptime of the responding node. */
 import * as z from 'zod';
-import type { DriveJson, HostJson } from '../../../common/domain/http/api-types.ts';
+import type { DriveJson, HostJson } from '../../../common/domain/http/drive-types.ts';
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/bodies/erasure-code.ts';
 import { formatTargetArn } from '../../../common/domain/targets/notification-target.ts';
 import { ALL_BUCKETS, findDeniedEffect } from '../../../iam/access/decision.ts';

@@ -2,9 +2,9 @@
 import {
   LOST_RULE_KINDS,
   MAX_LOST_RULE_BUCKETS,
-  webhookListSchema,
   type LostMinioRulesJson,
-} from '../../../common/domain/http/api-types.ts';
+} from '../../../common/domain/http/migration-types.ts';
+import { webhookListSchema } from '../../../common/domain/http/webhook-types.ts';
 import { parseXmlResponse, type ResponseElement } from '../../../common/s3-client/xml-response.ts';
 import { forEach } from '../../copy/bucket-import.ts';
 import { attemptStep, retry, type ImportRun } from '../../copy/run.ts';

@@ -3,7 +3,7 @@
  * running node of the drive's host passes the action to their supervisor. Source: protocol#drive-service.
  */
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
-import type { DriveServiceJson } from '../../../common/domain/http/api-types.ts';
+import type { DriveServiceJson } from '../../../common/domain/http/drive-types.ts';
 import { CONFIRMATION_FILE } from '../../../common/domain/drives/drive-confirmation.ts';
 import type { DriveAction, DriveRequest, SupervisedDrive } from '../../../common/domain/drives/drive-control.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';

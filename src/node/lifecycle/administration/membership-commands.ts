@@ -1,6 +1,6 @@
 import { canSpareMember } from '../../../cluster/layout/next-layout.ts';
 import { findMember } from '../../../cluster/ring/placement.ts';
-import type { TopologyChangeJson } from '../../../common/domain/http/api-types.ts';
+import type { TopologyChangeJson } from '../../../common/domain/http/topology-types.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Layout } from '../../../common/domain/cluster/layout.ts';

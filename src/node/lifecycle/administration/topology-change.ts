@@ -5,7 +5,7 @@ import {
   hasSameTokens,
   type LayoutUpdate,
 } from '../../../cluster/layout/layout-update.ts';
-import type { TopologyChangeJson } from '../../../common/domain/http/api-types.ts';
+import type { TopologyChangeJson } from '../../../common/domain/http/topology-types.ts';
 import { formatCode, getLayoutCode } from '../../../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { Layout } from '../../../common/domain/cluster/layout.ts';

@@ -3,7 +3,7 @@ import { findReplicasOf, getAllReplicaSets, type ReplicaSets } from '../../../cl
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import { filterRanges } from '../../../cluster/ring/replicated-ranges.ts';
 import { getRangeShare } from '../../../cluster/ring/shares.ts';
-import type { FsckResultsJson } from '../../../common/domain/http/api-types.ts';
+import type { FsckResultsJson } from '../../../common/domain/http/fsck-types.ts';
 import type { DependencyOutage } from '../../../common/domain/status/dependency.ts';
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';

@@ -1,6 +1,6 @@
 /** Gathers the disk space that holds no object from all members. Source: docs/operations/fsck.md. */
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
-import type { UnusedSpaceJson } from '../../../common/domain/http/api-types.ts';
+import type { UnusedSpaceJson } from '../../../common/domain/http/fsck-types.ts';
 import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { RequestOf, UnusedSpaceReply } from '../../../rpc/protocol/message.ts';
 

@@ -3,7 +3,7 @@ import { isPlacedAsWanted } from '../../../cluster/layout/layout-ranges.ts';
 import { getMachineKey } from '../../../cluster/ring/failure-domains.ts';
 import { sumShares } from '../../../cluster/ring/shares.ts';
 import { aimsForBalance } from '../../../cluster/ring/token-allocation.ts';
-import type { RingJson } from '../../../common/domain/http/api-types.ts';
+import type { RingJson } from '../../../common/domain/http/cluster-types.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../common/domain/cluster/layout.ts';
 import type { MemberDrive } from '../../../common/domain/drives/member-drive.ts';

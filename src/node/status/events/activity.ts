@@ -7,7 +7,7 @@ import {
   type ReplicationBacklog,
   type RequestSample,
 } from '../../../common/domain/status/activity.ts';
-import type { ActivityJson, LagJson, RequestStatsJson } from '../../../common/domain/http/api-types.ts';
+import type { ActivityJson, LagJson, RequestStatsJson } from '../../../common/domain/http/activity-types.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 

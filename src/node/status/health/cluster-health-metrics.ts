@@ -1,5 +1,5 @@
 /** Exports the summary fields of GET /v1/ring as gauges: identity, health, removability and rebalance progress. */
-import { HEALTH_CAUSE_CODES, HEALTH_STATUSES } from '../../../common/domain/http/api-types.ts';
+import { HEALTH_CAUSE_CODES, HEALTH_STATUSES } from '../../../common/domain/http/cluster-types.ts';
 import type { Labels, Meter } from '../../../common/ports/meter.ts';
 import type { RingView } from '../node-service.ts';
 

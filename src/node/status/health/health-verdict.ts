@@ -6,7 +6,7 @@ import { getMachineKey } from '../../../common/domain/cluster/domain-survival.ts
 import { hasQuorum, isMajority } from '../../../common/domain/cluster/quorum.ts';
 import { findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../../cluster/ring/placement.ts';
 import { isRemoved, isShardRecipient } from '../../../cluster/ring/placement.ts';
-import type { CodingJson } from '../../../common/domain/http/api-types.ts';
+import type { CodingJson } from '../../../common/domain/http/cluster-types.ts';
 import type { DeploymentStyle } from '../../../common/domain/status/deployment-style.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../common/domain/cluster/layout.ts';

@@ -4,7 +4,7 @@
  */
 import { getAllReplicaSets, isRemoved, type ReplicaSets } from '../../../cluster/ring/placement.ts';
 import { computeRingShares, getRangeShare } from '../../../cluster/ring/shares.ts';
-import type { CodingJson, ToleranceJson } from '../../../common/domain/http/api-types.ts';
+import type { CodingJson, ToleranceJson } from '../../../common/domain/http/cluster-types.ts';
 import { formatCode } from '../../../common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Layout } from '../../../common/domain/cluster/layout.ts';

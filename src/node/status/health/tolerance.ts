@@ -12,7 +12,7 @@ import {
 } from '../../../cluster/ring/placement.ts';
 import { isShardRecipient, type ReplicaSets } from '../../../cluster/ring/placement.ts';
 import { getRangeShare } from '../../../cluster/ring/shares.ts';
-import type { ToleranceJson } from '../../../common/domain/http/api-types.ts';
+import type { ToleranceJson } from '../../../common/domain/http/cluster-types.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../common/domain/cluster/layout.ts';
 import { SYSTEM_POSITION } from '../../../common/domain/registers/partition.ts';

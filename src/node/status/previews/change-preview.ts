@@ -5,7 +5,7 @@
  *
  * Byte counts are estimates that assume keys are uniformly distributed over the ring.
  */
-import type { ToleranceJson } from '../../../common/domain/http/api-types.ts';
+import type { ToleranceJson } from '../../../common/domain/http/cluster-types.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../common/domain/cluster/layout.ts';

@@ -6,7 +6,7 @@
 import { projectLayout } from '../capacity/code-capacity.ts';
 import { listShardDomainWarnings } from '../health/domain-warnings.ts';
 import { sumShares } from '../../../cluster/ring/shares.ts';
-import type { ConversionJson } from '../../../common/domain/http/api-types.ts';
+import type { ConversionJson } from '../../../common/domain/http/topology-types.ts';
 import {
   formatCode,
   getCodeWidth,

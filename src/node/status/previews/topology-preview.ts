@@ -11,7 +11,7 @@ import { suspendForWeights } from '../../../cluster/layout/next-layout.ts';
 import { estimateReplicaBytes, isVolumeFull } from '../../../cluster/layout/rebalance-space.ts';
 import { equalizeWeights } from '../../../cluster/layout/weights.ts';
 import { sumShares } from '../../../cluster/ring/shares.ts';
-import type { TopologyChangeJson } from '../../../common/domain/http/api-types.ts';
+import type { TopologyChangeJson } from '../../../common/domain/http/topology-types.ts';
 import { formatCode, getCodeWidth, parseCode, type ErasureCode } from '../../../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { Layout } from '../../../common/domain/cluster/layout.ts';

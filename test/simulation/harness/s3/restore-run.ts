@@ -2,7 +2,7 @@
  * Runs a fault plan that includes a restore of the whole cluster (`createRestorePlan`) under S3 load, and checks I31.
  * With a file backup in place of the snapshots (`createBackupPlan`), the same checks establish I41.
  */
-import type { FsckPageJson } from '../../../../src/common/domain/http/api-types.ts';
+import type { FsckPageJson } from '../../../../src/common/domain/http/fsck-types.ts';
 import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import { SYSTEM_POSITION, ROW_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';

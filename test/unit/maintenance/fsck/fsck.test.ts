@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import type { FsckFindingJson } from '../../../../src/common/domain/http/api-types.ts';
+import type { FsckFindingJson } from '../../../../src/common/domain/http/fsck-types.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import type { LiveRecord } from '../../../../src/common/domain/registers/stored-object.ts';

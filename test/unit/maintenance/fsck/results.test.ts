@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import type { FsckReportJson, FsckResultsJson } from '../../../../src/common/domain/http/api-types.ts';
+import type { FsckReportJson, FsckResultsJson } from '../../../../src/common/domain/http/fsck-types.ts';
 import { MAX_OBJECT_NAME_BYTES, MAX_RECORD_VALUE_BYTES } from '../../../../src/common/domain/limits.ts';
 import { mergeReport, NO_RESULTS } from '../../../../src/maintenance/fsck/results.ts';
 

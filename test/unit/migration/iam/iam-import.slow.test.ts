@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { iamImportSchema, type IamImportJson } from '../../../../src/common/domain/http/api-types.ts';
+import { iamImportSchema, type IamImportJson } from '../../../../src/common/domain/http/migration-types.ts';
 import { ImportIam } from '../../../../src/common/operations/identities.ts';
 import { MAX_UNZIPPED_BYTES, readIamExport } from '../../../../src/migration/iam/iam-export.ts';
 import { PAGE_SIZE } from '../../../../src/migration/iam/iam-import.ts';

@@ -34,7 +34,7 @@ import {
 import { VolumeImport } from '../../../../../src/migration/conversion/volume-import.ts';
 import { scanVolume } from '../../../../../src/migration/conversion/volume-scan.ts';
 import { Endpoint } from '../../../../../src/migration/copy/endpoint.ts';
-import type { RingJson } from '../../../../../src/common/domain/http/api-types.ts';
+import type { RingJson } from '../../../../../src/common/domain/http/cluster-types.ts';
 import { findRisk, type MinioFilesReport } from '../../../../../src/migration/minio-files.ts';
 import type { Message } from '../../../../../src/common/s3-client/s3-client.ts';
 import { S3ClientError } from '../../../../../src/common/s3-client/s3-error.ts';
