@@ -10,6 +10,7 @@ import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -21,7 +22,6 @@ import { NO_OP_RECORD, type LogRecord } from '../log/log-record.ts';
 import type { WriteAheadLog } from '../log/write-ahead-log.ts';
 import type { BackupHold } from '../maintenance/log-maintenance.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
-import { SerialQueue } from '../tables/serial-queue.ts';
 import { END_OF_BACKUP, hasSamePlacement, listMissingFiles, removeLabels, writeLabel } from './backup-label.ts';
 import type { RetainingDisk } from './retaining-disk.ts';
 

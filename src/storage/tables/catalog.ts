@@ -3,6 +3,7 @@
  *
  * A restart may use either manifest. So a file is deleted only while both are durable and neither refers to it.
  */
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import { PageBuffer } from './file-builder.ts';
 import { writeCopies } from './file-writer.ts';
 import { LsmTable } from './lsm-table.ts';
@@ -10,7 +11,6 @@ import { encodeTableManifest, type StateFileInfo } from './manifest-format.ts';
 import { type FoundManifest, readManifestCopies } from './manifest-reader.ts';
 import type { Memtable } from './memtable.ts';
 import { type PagedFile, type Run, sumBy } from './run.ts';
-import { SerialQueue } from './serial-queue.ts';
 import { getCopyNames, MANIFEST_NAMES, parseFileNumber, type TableDirectory } from './table-directory.ts';
 import { REPLACEMENT_SUFFIX } from './twin-directories.ts';
 import { TwinReader } from './twin-reader.ts';

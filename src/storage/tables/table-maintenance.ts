@@ -3,6 +3,7 @@
  * file. So a small merge never waits for the end of a large one, and only one file at a time takes extra space.
  */
 import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { Catalog } from './catalog.ts';
 import type { LsmTable } from './lsm-table.ts';
@@ -18,7 +19,6 @@ import {
 } from './merge-policy.ts';
 import { extendRun } from './run-writer.ts';
 import { countRunPages, createEmptyRun, type PagedFile, type Run, sumBy } from './run.ts';
-import { SerialQueue } from './serial-queue.ts';
 import { getCopyNames, MANIFEST_NAMES, type TableDirectory } from './table-directory.ts';
 import { repairCopy } from './twin-repair.ts';
 

@@ -8,6 +8,7 @@
  * Source: O'Neil et al., "The Log-Structured Merge-Tree" (1996).
  */
 import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import { Catalog, type CatalogChange, type NewFile } from './catalog.ts';
 import { NO_BYTES } from './key-buffer.ts';
@@ -17,7 +18,6 @@ import type { Memtable } from './memtable.ts';
 import { chooseFilePages } from './merge-policy.ts';
 import { extendRun } from './run-writer.ts';
 import { createEmptyRun, isEmptyRun, type Run, sumBy } from './run.ts';
-import { SerialQueue } from './serial-queue.ts';
 import { readTableState, writeTableState } from './state-file.ts';
 import { MANIFEST_NAMES, TableDirectory } from './table-directory.ts';
 import { TableMaintenance } from './table-maintenance.ts';
