@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { DIFFERENCES } from '../../test/e2e/clients/differential/differences.ts';
 
-export const MINIO_GUIDE_PATH = path.resolve(import.meta.dirname, '../../docs/guides/minio-drop-in.md');
+export const MINIO_GUIDE_PATH = path.resolve(import.meta.dirname, '../../docs/reference/minio-differences.md');
 
 /** Returns `guide` with its tables of differences regenerated. */
 export function updateDifferences(guide: string): string {

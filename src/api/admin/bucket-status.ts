@@ -54,7 +54,7 @@ export function createSlashWarning({ jobs }: ObjectModel, clock: Clock): (showsN
     if (names.length === 0) return [];
     return [
       `Keys stay literal in ${formatBuckets(names, 'that had a key with a leading slash', showsNames)}: unlike in ` +
-        'MinIO, "/a" and "a" are different objects. See docs/guides/minio-drop-in.md#keys-with-a-leading-slash.',
+        'MinIO, "/a" and "a" are different objects. See docs/reference/minio-differences.md#keys-with-a-leading-slash.',
     ];
   };
 }

@@ -1,7 +1,7 @@
 /**
  * MinIO's unauthenticated health checks. Responses have no body, so they reveal only pass or fail.
  *
- * @see docs/guides/minio-drop-in.md#health-checks
+ * @see docs/reference/minio-server.md#health-checks
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { coalesce } from '../../api/admin/coalesce.ts';

@@ -183,8 +183,8 @@ describe('the documented commands', () => {
 });
 
 describe("the drop-in guide's compose file on a populated MinIO", () => {
-  const files = readComposeFiles('minio-drop-in.md');
-  const [oneHost = ''] = files;
+  const [oneHost = ''] = readComposeFiles('minio-drop-in.md');
+  const [threeHosts = ''] = readComposeFiles('grow-server.md');
   const compose = (args: string): Promise<string> =>
     shell(`${requireProgram('docker-compose')} -p app -f app.yaml ${args}`);
   const mcAsApplication = (args: string): Promise<string> =>
@@ -250,7 +250,7 @@ describe("the drop-in guide's compose file on a populated MinIO", () => {
   });
 
   test('keeps them when it grows to three hosts', async () => {
-    await deploy(files.find((yaml) => yaml.includes('minio{1...3}')) ?? '');
+    await deploy(threeHosts);
     await waitForAdvice('app-minio3-1', 'dht topology code 3+3');
     await compose('exec -T minio3 dht status --wait 180');
     await checkObjects();

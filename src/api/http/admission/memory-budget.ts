@@ -10,7 +10,7 @@
  *
  * Source: [DynamicThresholds] "The DT scheme".
  *
- * @see docs/reference/s3.md#memory
+ * @see docs/reference/s3-limits.md#memory
  */
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import { SlotMap } from '../../../common/domain/slot-map.ts';

@@ -1,5 +1,5 @@
 /**
- * The table of known differences between the S3 APIs of dht and MinIO. docs/guides/minio-drop-in.md lists it
+ * The table of known differences between the S3 APIs of dht and MinIO. docs/reference/minio-differences.md lists it
  * (`npm run generate -- differences`), and the differential test tolerates nothing else, so a tolerated difference is
  * always a documented one. The comment on a tolerance names the source of dht's behavior.
  */
@@ -80,7 +80,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   Access: [
     {
       subject: "Deleting by version ID, an object's ACL, and a bucket policy's requests for versions or tags",
-      dht: 'Need [their own actions](identity-policies.md#policies-written-for-minio)',
+      dht: 'Need [their own actions](../guides/identity-policies.md#policies-written-for-minio)',
       minio: 'Need only the plain action',
       tolerances: [
         // S3 User Guide, "Required permissions for Amazon S3 API operations"
@@ -128,7 +128,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       subject: "An Allow of `BUCKET/*` in a user's, key's or session's policy",
       dht:
         '[Never deletes the bucket or changes its access or protection]' +
-        '(identity-policies.md#policies-written-for-minio)',
+        '(../guides/identity-policies.md#policies-written-for-minio)',
       minio: 'Covers every action on the bucket',
       // IAM User Guide, "Actions, resources, and condition keys for Amazon S3"
       tolerances: [
@@ -230,7 +230,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: 'Ignored',
     },
     {
-      subject: 'The longest `DurationSeconds` of [temporary credentials](temporary-credentials.md)',
+      subject: 'The longest `DurationSeconds` of [temporary credentials](../guides/temporary-credentials.md)',
       dht: '12 hours. `DHT_STS_MAX_DURATION` raises it, up to 7 days (604800).',
       minio: '365 days',
     },
@@ -257,12 +257,12 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: '`s3:signatureAge` of a browser form, or of a URL that is presigned with Version 2',
-      dht: '[Has a value](policies.md#differences-from-aws), so a limit on it applies',
+      dht: '[Has a value](../guides/policies.md#differences-from-aws), so a limit on it applies',
       minio: 'Absent',
     },
     {
       subject: 'Scripts in an HTML object',
-      dht: 'Run only after [`dht bucket sandbox`](../reference/sandbox.md)',
+      dht: 'Run only after [`dht bucket sandbox`](sandbox.md)',
       minio: 'Run',
     },
   ],
@@ -277,7 +277,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: 'A lifecycle rule with `DelMarkerExpiration`',
-      dht: 'Rejected. [`ExpiredObjectDeleteMarker`](lifecycle.md#actions) removes a marker that has no versions left.',
+      dht: 'Rejected. [`ExpiredObjectDeleteMarker`](../guides/lifecycle.md#actions) removes a marker that has no versions left.',
       minio: 'Deletes all versions of a deleted key',
     },
     {
@@ -354,7 +354,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: 'Supported',
     },
     {
-      subject: '[Events](notifications.md) for tagging and expiration',
+      subject: '[Events](../guides/notifications.md) for tagging and expiration',
       dht: '`ObjectTagging:*` and `LifecycleExpiration:*`',
       minio: '`ObjectCreated:*` and `ObjectRemoved:*`',
     },
@@ -367,12 +367,12 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   'Objects and listings': [
     {
       subject: 'A key with a [leading slash](#keys-with-a-leading-slash)',
-      dht: 'Keeps it in a bucket of the [profile](../reference/s3-profiles.md) `aws`',
+      dht: 'Keeps it in a bucket of the [profile](s3-profiles.md) `aws`',
       minio: 'Always loses it',
     },
     {
       subject: 'A `response-*` value that is not Latin-1',
-      dht: 'Rejected under the [profile](../reference/s3-profiles.md) `aws`',
+      dht: 'Rejected under the [profile](s3-profiles.md) `aws`',
       minio: 'Sent as UTF-8',
     },
     {
