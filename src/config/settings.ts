@@ -130,7 +130,7 @@ export const settingsSchema = z.object({
   }),
   dataDir: setting(DIRECTORIES, './data', {
     help:
-      'Data directory. This node stores its files in DIRECTORY/<host>_<port>/. With several directories, one node ' +
+      'Data directory. This node stores its files in DIRECTORY/HOST_PORT/. With several directories, one node ' +
       'runs per drive, on consecutive ports from --port and behind one gateway; see docs/operations/drives.md.',
   }),
   join: setting(SEED_ADDRESSES, [], { help: 'Seed nodes of the cluster to join. One reachable seed is sufficient.' }),
