@@ -5,7 +5,7 @@ import path from 'node:path';
 import { checkMachine, describeMachine } from '../compare/compare-bench.ts';
 import { formatValue } from '../compare/results.ts';
 import { Sandbox } from '../compare/sandbox.ts';
-import { readDhtVersion } from '../compare/systems.ts';
+import { readDhtVersion, S3_PROFILE } from '../compare/systems.ts';
 import { ageServer } from './aging-run.ts';
 import { AgingServer } from './aging-server.ts';
 import { renderAgingChart } from './chart.ts';
@@ -41,7 +41,8 @@ export interface AgingOptions {
 export async function runAgingBench(options: AgingOptions): Promise<void> {
   const { driveCounts, isShort, dayMs, checkout, shouldWrite } = options;
   checkMachine();
-  const subtitle = `${dayMs / 1000} s per day; dht ${checkout ?? readDhtVersion()}; ${describeMachine()}`;
+  const subject = checkout ?? `${readDhtVersion()}, S3 profile ${S3_PROFILE}`;
+  const subtitle = `${dayMs / 1000} s per day; dht ${subject}; ${describeMachine()}`;
   const build = new Sandbox();
   reportScaling(createScaledBuild(checkout ?? ROOT, build.directory, dayMs), dayMs);
   const runs: AgingRun[] = [];

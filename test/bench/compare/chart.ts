@@ -145,6 +145,6 @@ function renderBar({ median, min, max, failures }: Summary, scale: number, class
   ].join('');
 }
 
-function escapeXml(text: string): string {
+export function escapeXml(text: string): string {
   return text.replace(/[&<>]/g, (character) => `&#${character.charCodeAt(0)};`);
 }

@@ -1,7 +1,7 @@
 /** The saved form of a comparison, and its statistics. */
 import { median } from '../median.ts';
 
-/** The names of the systems whose CPU use the README and the chart describe. */
+/** The names of the systems whose CPU use the chart describes. */
 export const ONE_DRIVE = { dht: 'dht, 1 node', minio: 'MinIO, 1 node' } as const;
 
 export interface Results {

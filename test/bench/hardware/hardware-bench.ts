@@ -5,7 +5,7 @@ import type { SigningKey } from '../../support/sign-request.ts';
 import { checkMachine, describeMachine } from '../compare/compare-bench.ts';
 import type { S3Client, S3Request, S3Response } from '../compare/s3-client.ts';
 import { Sandbox } from '../compare/sandbox.ts';
-import { readDhtVersion, readMinioVersion, type Program } from '../compare/systems.ts';
+import { readDhtVersion, readMinioVersion, S3_PROFILE, type Program } from '../compare/systems.ts';
 import { missesTarget, readResults, renderDocuments, renderRun, type Metric } from './results.ts';
 
 export const KIB = 1024;
@@ -34,7 +34,7 @@ export async function runHardwareBench<Id extends string>(
   const [dhtVersion, minioVersion] = [readDhtVersion(), readMinioVersion()];
   const dht = await measureProgram(bench, 'dht');
   const minio = minioVersion === null ? null : await measureProgram(bench, 'minio');
-  const versions = `dht ${dhtVersion}; MinIO ${minioVersion ?? 'was not on the PATH'}`;
+  const versions = `dht ${dhtVersion}, S3 profile ${S3_PROFILE}; MinIO ${minioVersion ?? 'was not on the PATH'}`;
   const run = {
     description: `${versions}; ${describeMachine()}; ${new Date().toISOString().slice(0, 10)}`,
     rows: Object.entries<Metric>(bench.metrics).map(([id, row]) => ({

@@ -10,6 +10,7 @@ import {
   type ResultRow,
   type Results,
 } from '../../bench/compare/results.ts';
+import { renderSummaryChart } from '../../bench/compare/summary-chart.ts';
 import { renderClientShares, renderRatios, renderTables } from '../../bench/compare/tables.ts';
 import { median } from '../../bench/median.ts';
 
@@ -142,14 +143,33 @@ test('the chart names failures and missing systems, and escapes text', () => {
   for (const text of ['>50.0, 3 failed<', '>not measured<', '&#60;R&#38;D&#62;']) expect(svg).toContain(text);
 });
 
-test('the chart and the README give the CPU use of one drive', () => {
+test('the chart gives the CPU use of one drive', () => {
   const warm = createRun([
     [ONE_DRIVE.dht, 300, [ONE_DRIVE.minio]],
     [ONE_DRIVE.minio, 450],
   ]);
-  const documents = Object.values(renderDocuments({ warm, cold: null })).join('');
-  for (const text of ['at most 1.2 cores', '>4.00<', '>1.8<', '4.00 against 4.00 ms for PUT 4 KiB.'])
-    expect(documents).toContain(text);
+  for (const text of ['at most 1.2 cores', '>4.00<', '>1.8<']) expect(renderChart(warm)).toContain(text);
+});
+
+test('the summary draws a loss as long as the same win, and names the profile and configurations', () => {
+  const svg = renderSummaryChart(
+    createRun([
+      [ONE_DRIVE.dht, 200],
+      [ONE_DRIVE.minio, 100],
+      ['dht, 4 drives', 100],
+      ['MinIO, 4 drives', 200],
+    ]),
+  );
+  const bars = [...svg.matchAll(/<rect class="(\w+)" x="(-?\d+)" y="\d+" width="(\d+)".*?>([\d.]+)</g)];
+  expect(bars.map((match) => match.slice(1))).toEqual([
+    ['baseline', '0', '40', '2.00'],
+    ['slower', '-40', '40', '0.50'],
+  ]);
+  for (const text of ['S3 profile minio', 'Four drives, code 2+2', 'not measured']) expect(svg).toContain(text);
+});
+
+test('the published summary has all of its bars', () => {
+  expect(renderSummaryChart(readPublishedResults().warm).match(/height="14"/g)).toHaveLength(27);
 });
 
 test('runs add up to one table, unless their conditions differ', () => {
