@@ -190,7 +190,7 @@ const gatewayModules = ['stream', 'stream/promises'];
 // --- The configuration ---------------------------------------------------------------------------------------------
 
 export default defineConfig(
-  { ignores: ['dist/', 'data/', 'coverage/', 'loadtest/reports/', 'node_modules/', '**/*.min.js'] },
+  { ignores: ['**/dist/', 'data/', 'coverage/', 'loadtest/reports/', 'node_modules/', '**/*.min.js'] },
   { linterOptions: { reportUnusedDisableDirectives: 'error' } },
   // Prettier wraps neither comments nor strings.
   { rules: { 'max-len': ['error', 120] } },
