@@ -11,6 +11,7 @@
  * Cost: one read of the local copy, and another if it is replaced. Source: protocol#lost-bodies.
  */
 import { getShardSize, isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -25,6 +26,7 @@ import { readWithRetry } from '../../storage/io/unreadable.ts';
 import { freeCells, CellFetcher } from './cell-fetcher.ts';
 import { findOwnShard } from './shard-rebuild.ts';
 import { computeCell } from '../../common/encoding/reed-solomon.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 
 export interface PartialCopiesDeps {
   readonly caller: PeerCaller;
@@ -75,7 +77,7 @@ const READ_RETRY_DELAY_MS = 100;
 export class PartialCopies {
   readonly #deps: PartialCopiesDeps;
   readonly #options: PartialCopiesOptions;
-  readonly #lanes = new Map<number, Promise<unknown>>();
+  readonly #lanes = Array.from({ length: LANE_COUNT }, () => new SerialQueue());
   #queuedCount = 0;
 
   constructor(deps: PartialCopiesDeps, options: PartialCopiesOptions) {
@@ -88,8 +90,8 @@ export class PartialCopies {
     if (this.#queuedCount >= MAX_QUEUED_MERGES) return 'failed';
     const lane = Number.parseInt(getDigestHex(task.body.digest).slice(0, 2), 16) % LANE_COUNT;
     this.#queuedCount++;
-    const result = (this.#lanes.get(lane) ?? Promise.resolve())
-      .then(() =>
+    return await assertDefined(this.#lanes[lane], 'lane')
+      .run(() =>
         this.#deps.store.registers.hold(task.key, () =>
           task.body.dataShards === undefined
             ? this.#merge({ ...task, shard: null, fileBytes: task.body.size, fetcher: null })
@@ -98,8 +100,6 @@ export class PartialCopies {
       )
       .catch(() => 'failed' as const)
       .finally(() => this.#queuedCount--);
-    this.#lanes.set(lane, result);
-    return await result;
   }
 
   /**

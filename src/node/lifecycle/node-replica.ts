@@ -14,6 +14,7 @@ import {
 } from '../../common/domain/cluster/ring-position.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type {
   LocalEntry,
@@ -51,7 +52,7 @@ export class NodeReplica implements LocalReplica {
   readonly #deps: NodeReplicaDeps;
   /** Only this class creates state files, so a missing one need not be looked up for every request. */
   readonly #exists = new Map<StateFile, boolean>();
-  readonly #lastWrites = new Map<StateFile, Promise<void>>();
+  readonly #writes = new Map<StateFile, SerialQueue>();
   #penalties: ScanPenalties = new Map();
   /** As of the last reports. The view knows that only of ping neighbors. */
   #hasFullMember = false;
@@ -163,10 +164,9 @@ export class NodeReplica implements LocalReplica {
   /** Follows any earlier write of the file, whose retry would otherwise undo this one. */
   writeState(name: StateFile, text: string): Promise<void> {
     this.#exists.set(name, true);
-    const run = (): Promise<void> => this.#writeFile(name, text);
-    const write = this.#lastWrites.get(name)?.then(run, run) ?? run();
-    this.#lastWrites.set(name, write);
-    return write;
+    const queue = this.#writes.get(name) ?? new SerialQueue();
+    this.#writes.set(name, queue);
+    return queue.run(() => this.#writeFile(name, text));
   }
 
   async #writeFile(name: StateFile, text: string): Promise<void> {

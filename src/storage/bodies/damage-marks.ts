@@ -12,6 +12,7 @@
  * Source: protocol#corruption.
  */
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { DamageKind } from '../log/log-record.ts';
 import { getRepairDirectory } from './body-format.ts';
@@ -53,8 +54,7 @@ export class DamageMarks {
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #marks = new Map<BodyId, DamageMark>();
-  /** Never rejects. */
-  #lastUpdate = Promise.resolve();
+  readonly #updates = new SerialQueue();
 
   /** @param directory - The node's data directory. */
   constructor(disk: Disk, directory: string) {
@@ -105,12 +105,12 @@ export class DamageMarks {
     });
   }
 
-  /** Waits for the updates started so far. */
+  /** Waits for the updates started so far. Never rejects. */
   flush(): Promise<void> {
-    return this.#lastUpdate;
+    return this.#updates.drain();
   }
 
   #update(change: () => Promise<void>): void {
-    this.#lastUpdate = this.#lastUpdate.then(change).catch(() => undefined);
+    this.#updates.run(change).catch(() => undefined);
   }
 }

@@ -14,6 +14,7 @@
 import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { BodyBytes, BodyStore, DamagedChunk, UnreferencedBody } from '../io/store.ts';
 import { catchUnreadable, readWithRetry } from '../io/unreadable.ts';
@@ -101,8 +102,8 @@ export class DisplacedShards {
   #pages: readonly OverflowPage[] = [];
   /** The last directory that a turn has listed. */
   #cursor = '';
-  /** Changes run one at a time, so that the entries match the files. Never rejects. */
-  #lastChange: Promise<unknown> = Promise.resolve();
+  /** Changes run one at a time, so that the entries match the files. */
+  readonly #changes = new SerialQueue();
 
   /**
    * @param directory - The node's data directory.
@@ -141,7 +142,8 @@ export class DisplacedShards {
       // An unreadable directory must not keep the others from being swept.
       const files = parseFiles(root, await disk.list(`${root}/${name}`).catch(() => []));
       for (const { bodyId } of files) page.set(bodyId, null);
-      if (files.length === 0) await this.#enqueue(() => disk.removeDirectory(`${root}/${name}`)).catch(() => undefined);
+      if (files.length === 0)
+        await this.#changes.run(() => disk.removeDirectory(`${root}/${name}`)).catch(() => undefined);
       this.#cursor = name;
       isLast = page.size < this.#countMax;
       if (!isLast) break;
@@ -149,11 +151,13 @@ export class DisplacedShards {
     this.#pages = [page, ...this.#pages.slice(0, 1)];
     if (!isLast) return;
     this.#cursor = '';
-    await this.#enqueue(async () => {
-      await disk.removeDirectory(root);
-      this.#hasOverflow = false;
-      this.#pages = [];
-    }).catch(() => undefined);
+    await this.#changes
+      .run(async () => {
+        await disk.removeDirectory(root);
+        this.#hasOverflow = false;
+        this.#pages = [];
+      })
+      .catch(() => undefined);
   }
 
   /** False proves, without I/O, that the body has no displaced shard. */
@@ -213,7 +217,7 @@ export class DisplacedShards {
   async inherit(link: BodyReference, sourceId: BodyId, own: { logged: ShardId | undefined } | null): Promise<void> {
     if (own !== null) await this.#keepFile(link, sourceId, own.logged, () => true);
     for (const { shard, path } of await this.listFiles(sourceId))
-      await this.#enqueue(() => this.#link(link, shard, path));
+      await this.#changes.run(() => this.#link(link, shard, path));
   }
 
   async #keepFile(
@@ -232,7 +236,7 @@ export class DisplacedShards {
     if (footer === 'missing') return;
     const shard = footer === null ? logged : footer.shard;
     if (shard === undefined || !isWanted(shard)) return;
-    const linking = this.#enqueue(() => this.#link(target, shard, source));
+    const linking = this.#changes.run(() => this.#link(target, shard, source));
     // A file that cannot be read may not be linkable either, and must not block its repair.
     await (footer === null ? catchUnreadable(linking) : linking);
   }
@@ -279,7 +283,7 @@ export class DisplacedShards {
   /** Deletes these shards of the body, by default all. Disk errors propagate. */
   async drop(bodyId: BodyId, indexes?: readonly number[]): Promise<void> {
     const spare = indexes ?? (await this.listIndexes(bodyId));
-    await this.#enqueue(async () => {
+    await this.#changes.run(async () => {
       const files = await this.listFiles(bodyId);
       const entry = this.#entries.get(bodyId);
       const dropped = files.filter(({ shard }) => spare.includes(shard.index));
@@ -295,11 +299,5 @@ export class DisplacedShards {
   #add(key: ObjectKey | null, file: DisplacedFile): void {
     const entry = this.#entries.get(file.bodyId);
     this.#entries.set(file.bodyId, { key: key ?? entry?.key ?? null, files: [...(entry?.files ?? []), file] });
-  }
-
-  #enqueue(change: () => Promise<void>): Promise<void> {
-    const result = this.#lastChange.then(change);
-    this.#lastChange = result.catch(() => undefined);
-    return result;
   }
 }

@@ -1,4 +1,5 @@
 /** Updates the identity file of a running store, one change at a time. */
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -21,8 +22,7 @@ export interface IdentityWriterDeps {
 export class IdentityWriter {
   readonly #deps: IdentityWriterDeps;
   #identity: Identity;
-  /** Never rejects. */
-  #lastUpdate = Promise.resolve();
+  readonly #updates = new SerialQueue();
   readonly #retrySleeper: Sleeper;
 
   constructor(deps: IdentityWriterDeps, identity: Identity) {
@@ -38,7 +38,7 @@ export class IdentityWriter {
 
   /** Rewrites the identity file after any earlier update. */
   update(changes: Partial<Identity>): Promise<void> {
-    const update = this.#lastUpdate.then(async () => {
+    return this.#updates.run(async () => {
       const identity = { ...this.#identity, ...changes };
       await this.retryWhileExhausted(async () => {
         await this.#deps.ownership.verifyOwnership();
@@ -46,8 +46,6 @@ export class IdentityWriter {
       });
       this.#identity = identity;
     });
-    this.#lastUpdate = update.catch(() => undefined);
-    return update;
   }
 
   updateInBackground(changes: Partial<Identity>): void {
@@ -78,6 +76,6 @@ export class IdentityWriter {
 
   /** Waits for the updates started so far. Never rejects. */
   flush(): Promise<void> {
-    return this.#lastUpdate;
+    return this.#updates.drain();
   }
 }

@@ -12,9 +12,9 @@
  */
 import { getU64 } from '../../common/encoding/bytes.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { withFile } from '../io/disk-errors.ts';
-import { openIfExists } from '../io/disk-errors.ts';
+import { openIfExists, withFile } from '../io/disk-errors.ts';
 import type { Identity } from './identity-file.ts';
 
 const POSITION_BYTES = 8;
@@ -33,8 +33,7 @@ export class LogEndFile {
   readonly #identity: Identity;
   #file: DiskFile | null = null;
   #pendingPosition: number | null = null;
-  /** Never rejects. */
-  #lastWrite = Promise.resolve();
+  readonly #writes = new SerialQueue();
 
   constructor(disk: Disk, directory: string, identity: Identity) {
     this.#disk = disk;
@@ -44,13 +43,12 @@ export class LogEndFile {
 
   /** Stores the position in the background. A failure only leaves an older one. */
   update(durablePosition: number): void {
-    if (this.#pendingPosition === null)
-      this.#lastWrite = this.#lastWrite.then(() => this.#write()).catch(() => undefined);
+    if (this.#pendingPosition === null) this.#writes.run(() => this.#write()).catch(() => undefined);
     this.#pendingPosition = durablePosition;
   }
 
   async close(): Promise<void> {
-    await this.#lastWrite;
+    await this.#writes.drain();
     await this.#file?.close().catch(() => undefined);
   }
 

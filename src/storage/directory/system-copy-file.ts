@@ -25,6 +25,7 @@ import {
   type SliceDigest,
   type SystemRecord,
 } from '../../common/encoding/system-record-encoding.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { formatDiskError, isResourceExhausted, openIfExists, removeIfExists } from '../io/disk-errors.ts';
@@ -86,7 +87,7 @@ export class SystemCopyFile {
   #table: Table | 'missing' | 'corrupt' | null = null;
   readonly #corruptSlices = new Set<number>();
   /** Orders reads and the rename, so that a read never uses one file's table with another file. */
-  #lastAccess: Promise<unknown> = Promise.resolve();
+  readonly #accesses = new SerialQueue();
 
   constructor({ disk, log }: { readonly disk: Disk; readonly log: Log }, directory: string) {
     this.#disk = disk;
@@ -198,16 +199,14 @@ export class SystemCopyFile {
   }
 
   #withTable<T>(clusterId: ClusterId, use: (table: Table | 'missing' | 'corrupt') => T | Promise<T>): Promise<T> {
-    const result = this.#lastAccess
-      .then(async () => {
+    return this.#accesses
+      .run(async () => {
         this.#table ??= await this.#load();
         return await use(this.#getTable(clusterId));
       })
       .catch((error: unknown) => {
         throw toDhtError(error);
       });
-    this.#lastAccess = result.catch(() => undefined);
-    return result;
   }
 
   #getTable(clusterId: ClusterId): Table | 'missing' | 'corrupt' {

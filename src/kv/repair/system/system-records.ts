@@ -10,6 +10,7 @@ import type { LostItems } from '../../../common/domain/status/lost-items.ts';
 import { SYSTEM_POSITION } from '../../../common/domain/registers/partition.ts';
 import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../../common/domain/rules.ts';
+import { SerialQueue } from '../../../common/pacing/serial-queue.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import { alignDelay, type Clock, type Timer } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
@@ -82,8 +83,8 @@ export class SystemRecords {
   #verification: Promise<void> | null = null;
   #timer: Timer | null = null;
   #runningStep: Promise<void> | null = null;
-  /** The end of the last operation that may replace the file. Never rejects. */
-  #lastWrite: Promise<unknown> = Promise.resolve();
+  /** The operations that may replace the file. */
+  readonly #writes = new SerialQueue();
   #hasLayoutChanged = false;
   /** Whether this is a single node whose records have changed since the last step began. */
   #isRefreshDue = false;
@@ -179,7 +180,7 @@ export class SystemRecords {
     const layout = views.current()?.layout;
     if (layout === undefined || this.#sleeper.isStopped)
       throw new DhtError('DHT_ERR_NOT_READY', 'the node has stopped');
-    await this.#serializeWrite(() => salvageCopy(layout, file));
+    await this.#writes.run(() => salvageCopy(layout, file));
     log.warn('The operator accepted the loss of system records', { epoch: layout.epoch });
   }
 
@@ -192,7 +193,7 @@ export class SystemRecords {
   async close(): Promise<void> {
     this.stop();
     await Promise.all([this.#runningStep, this.#verification, ...this.#repairs.values()]);
-    await this.#lastWrite;
+    await this.#writes.drain();
   }
 
   /** Every request depends on these records, so their damage must not wait for the scrub. */
@@ -229,12 +230,6 @@ export class SystemRecords {
     } catch (error) {
       log.warn('Failed to repair a system record from the local copy', { key, detail: String(error) });
     }
-  }
-
-  #serializeWrite<T>(write: () => Promise<T>): Promise<T> {
-    const result = this.#lastWrite.then(write);
-    this.#lastWrite = result.catch(() => undefined);
-    return result;
   }
 
   #schedule(delayMs: number): void {
@@ -292,7 +287,7 @@ export class SystemRecords {
     const { systemCopy, transferTimeoutMs: callTimeoutMs } = this.#options;
     const startedAt = clock.monotonicNow();
     const context = { caller, callTimeoutMs, layout: view.layout };
-    const isRewritten = await this.#serializeWrite(() => refreshCopy(context, view, file, this.#failureCount));
+    const isRewritten = await this.#writes.run(() => refreshCopy(context, view, file, this.#failureCount));
     this.#refreshedAt = startedAt;
     this.#healthyAt = startedAt;
     this.#lastWarning = null;
