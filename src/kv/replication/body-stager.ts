@@ -6,11 +6,10 @@
  * All uploads share one memory budget for lagging replicas. With more concurrent uploads, a lagging replica is dropped
  * sooner. Source: protocol#large-bodies, R6.
  */
-import { getMinCodedBytes } from '../../common/domain/bodies/body-limits.ts';
+import { getMinCodedBytes, hasInlineShards } from '../../common/domain/bodies/body-limits.ts';
 import type { BodyAlgorithm } from '../../common/domain/bodies/digests.ts';
 import { getDataShardsFor } from '../../common/domain/cluster/domain-survival.ts';
 import { getNamePosition } from '../../common/domain/cluster/hasher.ts';
-import { getMinVersion, INLINE_SHARD_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { CHUNK_BYTES, MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
@@ -409,9 +408,7 @@ export class BodyStager {
       return toStaged(name, new StagedFile(this.#fileDeps, { name, body, hasSpareShard: true, ...link }, origin));
     };
     const isInlineShard =
-      body.dataShards !== undefined &&
-      body.size <= options.bodies.inlineBytesMax &&
-      getMinVersion(view.layout) >= INLINE_SHARD_VERSION;
+      body.dataShards !== undefined && hasInlineShards(body.size, options.bodies.inlineBytesMax, view.layout);
     if (isInlineShard && this.#planPreparedShards(name) !== null) {
       const discard = (): void => this.#abortOnReplicas(name, bodyId);
       return stageLink({ holders: [], discard, shards: createLinkedShards(linkRequest) });

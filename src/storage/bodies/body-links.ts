@@ -21,11 +21,11 @@ import type { BodyFiles } from './body-files.ts';
 import { getWholeSize, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
 import type { BodyReference } from './body-references.ts';
 import { BodyVerifier } from './body-verifier.ts';
-import { CORRUPT, type DamageMark, type DamageMarks } from './damage-marks.ts';
+import { CORRUPT, type DamageMarks } from './damage-marks.ts';
 import { isOutOfSpace, withFile } from '../io/disk-errors.ts';
 import type { SharedFiles } from './shared-files.ts';
-import type { InlineShards } from './inline-shards.ts';
-import { isInlineShard, type BodyLocation } from '../index/staged-bodies.ts';
+import type { BodyAccess, InlineShards } from './inline-shards.ts';
+import { isInlineShard } from '../index/staged-bodies.ts';
 
 export interface BodyLinksDeps {
   readonly disk: Disk;
@@ -37,13 +37,7 @@ export interface BodyLinksDeps {
   /** Lacks the marks in the index, which only `bodies.getMark` finds. */
   readonly marks: DamageMarks;
   readonly sharedFiles: SharedFiles;
-  /** See `LocalBodies`. */
-  readonly bodies: {
-    readonly locate: (key: ObjectKey, bodyId: BodyId) => BodyLocation | null;
-    readonly getMark: (key: ObjectKey, bodyId: BodyId) => DamageMark | undefined;
-    readonly clearMark: (key: ObjectKey, bodyId: BodyId) => void;
-    readonly has: BodyStore['hasBody'];
-    readonly read: BodyStore['readBody'];
+  readonly bodies: BodyAccess & {
     readonly openWriter: (
       key: ObjectKey,
       bodyId: BodyId,

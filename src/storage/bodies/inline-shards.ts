@@ -9,8 +9,8 @@
  *
  * Source: docs/internals/erasure-coding.md#small-bodies.
  */
+import { hasInlineShards } from '../../common/domain/bodies/body-limits.ts';
 import { getShardSize, isSameShard } from '../../common/domain/bodies/erasure-code.ts';
-import { getMinVersion, INLINE_SHARD_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
@@ -34,15 +34,18 @@ import type { BodyInventory } from './body-inventory.ts';
 import type { BodyReference, BodyReferences } from './body-references.ts';
 import type { DamageMark } from './damage-marks.ts';
 
+/** The methods of `LocalBodies` that both kinds of links need. */
+export interface BodyAccess {
+  readonly locate: (key: ObjectKey, bodyId: BodyId) => BodyLocation | null;
+  readonly getMark: (key: ObjectKey, bodyId: BodyId) => DamageMark | undefined;
+  readonly clearMark: (key: ObjectKey, bodyId: BodyId) => void;
+  readonly has: BodyStore['hasBody'];
+  readonly read: BodyStore['readBody'];
+}
+
 export interface InlineShardsDeps {
   readonly state: StoreState;
-  /** See `LocalBodies`. */
-  readonly bodies: {
-    readonly locate: (key: ObjectKey, bodyId: BodyId) => BodyLocation | null;
-    readonly getMark: (key: ObjectKey, bodyId: BodyId) => DamageMark | undefined;
-    readonly clearMark: (key: ObjectKey, bodyId: BodyId) => void;
-    readonly has: BodyStore['hasBody'];
-    readonly read: BodyStore['readBody'];
+  readonly bodies: BodyAccess & {
     readonly readDamaged: BodyStore['readDamagedChunk'];
     readonly openFile: (...args: [ObjectKey, BodyId, BodyCheck, WriteOrigin]) => ReturnType<BodyStore['openBody']>;
     readonly files: Pick<BodyFiles, 'isSettled'>;
@@ -79,7 +82,7 @@ export class InlineShards {
    * layout's version, so an older release never sees one.
    */
   isEnabledFor(size: number): boolean {
-    return size <= this.#inlineBytesMax && getMinVersion(this.#deps.state.node.layout) >= INLINE_SHARD_VERSION;
+    return hasInlineShards(size, this.#inlineBytesMax, this.#deps.state.node.layout);
   }
 
   /** Returns a writer that collects a shard in memory, and holds the key by itself to store it. */

@@ -678,26 +678,24 @@ export class LocalBodies {
     const location = this.locate(key, bodyId);
     if (location === null) return recordBody.size === 0;
     const { at, size, shard } = location;
+    if (at === BODY_IN_FILE) return this.#verifyFile(key, recordBody, throttle);
     if (this.#deps.state.bodies.isForeignShard(this.#deps.self, key, shard)) return false;
-    if (at !== BODY_IN_FILE) {
-      const stored = await readWithRetry(() => this.#deps.readLog(at, BODY_PREFIX_BYTES + size), throttle);
-      const body = stored === null ? null : verifyInlineBody(stored, size);
-      if (this.locate(key, bodyId)?.at !== at) return true;
-      // Only the other shards can verify this one.
-      if (shard !== undefined && this.getMark(key, bodyId)?.kind === 'mismatch') return false;
-      if (body !== null && (shard !== undefined || matchesDigest(body, digest))) {
-        this.clearMark(key, bodyId);
-        return true;
-      }
-      this.#cache.delete(at);
-      if (this.#markInline(key, bodyId, at, body === null ? CORRUPT : { kind: 'mismatch', offset: 0 }))
-        this.#deps.onCorruption(
-          `the body at log position ${at} ${stored === null ? 'is unreadable' : 'has a checksum mismatch'}`,
-          null,
-        );
-      return false;
+    const stored = await readWithRetry(() => this.#deps.readLog(at, BODY_PREFIX_BYTES + size), throttle);
+    const body = stored === null ? null : verifyInlineBody(stored, size);
+    if (this.locate(key, bodyId)?.at !== at) return true;
+    // Only the other shards can verify this one.
+    if (shard !== undefined && this.getMark(key, bodyId)?.kind === 'mismatch') return false;
+    if (body !== null && (shard !== undefined || matchesDigest(body, digest))) {
+      this.clearMark(key, bodyId);
+      return true;
     }
-    return this.#verifyFile(key, recordBody, throttle);
+    this.#cache.delete(at);
+    if (this.#markInline(key, bodyId, at, body === null ? CORRUPT : { kind: 'mismatch', offset: 0 }))
+      this.#deps.onCorruption(
+        `the body at log position ${at} ${stored === null ? 'is unreadable' : 'has a checksum mismatch'}`,
+        null,
+      );
+    return false;
   }
 
   async #verifyFile(key: ObjectKey, body: BodyIdentity, throttle: (bytes?: number) => Promise<void>): Promise<boolean> {

@@ -2,13 +2,13 @@
  * Tells where this node stores a body: in the key's accepted record, or among the staged and pinned bodies. It changes
  * nothing, and knows nothing of damage. A key must be held.
  */
-import { getShardSize, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { findLayoutRange } from '../../common/domain/cluster/layout.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { IndexEntry } from './entry-format.ts';
+import { getStoredSize, type IndexEntry } from './entry-format.ts';
 import type { KeyIndex } from './key-index.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import type { NodeState } from './node-state.ts';
@@ -81,7 +81,7 @@ export class BodyLocator {
   getBodySize(key: ObjectKey | null, bodyId: BodyId): number {
     if (key === null) return this.#staged.peek(bodyId)?.size ?? 0;
     const entry = this.#index.find(key);
-    return entry === null ? 0 : toBodyLocation(entry).size;
+    return entry === null ? 0 : getStoredSize(entry);
   }
 
   /** Returns the total size of the accepted and staged bodies that have a file, counting every hard link. */
@@ -103,6 +103,8 @@ export class BodyLocator {
   }
 }
 
-export function toBodyLocation({ bodyAt: at, size, shard }: IndexEntry): BodyLocation {
-  return shard === undefined ? { at, size } : { at, size: getShardSize(size, shard.dataShards), shard };
+export function toBodyLocation(entry: IndexEntry): BodyLocation {
+  const { bodyAt: at, shard } = entry;
+  const size = getStoredSize(entry);
+  return shard === undefined ? { at, size } : { at, size, shard };
 }

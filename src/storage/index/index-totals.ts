@@ -1,9 +1,9 @@
 /** Sums over all index entries. They are updated with each change and stored in the checkpoint, so no start scans. */
-import { getShardSize, MAX_CODE_WIDTH } from '../../common/domain/bodies/erasure-code.ts';
+import { MAX_CODE_WIDTH } from '../../common/domain/bodies/erasure-code.ts';
 import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
-import type { IndexEntry } from './entry-format.ts';
+import { getStoredSize, type IndexEntry } from './entry-format.ts';
 
 /** In the order of the checkpoint format. */
 const COUNTERS = [
@@ -65,9 +65,10 @@ export class IndexTotals {
     if (entry.damage === 'mismatch') this.mismatches += sign;
   }
 
-  #updateBody({ size, shard, bodyAt }: IndexEntry, isSystem: boolean, sign: 1 | -1): void {
+  #updateBody(entry: IndexEntry, isSystem: boolean, sign: 1 | -1): void {
+    const { size, shard, bodyAt } = entry;
     const dataShards = shard?.dataShards ?? 1;
-    const storedBytes = getShardSize(size, dataShards);
+    const storedBytes = getStoredSize(entry);
     this.bodyBytes += sign * storedBytes;
     if (bodyAt === 0 && size > 0) this.missingBodies += sign;
     if (bodyAt > BODY_IN_FILE) this.logBytes += sign * (BODY_PREFIX_BYTES + storedBytes);

@@ -5,7 +5,6 @@
  * A method that reads the index only in its first step relies on its caller's hold, if any, which saves a promise.
  */
 import { equalBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
-import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
@@ -21,6 +20,7 @@ import type { RecordLocation } from '../index/range-walk.ts';
 import type { LoadedRecord, WriteOrigin, RegisterSummary, RegisterStore } from '../io/store.ts';
 import type { PromiseCeiling } from '../index/promise-ceiling.ts';
 import { setRecordAside } from '../directory/salvage/salvage-writer.ts';
+import { getStoredSize } from '../index/entry-format.ts';
 import type { ScrubThrottle, VerifyResult } from '../maintenance/scrub.ts';
 import type { StoreState } from '../index/store-state.ts';
 import { parseAcceptedRecord } from '../log/stored-record.ts';
@@ -152,8 +152,7 @@ export class LocalRegisters implements RegisterStore {
     if (isLostRecord(loaded.record)) return { bytes: recordBytes, isIntact: !isUnchanged() };
     if (loaded.record.kind !== 'object' || bodyId === null) return { bytes: recordBytes, isIntact: true };
     const isIntact = await this.#deps.bodies.verify(key, loaded.record.body, throttle);
-    const bodyBytes = getShardSize(entry.size, entry.shard?.dataShards);
-    return { bytes: recordBytes + bodyBytes, isIntact: isIntact || !isUnchanged() };
+    return { bytes: recordBytes + getStoredSize(entry), isIntact: isIntact || !isUnchanged() };
   }
 
   async setAsideIfCorrupt(key: ObjectKey): Promise<boolean> {
