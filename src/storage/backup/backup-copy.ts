@@ -16,7 +16,7 @@ import { recoverLog } from '../directory/log-recovery.ts';
 import {
   closeRecovered,
   loadReplayBase,
-  recoverStore,
+  recoverFromBase,
   type RecoveredStore,
   type StoreRecoveryDeps,
   type StoreRecoveryOptions,
@@ -133,9 +133,11 @@ async function recoverWithoutRebuild(
   ];
   const base = await loadReplayBase(deps, options);
   if (base.kind !== 'loaded') return null;
-  await base.state.index.tables.close();
-  if (base.start === null && (base.corruption !== null || label.manifest !== null)) return null;
-  const recovered = await recoverStore(deps, options);
+  if (base.start === null && (base.corruption !== null || label.manifest !== null)) {
+    await base.state.index.tables.close();
+    return null;
+  }
+  const recovered = await recoverFromBase(deps, options, base);
   if (recovered.kind !== 'recovered') return null;
   await closeRecovered(recovered);
   return recovered;

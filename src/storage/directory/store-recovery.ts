@@ -92,7 +92,15 @@ export async function recoverStore(
   options: StoreRecoveryOptions,
 ): Promise<StoreRecoveryOutcome> {
   const base = await loadReplayBase(deps, options);
-  if (base.kind !== 'loaded') return base;
+  return base.kind === 'loaded' ? await recoverFromBase(deps, options, base) : base;
+}
+
+/** Continues `recoverStore` after `loadReplayBase`, and takes ownership of the tables of `base`. */
+export async function recoverFromBase(
+  deps: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+  base: ReplayBase,
+): Promise<StoreRecoveryOutcome> {
   const { state, start, builder, corruption } = base;
   const obstacle = start === null ? await checkBeforeRebuild(deps, options) : null;
   const outcome =
