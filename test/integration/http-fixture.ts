@@ -47,7 +47,6 @@ import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
 import { MemoryReplica } from '../support/memory-replica.ts';
 import type { NodeService } from '../../src/node/status/node-service.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
-import { trustLocalClock } from '../../src/common/ports/cluster-time.ts';
 import type { WallMs } from '../../src/common/domain/instant.ts';
 import { HttpServer } from '../../src/platform/runtime/http/http-server.ts';
 import type { TlsIdentity } from '../../src/platform/runtime/http/tls-identity.ts';
@@ -58,6 +57,7 @@ import { NodeRandom } from '../../src/platform/runtime/secrets/node-random.ts';
 import type { ProgressOptions } from '../../src/platform/runtime/http/progress-watchdog.ts';
 import { createTestScope } from '../support/test-scope.ts';
 import { FakeNode } from './fake-node.ts';
+import { trustLocalClock } from '../simulation/harness/trust-local-clock.ts';
 
 interface HttpFixtureOptions {
   readonly connectionsMax?: number;

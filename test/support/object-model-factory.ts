@@ -4,7 +4,6 @@
 import { decide, type Authorization } from '../../src/iam/access/decision.ts';
 import { createAdminUser } from '../../src/iam/access/principal.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
-import { trustLocalClock } from '../../src/common/ports/cluster-time.ts';
 import { ObjectModel, type ObjectModelDeps } from '../../src/model/object-model.ts';
 import { createJobsOptions, type JobsOptions } from '../../src/model/jobs/jobs.ts';
 import { BUILT_IN_BUCKET } from '../../src/model/buckets/bucket.ts';
@@ -18,6 +17,7 @@ import { MemoryReplica } from './memory-replica.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { createTestEncryption } from './test-encryption.ts';
 import { createTestScope } from './test-scope.ts';
+import { trustLocalClock } from '../simulation/harness/trust-local-clock.ts';
 
 /**
  * Creates one node's object store.

@@ -36,7 +36,6 @@ import { ObjectModel } from '../../src/model/object-model.ts';
 import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
 import type { DigestWorkers } from '../../src/common/ports/digest-workers.ts';
 import type { HttpClient } from '../../src/common/ports/http-client.ts';
-import { trustLocalClock } from '../../src/common/ports/cluster-time.ts';
 import type { WallMs } from '../../src/common/domain/instant.ts';
 import type { Notifications } from '../../src/services/notifications/notifications.ts';
 import { createTestNotifications } from './test-notifications.ts';
@@ -50,6 +49,7 @@ import { TEST_WRAPPING_KEY } from './test-encryption.ts';
 import { HTTP_SERVER_OPTIONS } from './builders.ts';
 import { createTestScope } from './test-scope.ts';
 import { AWS_DEFAULTS, type S3Defaults } from '../../src/model/buckets/s3-defaults.ts';
+import { trustLocalClock } from '../simulation/harness/trust-local-clock.ts';
 
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
 

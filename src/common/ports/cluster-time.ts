@@ -28,16 +28,6 @@ export interface ClusterTime {
 /** Before every deadline, so nothing is due. */
 export const NO_CONFIRMED_TIME = -Infinity as ConfirmedMs;
 
-/** For code that runs outside a cluster. */
-export function trustLocalClock(clock: Pick<Clock, 'wallNow'>): ClusterTime {
-  return {
-    getConfirmed: () => clock.wallNow() as number as ConfirmedMs,
-    getTimestamp: () => clock.wallNow(),
-    getEstimate: () => clock.wallNow(),
-    waitForSample: () => null,
-  };
-}
-
 /**
  * Returns the times besides the estimate by which a client may sign. Clients on this host follow the uncorrected clock.
  * If two clocks are split, the other one is either the timestamp or the confirmed time, and it may be the right one.

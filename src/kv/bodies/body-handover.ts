@@ -49,7 +49,7 @@ export class BodyHandover {
     const loaded = await loadUnlessCorrupt(store.registers, key, summary, () => Promise.resolve());
     const record = loaded === 'corrupt' ? await describeCorruptRecord(store.bodies, key, summary) : loaded?.record;
     if (record?.kind !== 'object' || record.body.bodyId !== bodyId) return false;
-    const task = { key, body: record.body, sources: [{ nodeId, advertise }], isBackground: true, isHandover: true };
+    const task = { key, body: record.body, sources: [{ nodeId, advertise }], isBackground: true };
     if ((await partialCopies.merge(task)) === 'failed') return false;
     await store.registers.whenDurable(key);
     return store.registers.getSummary(key)?.bodyId === bodyId;

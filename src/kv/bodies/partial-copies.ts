@@ -48,8 +48,6 @@ export interface MergeTask {
   readonly isBackground: boolean;
   /** The body is needed for a step of freeing space, so a nearly full volume accepts it. */
   readonly freesSpace?: boolean;
-  /** The sources will delete their copies, so the merge fails unless it can take over their bytes. */
-  readonly isHandover?: boolean;
 }
 
 interface Merge extends MergeTask {

@@ -56,12 +56,3 @@ export function combineChecksums(
 export function combineEtags(etags: readonly string[]): string {
   return `${hash('md5', Buffer.from(etags.join(''), 'hex'), 'hex')}-${etags.length}`;
 }
-
-export function encodeChecksum({ algorithm, type, value }: Checksum): string {
-  return `${algorithm}:${type}:${value}`;
-}
-
-export function parseChecksum(text: string | null): Checksum | null {
-  const [algorithm, type, value] = text?.split(':') ?? [];
-  return value === undefined ? null : { algorithm: algorithm as ChecksumAlgorithm, type: type as ChecksumType, value };
-}

@@ -163,14 +163,14 @@ export function findRowUpload(rowName: string): (UploadRef & { readonly table: T
 }
 
 /** The work bit makes the collector write the upload's entry, in case the creator does not. */
-export function encodeNewUpload(parameters: UploadParameters, isSpread = false): RegisterWrite {
+export function encodeNewUpload(parameters: UploadParameters): RegisterWrite {
   const row: StoredUpload = {
     stamp: '',
     state: 'open',
     refs: 0,
     manifestId: null,
     parameters,
-    isSpread,
+    isSpread: false,
     isSwept: false,
   };
   return encodeRow(row, { hasWork: true });

@@ -97,7 +97,6 @@ export type DescribeReply = MessageByKind['describe-reply'];
 export type PingRequest = MessageByKind['ping'];
 export type ProbeRequest = MessageByKind['probe'];
 export type WhoAreYouReply = MessageByKind['who-are-you-reply'];
-export type FindSuccessorRequest = MessageByKind['find-successor'];
 export type JoinRequest = MessageByKind['join'];
 export type JoinReply = MessageByKind['join-reply'];
 export type LeaveRequest = MessageByKind['leave'];

@@ -40,7 +40,6 @@ export interface BodyHandlesOptions {
   /** The node's data directory. */
   readonly directory: string;
   readonly chunkBytes: number;
-  readonly inlineBytesMax: number;
   /** How long an unlinked file stays readable after its last read. */
   readonly lingerMs: number;
   /** Cache size. */

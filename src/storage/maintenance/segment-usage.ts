@@ -49,7 +49,6 @@ export class SegmentUsage {
   /** Caches the last lookup, because a body is usually next to its record. */
   #lastTotals: SegmentTotals | null = null;
   #firstDanglingPosition: number | null = null;
-  #totalLiveBytes = 0;
 
   constructor(segments: LogSegments, position = 0) {
     this.#segments = segments;
@@ -114,11 +113,6 @@ export class SegmentUsage {
     return this.copyBytes(segment) + FLUSHED_BYTES_PER_ROW_BYTE * (this.#totals.get(segment)?.rowBytes ?? 0);
   }
 
-  /** Live bytes across all segments. */
-  get total(): number {
-    return this.#totalLiveBytes;
-  }
-
   /** The first referenced position that is not in any segment, or null if there is none. */
   get danglingPosition(): number | null {
     return this.#firstDanglingPosition;
@@ -133,7 +127,6 @@ export class SegmentUsage {
     totals.liveBytes += bytes;
     totals.overheadBytes += overheadBytes;
     totals.rowBytes += rowBytes;
-    this.#totalLiveBytes += bytes;
   }
 
   #findTotals(position: number): SegmentTotals | null {

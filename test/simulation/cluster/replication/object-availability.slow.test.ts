@@ -1,7 +1,6 @@
 /** With two of six nodes down, a request needs only the quorum of its own key. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import { DEFAULT_KMS_KEY_ID } from '../../../../src/model/encryption/kms-keys.ts';
 import { Identities } from '../../../../src/iam/identity/identities.ts';
@@ -18,6 +17,7 @@ import { createTestScope } from '../../../support/test-scope.ts';
 import { SIM_METER } from '../../harness/sim-meter.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { runOnNodes } from '../run-scenario.ts';
+import { trustLocalClock } from '../../harness/trust-local-clock.ts';
 
 const CREDENTIAL = { id: 'anna-key', secret: 'secret-of-anna' };
 const PART_NUMBERS = Array.from({ length: 10 }, (_, i) => i + 1);

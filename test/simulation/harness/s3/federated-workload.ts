@@ -4,7 +4,6 @@
  * that derives from a revoked token works, five seconds later.
  */
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { User } from '../../../../src/iam/access/principal.ts';
 import { Identities, type IdentitiesDeps } from '../../../../src/iam/identity/identities.ts';
 import { FederatedKeys } from '../../../../src/iam/oidc/federated-keys.ts';
@@ -18,6 +17,7 @@ import { MIN_DURATION_SECONDS, SessionError, Sessions } from '../../../../src/ia
 import { SIM_METER } from '../sim-meter.ts';
 import { pick, type SimRandom } from '../sim-random.ts';
 import type { Simulation } from '../simulation.ts';
+import { trustLocalClock } from '../trust-local-clock.ts';
 
 /** Faulty designs, which the run must detect. */
 export type FederatedBug = 'stateless-sign-in' | 'unordered-tokens';

@@ -9,7 +9,6 @@ import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { Registers } from '../../../../src/common/domain/registers/register-update.ts';
 import { BrokerError, type BrokerPublisher } from '../../../../src/common/ports/broker-publisher.ts';
 import { NoResponseError, type HttpClient } from '../../../../src/common/ports/http-client.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { decide, type Authorization } from '../../../../src/iam/access/decision.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import type { NotificationRule } from '../../../../src/model/buckets/notification-rules.ts';
@@ -31,6 +30,7 @@ import { CodedRegisters } from './coded-registers.ts';
 import { FaultyRegisters, MAX_CLOCK_LAG_MS, NO_FAULTS } from './faulty-registers.ts';
 import { NO_ATTRIBUTES } from './reference.ts';
 import { describeError, toNewObject } from './s3-client.ts';
+import { trustLocalClock } from '../trust-local-clock.ts';
 
 /** `best-effort` treats a failed request as delivered. `before-commit` sends an event when its write is proposed. */
 export type NotificationBug = 'best-effort' | 'before-commit';

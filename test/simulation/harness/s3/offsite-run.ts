@@ -6,7 +6,6 @@
 import type { ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import { ModelError } from '../../../../src/common/domain/errors/model-error.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { HttpClient } from '../../../../src/common/ports/http-client.ts';
 import type { Authorization } from '../../../../src/iam/access/decision.ts';
 import { createJobsOptions, type Jobs } from '../../../../src/model/jobs/jobs.ts';
@@ -28,6 +27,7 @@ import { FaultyRegisters } from './faulty-registers.ts';
 import { OffsiteTarget } from './offsite-target.ts';
 import { NO_ATTRIBUTES } from './reference.ts';
 import { toNewObject } from './s3-client.ts';
+import { trustLocalClock } from '../trust-local-clock.ts';
 
 /** Each has the effect of reverting one fix. */
 export type OffsiteBug = 'rejection-is-outage' | 'no-gap-report' | 'no-count-after-restart' | 'abort-frees-nothing';

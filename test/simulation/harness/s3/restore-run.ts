@@ -33,7 +33,7 @@ import { Violation } from './key-checker.ts';
 import { RestoreWorkload, type ModelProcess } from './restore-workload.ts';
 import { createCluster } from './s3-cluster-run.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
+import { trustLocalClock } from '../trust-local-clock.ts';
 
 const TIMEOUT_MS = 60_000;
 const POLL_MS = 50;

@@ -8,7 +8,7 @@ import type { Registers } from '../../../../src/common/domain/registers/register
 import type { CachePeers } from '../../../../src/common/ports/cache-invalidation.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
 import type { LocalReplica } from '../../../../src/common/ports/local-replica.ts';
-import { trustLocalClock, type ClusterTime } from '../../../../src/common/ports/cluster-time.ts';
+import type { ClusterTime } from '../../../../src/common/ports/cluster-time.ts';
 import type { Subscription } from '../../../../src/model/buckets/bucket.ts';
 import type { LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
@@ -26,6 +26,7 @@ import type { ComponentSimulation } from '../component-simulation.ts';
 import { BUCKET, DAY_MS, History, type Operation } from './history.ts';
 import { NO_ATTRIBUTES, type Attributes, type KeyRequest, type NewObject, type VersionSummary } from './reference.ts';
 import { createBody, describeError, S3Client, toNewObject, type Endpoint } from './s3-client.ts';
+import { trustLocalClock } from '../trust-local-clock.ts';
 
 export interface NodeParts {
   readonly registers: Registers;

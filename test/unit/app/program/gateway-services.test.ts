@@ -6,7 +6,6 @@ import {
   type GatewayServicesDeps,
 } from '../../../../src/app/program/gateway-services.ts';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
@@ -16,6 +15,7 @@ import { MemoryReplica } from '../../../support/memory-replica.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
 import { ManualClock } from '../../../support/replica-cluster.ts';
 import { createTestScope } from '../../../support/test-scope.ts';
+import { trustLocalClock } from '../../../simulation/harness/trust-local-clock.ts';
 
 function createNode(isSingleNode = false): DhtNode {
   const objects = new MemoryObjects();

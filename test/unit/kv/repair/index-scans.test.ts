@@ -4,13 +4,13 @@ import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { DigestSource } from '../../../../src/kv/repair/digest-source.ts';
 import { TombstoneGc } from '../../../../src/kv/repair/tombstone-gc.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { ballot, tokenRange } from '../../storage/store-fixture.ts';
 import { buildSyncDeps, createSyncSource, sleep } from './repair-fixture.ts';
+import { trustLocalClock } from '../../../simulation/harness/trust-local-clock.ts';
 
 const HOUR_MS = 3_600_000;
 const PAGE = { kind: 'page', epoch: 1, ...tokenRange(0, 0), after: null, limit: 10 } as const;

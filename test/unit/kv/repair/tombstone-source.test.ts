@@ -4,10 +4,10 @@ import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
 import { TombstoneSource } from '../../../../src/kv/repair/tombstone-source.ts';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { bodyId, buildLiveRecord, tombstone } from '../../storage/store-fixture.ts';
 import { peek } from '../../../support/peek.ts';
+import { trustLocalClock } from '../../../simulation/harness/trust-local-clock.ts';
 
 const KEY = objectKey('n', 48);
 const EPOCH = 5;

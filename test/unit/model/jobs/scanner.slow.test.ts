@@ -1,7 +1,6 @@
 /** The scan of a node's own ranges: usage, the orphan check and the durable cursor. */
 import { describe, expect, jest, test } from '@jest/globals';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { Span } from '../../../../src/common/ports/local-replica.ts';
 import type { Authorization } from '../../../../src/iam/access/decision.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';
@@ -13,6 +12,7 @@ import { MemoryReplica, RING_SIZE } from '../../../support/memory-replica.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildLifecycleRule, buildPut, StoreFixture } from '../../../support/store-fixture.ts';
 import { countRows, failUpdates, JobNode, MINUTE_MS } from './job-node.ts';
+import { trustLocalClock } from '../../../simulation/harness/trust-local-clock.ts';
 
 /** Returns the quarters of the ring from `start` up to `end`. */
 const quarters = (start: number, end: number): Span[] => [[(start * RING_SIZE) / 4, (end * RING_SIZE) / 4]];

@@ -2,11 +2,9 @@ import { createHash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
 import {
   CHECKSUM_ALGORITHMS,
-  encodeChecksum,
   isChecksum,
   combineChecksums,
   combineEtags,
-  parseChecksum,
   startChecksum,
   type ChecksumAlgorithm,
 } from '../../../../src/model/records/checksums.ts';
@@ -19,13 +17,11 @@ const computeChecksum = (algorithm: ChecksumAlgorithm, text: string): string => 
 const createParts = (algorithm: ChecksumAlgorithm, ...texts: readonly string[]) =>
   texts.map((text) => ({ checksum: computeChecksum(algorithm, text), size: text.length }));
 
-test.each(CHECKSUM_ALGORITHMS)('validates and round-trips a %s checksum', (algorithm) => {
+test.each(CHECKSUM_ALGORITHMS)('validates a %s checksum', (algorithm) => {
   const sum = computeChecksum(algorithm, 'hello');
   expect(isChecksum(algorithm, sum)).toBe(true);
   for (const invalid of ['', 'AAAA', sum.slice(0, -1), `${sum} `, `${sum}AAAA`])
     expect(isChecksum(algorithm, invalid)).toBe(false);
-  const checksum = { algorithm, type: 'FULL_OBJECT', value: sum } as const;
-  expect(parseChecksum(encodeChecksum(checksum))).toEqual(checksum);
 });
 
 test('combines part checksums into FULL_OBJECT and COMPOSITE checksums', () => {

@@ -1,10 +1,10 @@
 /** The purge of versions that a write left behind when it lost a race with DeleteBucket. It ignores Object Lock. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { Transactions } from '../../../../src/model/transaction/transaction.ts';
 import { BUCKET, LEGAL_HOLD, StoreFixture } from '../../../support/store-fixture.ts';
+import { trustLocalClock } from '../../../simulation/harness/trust-local-clock.ts';
 
 const NAME = `${BUCKET}/a`;
 const RECORD_NAME = BUCKET_PREFIX + BUCKET;

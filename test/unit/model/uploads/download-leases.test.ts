@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { FoundObject } from '../../../../src/model/objects/object-reader.ts';
 import { IDLE_LEASE_MS } from '../../../../src/model/uploads/download-leases.ts';
 import { UploadCollector } from '../../../../src/model/uploads/upload-collector.ts';
@@ -7,6 +6,7 @@ import { readAllBytes } from '../../../../src/model/uploads/upload-data.ts';
 import { formatUploadName } from '../../../../src/model/uploads/upload-records.ts';
 import { StoreFixture } from '../../../support/store-fixture.ts';
 import { AUTHZ, completeParts, createUpload, listRows, putPart } from './upload-fixture.ts';
+import { trustLocalClock } from '../../../simulation/harness/trust-local-clock.ts';
 
 const READ = { versionId: null, customerKey: null, wantBody: true } as const;
 const WHOLE = { offset: 0, length: 3 };

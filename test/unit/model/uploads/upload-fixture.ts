@@ -18,7 +18,7 @@ import { UploadData, type MultipartData } from '../../../../src/model/uploads/up
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { BUCKET, PLAIN_OBJECT, type StoreFixture } from '../../../support/store-fixture.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
+import { trustLocalClock } from '../../../simulation/harness/trust-local-clock.ts';
 
 export const AUTHZ = authorizeOwner(BUCKET, 'a');
 /** An import has no minimum part size, which keeps tests with several parts small. */

@@ -10,12 +10,7 @@ import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
 import { FrameDecoder } from '../../../../src/rpc/protocol/frame.ts';
 import { HELLO_TYPE } from '../../../../src/rpc/protocol/hello.ts';
-import {
-  MESSAGES,
-  type FindSuccessorRequest,
-  type PeerReply,
-  type PrepareRequest,
-} from '../../../../src/rpc/protocol/message.ts';
+import { MESSAGES, type RequestOf, type PeerReply, type PrepareRequest } from '../../../../src/rpc/protocol/message.ts';
 import { encodeFakeHello } from './hello-bytes.ts';
 import { CLUSTER_ID, runPeerSimulation, type PeerNode } from './peer-simulation.ts';
 import type { SimNetwork } from '../../../simulation/harness/sim-network.ts';
@@ -24,7 +19,7 @@ import type { ByteStream } from '../../../../src/common/ports/byte-network.ts';
 const A = 'a:1';
 const B = 'b:1';
 const C = 'c:1';
-const FIND_SUCCESSOR: FindSuccessorRequest = { kind: 'find-successor', position: 5 as Position, hops: 3 };
+const FIND_SUCCESSOR: RequestOf<'find-successor'> = { kind: 'find-successor', position: 5 as Position, hops: 3 };
 const toTarget = (advertise: string, idDigit: string | null = null): PeerTarget => ({
   advertise,
   nodeId: idDigit === null ? null : (idDigit.repeat(32) as NodeId),
