@@ -1,4 +1,4 @@
-/** Mutants for the shards in the log. Source: docs/internals/erasure-coding.md#small-bodies. */
+/** Mutants for the shards in the log. Source: docs/internals/erasure-coding/writes.md#small-bodies. */
 import { createMutants, type Mutant } from './mutant.ts';
 
 const STORE = ['test/unit/storage/bodies/inline-shards.test.ts'];

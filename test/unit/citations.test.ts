@@ -1,6 +1,6 @@
 /**
  * Checks that references in comments and documents resolve: rules and sections of docs/internals/protocol, papers in
- * docs/internals/references.md, invariants in test/README.md, and file paths.
+ * docs/internals/references.md, invariants in test/README.md, file paths, and sections of other documents.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -21,6 +21,8 @@ const INVARIANT = /\bI[1-9]\d?\b/g;
 const REPOSITORY_PATH = /(?<![\w.@/<*$}{-])(?:src|test|docs|charts|loadtest|k8s|bin)\/[\w./-]*\w(?![\w*/<{-]|\.[<*])/g;
 /** A TypeScript or Markdown file name, optionally with a directory. */
 const FILE = /(?<![\w.@/<*$}{-])(?:\.{0,2}\/)?(?:[\w.-]+\/)*[\w.-]+\.(?:ts|md)(?![\w*/-])/g;
+/** A document with an anchor, as in a comment or a message. The lookbehind excludes the paths of URLs. */
+const DOCUMENT_SECTION = /(?<![\w.:/-])(?:\.{0,2}\/)*(\w[\w./-]*\.md#[\w-]+)/g;
 const LINK = /\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]*))?\)/g;
 
 interface TextFile {
@@ -77,6 +79,10 @@ const SOURCE_FILES = readTexts(['src/', 'test/', 'loadtest/'], '.ts').filter(
   ({ file }) => !import.meta.filename.endsWith(file),
 );
 const DOCUMENTS = readTexts([''], '.md');
+/** Code and templates, whose comments and messages refer to documents. */
+const PROGRAM_FILES = ['.ts', '.tsx', '.yaml', '.tpl', '.txt', '.json']
+  .flatMap((extension) => readTexts(['src/', 'test/', 'charts/', 'console/'], extension))
+  .filter(({ file }) => !import.meta.filename.endsWith(file));
 
 /** A citation names no page, so that a section can move without a change to the source. */
 const PROTOCOL_PAGES = readTexts(['docs/internals/protocol/'], '.md');
@@ -130,6 +136,15 @@ function findBrokenLinks(text: string, file: string): string[] {
   });
 }
 
+/** Returns the mentioned sections of documents that do not exist. A path may omit leading directories. */
+function findMissingSections(text: string): string[] {
+  return findMatches(text, DOCUMENT_SECTION).filter((mention) => {
+    const [target = '', anchor = ''] = mention.split('#');
+    const candidates = DOCUMENTS.filter(({ file }) => `/${file}`.endsWith(`/${target}`));
+    return !candidates.some((document) => extractAnchors(document.text).has(anchor));
+  });
+}
+
 const collectProblems = (texts: readonly TextFile[], check: (text: string, file: string) => string[]): string[] =>
   texts.flatMap(({ file, text }) => check(text, file).map((problem) => `${file}: ${problem}`));
 
@@ -140,6 +155,18 @@ describe('citations', () => {
 
   test('every anchor of the protocol is on only one page', () => {
     expect(PROTOCOL_ANCHOR_LIST.filter((anchor, index) => PROTOCOL_ANCHOR_LIST.indexOf(anchor) !== index)).toEqual([]);
+  });
+
+  test('the overview of the protocol lists the page of every cited anchor', () => {
+    const overview = read('docs/internals/protocol/README.md');
+    const cited = new Set(SOURCE_FILES.flatMap(({ text }) => findMatches(text, SECTION)));
+    expect([...cited].filter((anchor) => !overview.includes(`[${anchor}](`))).toEqual([]);
+  });
+
+  test('every section that a comment or a message refers to exists', () => {
+    // Other tests name the anchor `missing` to provoke a broken link.
+    const problems = collectProblems(PROGRAM_FILES, findMissingSections);
+    expect(problems.filter((problem) => !/^test\/.*#missing$/.test(problem))).toEqual([]);
   });
 
   test('every protocol rule and every listed paper is cited', () => {
@@ -161,6 +188,8 @@ describe('citations', () => {
   test('the checks detect broken references', () => {
     const comment = '/** See R99 and I99. Source: [Unknown] "Title"; protocol#nowhere, R1; layout/nothing.ts. */';
     expect(findBrokenCitations(comment)).toEqual(['nowhere', 'R99', 'I99', 'Unknown']);
+    const message = 'See docs/glossary.md#nowhere, docs/nothing.md#node, glossary.md#node and https://a.test/b.md#c.';
+    expect(findMissingSections(message)).toEqual(['docs/glossary.md#nowhere', 'docs/nothing.md#node']);
     expect(findMissingFiles(comment)).toEqual(['layout/nothing.ts']);
     expect(
       findBrokenLinks('[a](nothing.md) [b](rules.md#nowhere) [c](rules.md#r1)', 'docs/internals/protocol/README.md'),

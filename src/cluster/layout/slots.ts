@@ -1,6 +1,6 @@
 /**
  * Assigns the slots of a coded layout. A replica's slot is the number of the shard that it stores, so a replica that
- * changed its slot would lose all its shards of the range at once. Source: docs/internals/erasure-coding.md#c5.
+ * changed its slot would lose all its shards of the range at once. Source: docs/internals/erasure-coding/slots.md#c5.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { LayoutRange } from '../../common/domain/cluster/layout.ts';

@@ -3,7 +3,7 @@
  *
  * The *syndrome* of a byte offset is the vector by which the spare cells differ from what k sources predict. An error
  * in a cell adds a multiple of that cell's *column* of the parity-check matrix. Some cells therefore explain a stripe
- * if their columns span all its syndromes. Source: docs/internals/erasure-coding.md#verification.
+ * if their columns span all its syndromes. Source: docs/internals/erasure-coding/reads.md#verification.
  */
 import { computeCell, getCoefficients, invert, multiply, type Cell } from './reed-solomon.ts';
 

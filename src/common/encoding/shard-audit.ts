@@ -6,7 +6,7 @@
  * therefore continues with every possible decoding of such a stripe, and the body's digest decides at the end. It
  * needs one pass over the shards.
  *
- * Source: docs/internals/erasure-coding.md#verification.
+ * Source: docs/internals/erasure-coding/reads.md#verification.
  */
 import { hash } from 'node:crypto';
 import { findStripe, type Stripe } from '../domain/bodies/erasure-code.ts';

@@ -13,8 +13,8 @@
  * During a rebalance, or without some member, damage may be unknown as yet. Such an *unsettled* pass asks for intact
  * links too, and keeps the body unless no record references its data, or every replica stores that data.
  *
- * A displaced shard is also deleted as soon as it is spare (erasure-coding.md#c8), even during a rebalance, which may
- * need its space.
+ * A displaced shard is also deleted as soon as it is spare (erasure-coding/reads.md#c8), even during a rebalance, which
+ * may need its space.
  *
  * Cost: one request per member and batch, and none while there are no candidates. Checkpoints and orphans do not name
  * their register, so each member scans its index for those. Source: protocol#sweeping, R7.

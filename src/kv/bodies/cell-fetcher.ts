@@ -6,7 +6,7 @@
  * are asked when the replicas do not suffice, and so are the displaced shards that replies name. A node that fails to
  * supply a cell is avoided for this body, and a slow one for all bodies (peer-latencies.ts).
  *
- * Source: docs/internals/erasure-coding.md#reads.
+ * Source: docs/internals/erasure-coding/reads.md#reads.
  */
 import { freeBody } from '../../common/domain/bodies/body-memory.ts';
 import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';

@@ -1,4 +1,7 @@
-/** Serves this node's copy or shards of a body. Source: protocol#reads; docs/internals/erasure-coding.md#reads. */
+/**
+ * Serves this node's copy or shards of a body.
+ * Source: protocol#reads; docs/internals/erasure-coding/reads.md#reads.
+ */
 import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';

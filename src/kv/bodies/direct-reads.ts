@@ -5,7 +5,7 @@
  * probe with `intact` just before. That probe also makes it keep a replaced file readable (R7). Whatever goes wrong
  * with a direct read, the node is asked for the same cell, and so finds and reports any damage itself.
  *
- * Source: docs/internals/erasure-coding.md#direct-reads.
+ * Source: docs/internals/erasure-coding/reads.md#direct-reads.
  */
 import { allocateBuffer, allocateChunk, freeBody } from '../../common/domain/bodies/body-memory.ts';
 import { isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';

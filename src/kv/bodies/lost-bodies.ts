@@ -9,7 +9,7 @@
  * A coded body can be lost although some shards are intact, or none is damaged. What tells it from a swept one is that
  * the newest accepted record references it.
  *
- * Source: protocol#lost-bodies, R6; docs/internals/erasure-coding.md#lost-bodies.
+ * Source: protocol#lost-bodies, R6; docs/internals/erasure-coding/reads.md#lost-bodies.
  */
 import { LRUCache } from 'lru-cache';
 import { equalBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';

@@ -4,7 +4,7 @@
  * fetched with one call. Everything else is left to `StripeSource`: parts of a stripe, ranges that no k shards can
  * supply whole, and the probes that permit direct reads.
  *
- * Source: docs/internals/erasure-coding.md#reads, docs/internals/erasure-coding.md#direct-reads.
+ * Source: docs/internals/erasure-coding/reads.md#reads, docs/internals/erasure-coding/reads.md#direct-reads.
  */
 import { allocateBuffer, freeBody } from '../../common/domain/bodies/body-memory.ts';
 import type { ChunkSource, FetchMiss } from './body-reader.ts';

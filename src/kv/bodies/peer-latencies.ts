@@ -1,7 +1,7 @@
 /**
  * Estimates how long each member takes to supply a cell, and limits hedged requests. Both are relative to the other
- * members, because hedging only adds load if all of them are slow. Source: docs/internals/erasure-coding.md#slow-nodes;
- * [TailAtScale] "Hedged requests", "Latency-induced probation".
+ * members, because hedging only adds load if all of them are slow. Source:
+ * docs/internals/erasure-coding/reads.md#slow-nodes; [TailAtScale] "Hedged requests", "Latency-induced probation".
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';

@@ -3,7 +3,7 @@
  * are all written before any is synced, and all synced before any is logged.
  *
  * One batch is synced while the next fills. A batch waits for more shards only if downloads are queued.
- * Source: docs/internals/erasure-coding.md#rebuild.
+ * Source: docs/internals/erasure-coding/reads.md#rebuild.
  */
 import pMap from 'p-map';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';

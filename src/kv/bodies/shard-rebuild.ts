@@ -2,7 +2,7 @@
  * Produces the bytes of this node's shard for a download, as a copy of the same shard or from any k others.
  *
  * A shard has no digest of its own. Decoding therefore reads the whole body and verifies its digest, so that a shard
- * that is wrong despite its checksums never spreads to another. Source: docs/internals/erasure-coding.md#rebuild.
+ * that is wrong despite its checksums never spreads to another. Source: docs/internals/erasure-coding/reads.md#rebuild.
  */
 import { LRUCache } from 'lru-cache';
 import { allocateBuffer, allocateChunk, freeBody } from '../../common/domain/bodies/body-memory.ts';

@@ -1,7 +1,7 @@
 /**
  * Keeps a slow disk from receiving more than its share. A body that gets a lower k in order to be committed without a
  * slow replica has larger shards, so that replica receives none until it has recovered.
- * Source: docs/internals/erasure-coding.md#slow-disks.
+ * Source: docs/internals/erasure-coding/writes.md#slow-disks.
  */
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';

@@ -1,7 +1,7 @@
 /**
  * The shards that each replica stores when it receives PREPARE, like an inline body. That saves a round trip, and the
  * promise and the shard share an fsync.
- * Source: docs/internals/erasure-coding.md#small-bodies.
+ * Source: docs/internals/erasure-coding/writes.md#small-bodies.
  */
 import { freeBuffer } from '../../common/domain/bodies/body-memory.ts';
 import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';

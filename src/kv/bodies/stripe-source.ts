@@ -2,7 +2,7 @@
  * Supplies `RemoteBodyReader` with the bytes of a coded body. The cells of a stripe are fetched together, so a
  * degraded read transfers no more than a healthy one. Data cells are passed on without a copy.
  *
- * Source: docs/internals/erasure-coding.md#reads.
+ * Source: docs/internals/erasure-coding/reads.md#reads.
  */
 import { allocateChunk } from '../../common/domain/bodies/body-memory.ts';
 import { findInShard, findStripe } from '../../common/domain/bodies/erasure-code.ts';

@@ -16,7 +16,7 @@
  * restage the body.
  *
  * The replica set is fixed at the start. A replica that is added later downloads the body when it receives the ACCEPT
- * (R6). Source: protocol#large-bodies, R4; docs/internals/erasure-coding.md#writes.
+ * (R6). Source: protocol#large-bodies, R4; docs/internals/erasure-coding/writes.md#writes.
  */
 import { assert, assertDefined } from '../../common/domain/errors/assert.ts';
 import type { FailureDomain } from '../../common/domain/cluster/domain-survival.ts';

@@ -3,7 +3,7 @@
  *
  * The write waits while one domain holds all accepted copies and has a usable replica outside it.
  *
- * Source: docs/internals/erasure-coding.md#c1.
+ * Source: docs/internals/erasure-coding/writes.md#c1.
  */
 import { survivesLoss, type FailureDomain } from '../../common/domain/cluster/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';

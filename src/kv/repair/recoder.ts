@@ -4,7 +4,7 @@
  * that it owns, while all their replicas are usable.
  *
  * The index is the only state, so a restart resumes the work. A pass runs only while the store's totals show such a
- * body. Source: docs/internals/erasure-coding.md#recoding, C7.
+ * body. Source: docs/internals/erasure-coding/slots.md#recoding, C7.
  */
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';

@@ -6,7 +6,7 @@
  * would be one shard short once the previous replica is gone. So for each key, this replica must hold its shard of a
  * chosen value that no round of an earlier epoch can supersede. Later rounds count their shards in both sets (C1).
  *
- * Source: docs/internals/erasure-coding.md#c6.
+ * Source: docs/internals/erasure-coding/slots.md#c6.
  */
 import {
   compareBallots,

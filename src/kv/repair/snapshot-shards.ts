@@ -4,7 +4,7 @@
  * A write between the snapshots has shards only on the later ones. The newest record may therefore be unreadable, while
  * the later snapshots still have its predecessors pinned (C9).
  *
- * Source: docs/internals/erasure-coding.md#snapshot-restore.
+ * Source: docs/internals/erasure-coding/recovery.md#snapshot-restore.
  */
 import {
   compareBallots,

@@ -8,7 +8,7 @@
  *
  * A pinned record without a shard serves only a snapshot restore (C9), so its age alone decides.
  *
- * Cost: nothing while there are no pins. Source: erasure-coding.md#c4.
+ * Cost: nothing while there are no pins. Source: erasure-coding/writes.md#c4.
  */
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicasOf, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';

@@ -3,7 +3,7 @@
  * index, so it requests the shards during the quorum read, and each reply also carries the sender's ballot. Under
  * a supervisor, the probes that permit direct reads of a larger body travel the same way. So does a short range.
  *
- * Source: docs/internals/erasure-coding.md#small-bodies.
+ * Source: docs/internals/erasure-coding/writes.md#small-bodies.
  */
 import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';

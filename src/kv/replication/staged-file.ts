@@ -1,7 +1,7 @@
 /**
  * A large body between its upload or link and its commit. If it has too few shards to be committed (C1), it is
  * *restaged*: read from the shards that it has, and uploaded again under a new ID, usually with a lower k.
- * Source: docs/internals/erasure-coding.md#writes.
+ * Source: docs/internals/erasure-coding/writes.md#writes.
  */
 import type { BodyAlgorithm } from '../../common/domain/bodies/digests.ts';
 import { findReplicasOfName, isRemoved, toTarget } from '../../cluster/ring/placement.ts';

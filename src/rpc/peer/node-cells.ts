@@ -1,4 +1,4 @@
-/** Fetches every shard that one node has of a body. Source: docs/internals/erasure-coding.md#verification. */
+/** Fetches every shard that one node has of a body. Source: docs/internals/erasure-coding/reads.md#verification. */
 import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
 import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';

@@ -9,7 +9,7 @@
  * A change of slot displaces every shard of a node, so only a limited number of bodies have their files in `repair/`
  * and in memory. The others *overflow* to `repair/displaced/<last digits of the ID>/`, which is listed on each use.
  *
- * Source: docs/internals/erasure-coding.md#c8.
+ * Source: docs/internals/erasure-coding/reads.md#c8.
  */
 import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';

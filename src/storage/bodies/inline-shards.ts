@@ -7,7 +7,7 @@
  *
  * Unless stated otherwise, the caller must hold the keys that it passes until the call settles.
  *
- * Source: docs/internals/erasure-coding.md#small-bodies.
+ * Source: docs/internals/erasure-coding/writes.md#small-bodies.
  */
 import { hasInlineShards } from '../../common/domain/bodies/body-limits.ts';
 import { getShardSize, isSameShard } from '../../common/domain/bodies/erasure-code.ts';

@@ -14,7 +14,7 @@
  *
  * A pin can also hold a replaced record, whose body need not be a shard.
  *
- * Source: protocol R6, R7, R14; erasure-coding.md#c3, C8, C9.
+ * Source: protocol R6, R7, R14; erasure-coding/writes.md#c3, C8, C9.
  */
 import { compareBallots } from '../../common/domain/registers/ballot.ts';
 import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';

@@ -149,8 +149,8 @@ export interface UnreferencedBody {
 }
 
 /**
- * A shard that no local record references, but that a Paxos round may have counted (erasure-coding.md#c3), or a
- * replaced record of any kind, with its body (erasure-coding.md#c9).
+ * A shard that no local record references, but that a Paxos round may have counted (erasure-coding/writes.md#c3), or a
+ * replaced record of any kind, with its body (erasure-coding/recovery.md#c9).
  */
 export interface ShardPin {
   readonly key: ObjectKey;

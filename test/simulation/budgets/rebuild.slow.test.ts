@@ -1,4 +1,4 @@
-/** A new drive commits its shards in batches. Source: docs/internals/erasure-coding.md#rebuild. */
+/** A new drive commits its shards in batches. Source: docs/internals/erasure-coding/reads.md#rebuild. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';

@@ -1,4 +1,4 @@
-/** C8 (docs/internals/erasure-coding.md#c8)). */
+/** C8 (docs/internals/erasure-coding/reads.md#c8)). */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';

@@ -1,6 +1,6 @@
 /**
  * The rule for hosts and zones (C1): which failure domains a replica set protects against, and whether a set of
- * holders survives the loss of each. Source: docs/internals/erasure-coding.md#c1.
+ * holders survives the loss of each. Source: docs/internals/erasure-coding/writes.md#c1.
  */
 import { getLayoutCode } from '../bodies/erasure-code.ts';
 import type { NodeId } from '../ids.ts';

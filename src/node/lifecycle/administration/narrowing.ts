@@ -1,7 +1,7 @@
 /**
  * Completes a conversion to a narrower code: once no member reports a body that needs the surplus replicas, the first
  * reachable voter lowers the replication factor. Reports can be stale, so safety rests on catch-up, which refuses a
- * body that the remaining replicas could not hold. Source: docs/internals/erasure-coding.md#recoding.
+ * body that the remaining replicas could not hold. Source: docs/internals/erasure-coding/slots.md#recoding.
  */
 import { EMPTY_UPDATE } from '../../../cluster/layout/layout-update.ts';
 import type { MembershipDriver } from '../../../cluster/membership/driver/membership-driver.ts';

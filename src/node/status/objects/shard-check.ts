@@ -1,4 +1,4 @@
-/** Checks the shards of a coded body for `dht fsck`. Source: docs/internals/erasure-coding.md#verification. */
+/** Checks the shards of a coded body for `dht fsck`. Source: docs/internals/erasure-coding/reads.md#verification. */
 import { LRUCache } from 'lru-cache';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, findReplicasOfName, toTarget } from '../../../cluster/ring/placement.ts';

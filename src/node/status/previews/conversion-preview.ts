@@ -1,7 +1,7 @@
 /**
  * Estimates the effect of changing the erasure code, and checks that the conversion fits on every volume. Byte counts
  * assume that keys are uniformly distributed, and count each hard link in full.
- * Source: docs/internals/erasure-coding.md#recoding.
+ * Source: docs/internals/erasure-coding/slots.md#recoding.
  */
 import { projectLayout } from '../capacity/code-capacity.ts';
 import { listShardDomainWarnings } from '../health/domain-warnings.ts';

@@ -1,4 +1,4 @@
-/** `dht recover` on erasure-coded clusters (erasure-coding.md#forced-recovery). */
+/** `dht recover` on erasure-coded clusters (erasure-coding/recovery.md#forced-recovery). */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';

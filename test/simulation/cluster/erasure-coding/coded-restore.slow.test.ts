@@ -1,4 +1,4 @@
-/** A restore of erasure-coded clusters from snapshots (erasure-coding.md#snapshot-restore). */
+/** A restore of erasure-coded clusters from snapshots (erasure-coding/recovery.md#snapshot-restore). */
 import { describe, expect, test } from '@jest/globals';
 import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import type { Version } from '../../../../src/model/records/object-version.ts';

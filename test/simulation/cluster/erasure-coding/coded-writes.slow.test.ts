@@ -1,4 +1,4 @@
-/** Uploads, links and restaging on coded clusters. Source: docs/internals/erasure-coding.md#writes. */
+/** Uploads, links and restaging on coded clusters. Source: docs/internals/erasure-coding/writes.md#writes. */
 import { describe, expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { Registers, StagedBody, StageOutcome } from '../../../../src/common/domain/registers/register-update.ts';

@@ -1,4 +1,4 @@
-/** Coded reads under one supervisor, with faults. Source: docs/internals/erasure-coding.md#direct-reads. */
+/** Coded reads under one supervisor, with faults. Source: docs/internals/erasure-coding/reads.md#direct-reads. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { SiblingDrives, SiblingFile } from '../../../../src/common/ports/sibling-drives.ts';

@@ -1,4 +1,4 @@
-/** A new cluster stores small shards in its logs. Source: docs/internals/erasure-coding.md#small-bodies. */
+/** A new cluster stores small shards in its logs. Source: docs/internals/erasure-coding/writes.md#small-bodies. */
 import { expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';

@@ -1,4 +1,4 @@
-/** Reading and rebuilding coded bodies on complete nodes. Source: docs/internals/erasure-coding.md#rebuild. */
+/** Reading and rebuilding coded bodies on complete nodes. Source: docs/internals/erasure-coding/reads.md#rebuild. */
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';

@@ -1,4 +1,4 @@
-/** Short ranges of a large coded body, which need no probes. Source: docs/internals/erasure-coding.md#reads. */
+/** Short ranges of a large coded body, which need no probes. Source: docs/internals/erasure-coding/reads.md#reads. */
 import { afterEach, expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';

@@ -1,4 +1,4 @@
-/** Coded reads with distant nodes and slow disks. Source: docs/internals/erasure-coding.md#slow-nodes. */
+/** Coded reads with distant nodes and slow disks. Source: docs/internals/erasure-coding/reads.md#slow-nodes. */
 import { expect, test } from '@jest/globals';
 import type { ByteStream } from '../../../../src/common/ports/byte-network.ts';
 import type { DiskFile } from '../../../../src/common/ports/disk.ts';

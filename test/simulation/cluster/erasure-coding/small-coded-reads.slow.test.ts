@@ -1,4 +1,7 @@
-/** Shards that arrive with the ballots of a quorum read. Source: docs/internals/erasure-coding.md#small-bodies. */
+/**
+ * Shards that arrive with the ballots of a quorum read.
+ * Source: docs/internals/erasure-coding/writes.md#small-bodies.
+ */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';

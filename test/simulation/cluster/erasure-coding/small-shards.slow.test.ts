@@ -1,4 +1,7 @@
-/** Bodies that could be inline, but are coded to save space. Source: docs/internals/erasure-coding.md#small-bodies. */
+/**
+ * Bodies that could be inline, but are coded to save space.
+ * Source: docs/internals/erasure-coding/writes.md#small-bodies.
+ */
 import { expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';

@@ -1,6 +1,6 @@
 /**
  * Histories of a null version that a replicated cluster can restore only from pinned records and `isNullDeleted`
- * (erasure-coding.md#snapshot-restore).
+ * (erasure-coding/recovery.md#snapshot-restore).
  */
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';

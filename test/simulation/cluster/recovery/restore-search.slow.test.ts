@@ -1,6 +1,7 @@
 /**
- * Searches for a history of one object key that a restore gets wrong (erasure-coding.md#snapshot-restore). Many
- * keys share each cluster and its snapshots. Each has its own bucket, random requests and a replica that misses some.
+ * Searches for a history of one object key that a restore gets wrong (erasure-coding/recovery.md#snapshot-restore).
+ * Many keys share each cluster and its snapshots. Each has its own bucket, random requests and a replica that misses
+ * some.
  */
 import { expect, test } from '@jest/globals';
 import type { Authorization } from '../../../../src/iam/access/decision.ts';

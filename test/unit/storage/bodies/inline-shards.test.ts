@@ -1,4 +1,4 @@
-/** The shards of small bodies in the log. Source: docs/internals/erasure-coding.md#small-bodies. */
+/** The shards of small bodies in the log. Source: docs/internals/erasure-coding/writes.md#small-bodies. */
 import { describe, expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import { INLINE_SHARD_VERSION } from '../../../../src/common/domain/cluster/protocol-versions.ts';
