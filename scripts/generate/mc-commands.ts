@@ -13,26 +13,42 @@ export function renderMcCommands(): string {
 
 <!-- Generated from src/compat/minio/admin/equivalents.ts by "npm run generate -- mc". -->
 
-For \`dht\`, [set \`DHT_URL\` and \`DHT_TOKEN\`](cli.md#finding-the-server) instead of an alias.
+This page says which commands of MinIO's client \`mc\` work with dht, and what to use in place of the others.
+The \`dht\` command has no aliases. Instead, [set \`DHT_URL\` and \`DHT_TOKEN\`](cli.md#finding-the-server).
 
-These [work unchanged](../guides/mc-admin.md):
+## Commands that work
 
-| MinIO | Also available as |
-|---|---|
-| \`mc admin info\` | \`dht status\` |
-| \`mc admin trace\` | [\`dht trace\`](trace.md) |
-| \`mc admin user\`, \`group\`, \`policy\` | \`dht user\`, \`dht group\`, \`dht policy\` |
-| \`mc admin accesskey\`, \`user svcacct\` | \`dht key\` |
-| \`mc admin prometheus\` | \`/metrics\` on the admin port |
-| \`mc quota\` | \`dht bucket\` |
+The commands for buckets and objects work unchanged, such as \`mc cp\`, \`ls\`, \`mirror\`, \`ilm rule\` and \`event\`.
+So do the following [administrative commands](../guides/mc-admin.md), with
+[a few differences](minio-differences.md#mc-admin).
 
-\`dht policy\` and \`dht key\` read a policy file as AWS does, even one that \`mc admin\` has stored before, so it
-[can allow less](../guides/identity-policies.md#policies-written-for-minio).
+| MinIO | Subcommands or scope | Also available as |
+|---|---|---|
+| \`mc admin user\`, \`group\` | \`add\`, \`info\`, \`ls\`, \`rm\`, \`enable\`, \`disable\` | \`dht user\`, \`dht group\` |
+| \`mc admin policy\` | \`create\`, \`info\`, \`ls\`, \`rm\`, \`attach\`, \`detach\`, \`entities\`; in older clients, \`add\` and \`set\` | \`dht policy\` |
+| \`mc admin accesskey\`, \`user svcacct\` | \`add\` or \`create\`, \`info\`, \`ls\`, \`rm\`, \`edit\`, \`enable\`, \`disable\` | \`dht key\` |
+| \`mc admin info\` | Lists the nodes. With \`--json\`, it adds disk space and usage. | \`dht status\` |
+| \`mc admin trace\` | HTTP requests only | [\`dht trace\`](trace.md) |
+| \`mc admin prometheus\` | See [MinIO's metrics](minio-metrics.md). | \`/metrics\` on the [admin port](../glossary.md#admin-port) |
+| \`mc quota\` | \`set\`, \`info\`, \`clear\` | \`dht bucket quota\` |
 
-\`mc admin service restart\` succeeds without restarting; run \`systemctl restart dht\`.
-\`mc replicate status\` and \`resync\` fail; use the [metrics](../operations/replication.md#monitor)
-and \`dht replication verify BUCKET\`.
-\`mc replicate rm --all\` reports the successful status 204 as an error.
+\`mc admin\` gives a policy file the meaning that it has in MinIO, whereas \`dht policy\` and \`dht key\` read it as AWS
+does. The same file [can therefore allow less](../guides/identity-policies.md#policies-written-for-minio) if you store
+it with \`dht\`.
+
+## Commands that behave differently
+
+- \`mc admin info\` shows the version and uptime of the responding node for all nodes. Ignore its erasure sets, because
+  dht has none.
+- \`mc admin service restart\` succeeds **without restarting**. With \`--json\`, it says so with \`"dryRun": true\`.
+  Restart the process yourself, for example with \`systemctl restart dht\`.
+- \`mc admin config set\` succeeds only if it sets the region that is already in effect. Pass settings as
+  [variables](minio-variables.md) instead.
+- \`mc replicate status\` and \`mc replicate resync\` fail. Use the [metrics](../operations/replication.md#monitor) and
+  \`dht replication verify BUCKET\`.
+- \`mc replicate rm --all\` works, but reports the successful status 204 as an error.
+
+## Unsupported commands
 
 The following commands fail with status 501, and print this advice:
 

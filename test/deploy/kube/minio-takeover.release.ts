@@ -20,7 +20,9 @@ import {
 import { listCodeBlocks, type RunOptions } from './guide.ts';
 import { IMAGE, runCommand, runHelm } from './kube-client.ts';
 
-const BLOCKS = listCodeBlocks(path.join(REPOSITORY, 'docs/guides/minio-helm.md')).map(({ text }) => text);
+const BLOCKS = listCodeBlocks(path.join(REPOSITORY, 'docs/guides/minio-helm.md'))
+  .filter(({ language }) => language === 'sh')
+  .map(({ text }) => text);
 const [CHECK = '', STOP = '', INSTALL = '', ACCEPT = '', REMOVE = '', FREE = ''] = BLOCKS;
 const SUB_PATH = ['--set', 'minio.subPath=minio'];
 const TIMEOUT_MS = 600_000;

@@ -1,7 +1,7 @@
 /** Reads MinIO's environment variables, and accounts for every one that `dht server` does not use. */
 import type { Environment } from '../../../config/parse-settings.ts';
 import { SETTINGS } from '../../../config/settings.ts';
-import { GUIDE, rejectSetting } from './server-error.ts';
+import { rejectSetting, VARIABLES_PAGE } from './server-error.ts';
 import { hasEntry, readText, type ServerFiles } from './server-files.ts';
 
 /** Kubernetes and Docker links define these for each service, such as one that is named "minio" or "minio-kms". */
@@ -130,7 +130,7 @@ export class ServerEnvironment {
       return advice === undefined || this.#isFeatureOff(name) ? [] : [`${name} is not supported: ${advice}`];
     });
     if (problems.length > 0)
-      rejectSetting(`${problems.join('. ')}. Remove the variable to start without its effect; see ${GUIDE}`);
+      rejectSetting(`${problems.join('. ')}. Remove the variable to start without its effect; see ${VARIABLES_PAGE}`);
     return names.map((name) => `${name} has no effect${ALTERNATIVES[name] ?? ''}`);
   }
 

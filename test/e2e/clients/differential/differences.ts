@@ -79,9 +79,9 @@ const equalIgnoring =
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   Access: [
     {
-      subject: "Deleting by version ID, an object's ACL, and a bucket policy's requests for versions or tags",
-      dht: 'Need [their own actions](../guides/identity-policies.md#policies-written-for-minio)',
-      minio: 'Need only the plain action',
+      subject: "Deleting a version, using an object's ACL, or access to versions or tags through a bucket policy",
+      dht: 'Needs [the specific action](../guides/identity-policies.md#policies-written-for-minio)',
+      minio: 'Needs only the general action, such as `s3:DeleteObject`',
       tolerances: [
         // S3 User Guide, "Required permissions for Amazon S3 API operations"
         { ...LOSS, operations: /^DeleteObject$/, when: (it) => hasPolicy(it) && hasVersionId(it) },
@@ -109,16 +109,16 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
-      subject: '`s3:HeadBucket`',
-      dht: 'Does not stand in for `s3:ListBucket`',
-      minio: 'Covers HeadBucket',
+      subject: 'A HeadBucket request by a user who has only `s3:HeadBucket`',
+      dht: 'Denied; it needs `s3:ListBucket`',
+      minio: 'Allowed',
       // S3 API Reference, HeadBucket
       tolerances: [{ ...LOSS, operations: /^HeadBucket$/, when: (it) => hasInPolicy(it, /s3:\*.*"Deny"/) }],
     },
     {
-      subject: 'Allowing only an action for versions',
-      dht: 'Suffices, unless the policy is imported',
-      minio: 'Allows nothing without the plain action',
+      subject: 'A policy that allows `s3:DeleteObjectVersion` or a similar action, but not the general action',
+      dht: 'Allows the request for a version, unless the policy is imported',
+      minio: 'Allows nothing',
       // S3 API Reference, DeleteObject
       tolerances: [
         { ...GAIN, when: (it) => isWritten(it) && isForVersion(it) && hasInStatement(it, /s3:[\w*]*Version/) },
@@ -127,7 +127,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     {
       subject: "An Allow of `BUCKET/*` in a user's, key's or session's policy",
       dht:
-        '[Never deletes the bucket or changes its access or protection]' +
+        '[Never allows deleting the bucket, or changing its access or protection settings]' +
         '(../guides/identity-policies.md#policies-written-for-minio)',
       minio: 'Covers every action on the bucket',
       // IAM User Guide, "Actions, resources, and condition keys for Amazon S3"
@@ -142,9 +142,9 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
-      subject: 'A pattern such as `*-logs` in such a policy',
-      dht: 'Covers buckets, except in an imported Allow',
-      minio: 'Covers only objects',
+      subject: "A resource pattern such as `*-logs` in a user's, key's or session's policy",
+      dht: 'Also matches buckets, except in an imported Allow',
+      minio: 'Matches only objects',
       // IAM User Guide, "Using wildcards in resource ARNs"
       tolerances: [
         { ...LOSS, when: (it) => isOnBucket(it) && hasInPolicy(it, /:::\*\w/) },
@@ -152,9 +152,10 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
-      subject: 'A condition on a missing value, or a negated `ForAnyValue` or `ForAllValues`',
-      dht: 'Unless imported, an Allow follows AWS, and a Deny applies if it does in either',
-      minio: 'Some missing values are empty, and the whole test is negated',
+      subject:
+        'A condition on a value that the request lacks, or `ForAnyValue` or `ForAllValues` with a negated operator',
+      dht: 'An Allow follows AWS, and a Deny applies if it would on AWS or in MinIO. Imported policies follow MinIO.',
+      minio: 'Treats some missing values as empty, and negates the whole test instead of each comparison',
       // IAM User Guide, "IAM JSON policy elements: Condition operators"
       tolerances: [
         { ...LOSS, when: (it) => isWritten(it) && hasInPolicy(it, ODD_CONDITION) },
@@ -162,9 +163,9 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
-      subject: '`s3:ExistingObjectTag`, except in reading an object or its tags',
-      dht: "The object's tags",
-      minio: 'The tags that the client sends',
+      subject: '`s3:ExistingObjectTag` in a request that does not read the object or its tags',
+      dht: "Tests the object's tags",
+      minio: 'Tests the tags that the client sends',
       // S3 User Guide, "Tagging and access control policies"
       tolerances: [LOSS, GAIN].map((outcomes) => ({
         ...outcomes,
@@ -174,8 +175,8 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: '`s3:RequestObjectTag` in a copy',
-      dht: 'Includes inherited tags',
-      minio: 'Only those sent',
+      dht: 'Also tests the tags that are copied from the source',
+      minio: 'Tests only the tags that the client sends',
       // A condition must not be bypassed by copying a tagged object.
       tolerances: [LOSS, GAIN].map((outcomes) => ({
         ...outcomes,
@@ -187,8 +188,8 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: 'A condition on tags or encryption, in UploadPart',
-      dht: "Tests the upload's headers",
-      minio: "Tests the part's",
+      dht: 'Tests the headers of CreateMultipartUpload',
+      minio: 'Tests the headers of UploadPart',
       // CreateMultipartUpload sets these for the whole object.
       tolerances: [LOSS, GAIN].map((outcomes) => ({
         ...outcomes,
@@ -203,20 +204,20 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: 'A bucket policy',
-      dht: 'Applies to everyone, unless it is imported',
+      dht: 'Applies to users and anonymous clients. An imported one applies as in MinIO.',
       minio: 'Applies only to anonymous clients',
     },
     {
       subject: 'An upload with `x-amz-acl: public-read`',
       dht:
         'The ACL is ignored, because new buckets have `IgnorePublicAcls`. After ' +
-        '`aws s3api delete-public-access-block`, or a `put-public-access-block` that omits it, ' +
+        '`aws s3api delete-public-access-block`, or a `put-public-access-block` without that setting, ' +
         'new uploads are public.',
       minio: 'The ACL is ignored',
     },
     {
       subject: 'An unsigned `x-amz-*` header, such as `x-amz-acl`, on a signed request',
-      dht: 'Rejected, except for those that CDNs add',
+      dht: 'Rejected, unless it is a header that CDNs add',
       minio: 'Takes effect',
     },
     {
@@ -367,8 +368,8 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   'Objects and listings': [
     {
       subject: 'A key with a [leading slash](#keys-with-a-leading-slash)',
-      dht: 'Keeps it in a bucket of the [profile](s3-profiles.md) `aws`',
-      minio: 'Always loses it',
+      dht: 'Keeps the slash if the bucket was created under the [profile](s3-profiles.md) `aws`',
+      minio: 'Always drops the slash',
     },
     {
       subject: 'A `response-*` value that is not Latin-1',
@@ -396,9 +397,9 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: 'May update it in place',
     },
     {
-      subject: 'The versioning state of a multipart upload',
-      dht: 'That at its completion',
-      minio: 'That at its creation',
+      subject: "A change of the bucket's versioning during a multipart upload",
+      dht: 'The state at the completion applies',
+      minio: 'The state at the creation applies',
     },
     {
       subject: 'A common prefix whose keys are all deleted, or that does not sort after the marker',
