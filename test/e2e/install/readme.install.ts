@@ -101,7 +101,7 @@ test("the backup guide restores the quick start's object after it was deleted", 
   const [start = ''] = /^dht server .*\n/m.exec(readBlocks('Quick start')[0] ?? '') ?? [];
   const [backUp = '', restore = ''] = listCodeBlocks(path.join(ROOT, 'docs/operations/backup.md'))
     .filter(({ language }) => language === 'sh')
-    .map(({ text }) => exports + text.replaceAll('/mnt/backup', cwd));
+    .map(({ text }) => exports + text.replaceAll('~/backups', cwd));
   await runBlocks([exports + start, `${backUp}dht rm s3://demo/hello.txt`], 'Serving clients', (stdout) => {
     expect(stdout).toContain('removed');
   });
