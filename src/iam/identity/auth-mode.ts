@@ -2,7 +2,7 @@
  * The authentication mode. A cluster stores that it is open, or that it requires authentication. The second record
  * overrides the first and is permanent (auth-requirement.ts). The absence of both never means "open".
  *
- * @see docs/operations/credentials.md
+ * @see docs/reference/authentication.md
  */
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -157,7 +157,7 @@ export class AuthModeTracker {
     const previous = this.#open?.clusterId === clusterId ? this.#open : null;
     if (previous === null && (await this.#hasHadCredentials())) {
       log.warn('Enabling authentication, because the cluster has had gateway tokens or access keys', {
-        detail: 'start a node with a root key; see docs/operations/credentials.md',
+        detail: 'start a node with a root key; see docs/reference/authentication.md',
       });
       return await requirement.require();
     }

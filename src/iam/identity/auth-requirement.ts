@@ -6,7 +6,7 @@
  * has read, so that the revocations also hold after a restart without a quorum. Only `dht server` ever reinstates a
  * revoked key: once every host has been started with it, it cannot be an outdated setting.
  *
- * @see docs/operations/credentials.md
+ * @see docs/reference/authentication.md
  */
 import { hash, scryptSync } from 'node:crypto';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';

@@ -53,7 +53,7 @@ export async function runAgingBench(options: AgingOptions): Promise<void> {
   }
   await build.close();
   const file = shouldWrite
-    ? path.join(ROOT, 'docs/operations/aging.svg')
+    ? path.join(ROOT, 'docs/reference/aging.svg')
     : path.join(os.tmpdir(), `dht-aging-${process.pid}.svg`);
   writeFileSync(file, renderAgingChart(runs, subtitle));
   console.log(`Chart: ${file}`);

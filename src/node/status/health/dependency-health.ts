@@ -23,7 +23,7 @@ const TEXTS: Readonly<Record<Dependency, { readonly summary: string; readonly re
   },
   'kms-key': {
     summary: 'The static KMS key is missing, so requests for the objects that it encrypts fail.',
-    remedy: "Restart with the cluster's MINIO_KMS_SECRET_KEY. If it is lost, see docs/operations/credentials.md.",
+    remedy: "Restart with the cluster's MINIO_KMS_SECRET_KEY. If it is lost, see docs/operations/lost-secrets.md.",
   },
   vault: {
     summary: 'Vault is unavailable, so requests for encrypted objects fail once the cached key has expired.',
