@@ -131,7 +131,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   replication: [...KV_DEPENDENCIES, 'bodies'],
   repair: [...KV_DEPENDENCIES, 'bodies'],
   offline: [...COMMON, 'ring', 'layout', 'storage'],
-  status: ['domain', 'encoding', 'ports', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
+  status: ['domain', 'encoding', 'ports', 'pacing', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
   documents: ['domain', 'ports'],
   encryption: ['domain', 'encoding', 'ports', 'documents', 'identity'],
   identity: ['domain', 'ports', 'pacing', 'access', 'documents'],

@@ -1,3 +1,4 @@
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
 const MIN_INTERVAL_MS = 50;
@@ -8,7 +9,7 @@ const MIN_INTERVAL_MS = 50;
  * stale.
  */
 export function coalesce<T>(clock: Clock, compute: () => T | Promise<T>): () => Promise<T> {
-  let cooldown: Promise<void> = Promise.resolve();
+  const queue = new SerialQueue();
   let nextRun: Promise<T> | null = null;
   const delay = (): Promise<void> =>
     new Promise((resolve) => {
@@ -16,11 +17,11 @@ export function coalesce<T>(clock: Clock, compute: () => T | Promise<T>): () => 
     });
   return () => {
     if (nextRun !== null) return nextRun;
-    nextRun = cooldown.then(() => {
+    nextRun = queue.run(async () => {
       nextRun = null;
-      return compute();
+      return await compute();
     });
-    cooldown = nextRun.then(delay, delay);
+    void queue.run(delay);
     return nextRun;
   };
 }

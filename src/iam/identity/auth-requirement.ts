@@ -11,6 +11,7 @@
 import { hash, scryptSync } from 'node:crypto';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
@@ -76,7 +77,7 @@ export class AuthRequirement {
   #pendingRefresh: Promise<void> | null = null;
   #savedText: string | null = null;
   #hasRestoreFailed = false;
-  #lastSave: Promise<void> = Promise.resolve();
+  readonly #saves = new SerialQueue();
 
   constructor(deps: AuthRequirementDeps) {
     this.#deps = deps;
@@ -141,7 +142,7 @@ export class AuthRequirement {
       return rotate(registered ?? resolved, fingerprint, legacy) ?? registered;
     });
     this.#apply(record);
-    await this.#lastSave;
+    await this.#saves.drain();
     if (record.current !== fingerprint || this.#isRootKeyRevoked) return;
     await sharing?.shareRootKey(record.root ?? null);
     if (record.root !== rootKey.id)
@@ -304,12 +305,12 @@ export class AuthRequirement {
   #save(text: string): void {
     if (text === this.#savedText) return;
     this.#savedText = text;
-    this.#lastSave = this.#lastSave
-      .then(() => this.#deps.localReplica.writeState('auth-state', text))
-      .catch((error: unknown) => {
+    void this.#saves.run(() =>
+      this.#deps.localReplica.writeState('auth-state', text).catch((error: unknown) => {
         this.#savedText = null;
         this.#deps.log.debug('Failed to save the revoked root keys', { detail: String(error) });
-      });
+      }),
+    );
   }
 
   #isListed(key: Credential): boolean {

@@ -10,6 +10,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { BodySource } from '../../../common/domain/registers/object-operation.ts';
+import { SerialQueue } from '../../../common/pacing/serial-queue.ts';
 import { compactBuffer } from './chunk-queue.ts';
 import { PartHeaderExtractor, malformedFormError, type PartHeaders } from './part-headers.ts';
 
@@ -29,7 +30,7 @@ const tooLargeError = (limit: string): DhtError =>
 export class FormPart implements BodySource {
   readonly #readChunk: () => Promise<Buffer | null>;
   readonly #maxBytes: number;
-  #lastRead: Promise<unknown> = Promise.resolve();
+  readonly #reads = new SerialQueue();
   #byteCount = 0;
   readonly headers: PartHeaders;
 
@@ -59,13 +60,11 @@ export class FormPart implements BodySource {
 
   /** Serializes reads, because a consumer that rejected the file may still have a read pending. */
   #readSerially(): Promise<Buffer | null> {
-    const chunk = this.#lastRead.then(async () => {
+    return this.#reads.run(async () => {
       const bytes = await this.#readChunk();
       this.#byteCount += bytes?.length ?? 0;
       return bytes;
     });
-    this.#lastRead = chunk.catch(() => undefined);
-    return chunk;
   }
 }
 

@@ -12,6 +12,7 @@ import type { NodeId } from '../../../common/domain/ids.ts';
 import type { LayoutMember } from '../../../common/domain/cluster/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../../common/domain/limits.ts';
 import type { MemberDrive } from '../../../common/domain/drives/member-drive.ts';
+import { SerialQueue } from '../../../common/pacing/serial-queue.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Disk } from '../../../common/ports/disk.ts';
 import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
@@ -51,7 +52,7 @@ export class MemberDrives {
   #syncedPeers = new Set<NodeId>();
   #encoded: { readonly digest: string; readonly bytes: Uint8Array } | null = null;
   #savedDigest: string | null = null;
-  #savePromise: Promise<void> = Promise.resolve();
+  readonly #saves = new SerialQueue();
   #isLoaded = false;
   #isSyncing = false;
   #checkCount = 0;
@@ -97,7 +98,7 @@ export class MemberDrives {
 
   /** Resolves when any pending save has finished. */
   close(): Promise<void> {
-    return this.#savePromise;
+    return this.#saves.drain();
   }
 
   #decodeFile(file: Buffer): readonly DriveRecord[] {
@@ -118,7 +119,7 @@ export class MemberDrives {
     this.#reviseOwnRecord(members);
     for (const nodeId of this.#records.keys())
       if (!members.has(nodeId) && this.#records.delete(nodeId)) this.#invalidate();
-    this.#savePromise = this.#savePromise.then(() => this.#save());
+    void this.#saves.run(() => this.#save());
     if (!this.#isSyncing) scope.run('drive gossip', () => this.#syncWithPeers());
   }
 

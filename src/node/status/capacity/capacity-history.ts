@@ -4,6 +4,7 @@
  * Samples are held in memory and saved hourly, except during standby. The file is loaded lazily, before the first
  * query, save or standby. I/O errors are ignored because they only lose history.
  */
+import { SerialQueue } from '../../../common/pacing/serial-queue.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Disk } from '../../../common/ports/disk.ts';
 import type { CapacitySample } from '../../../rpc/protocol/message.ts';
@@ -55,7 +56,7 @@ export class CapacityHistory {
   #loadPromise: Promise<void> | null = null;
   #savedAtMs: number;
   #isStandby = false;
-  #savePromise: Promise<void> = Promise.resolve();
+  readonly #saves = new SerialQueue();
 
   constructor(deps: CapacityHistoryDeps) {
     this.#deps = deps;
@@ -70,10 +71,8 @@ export class CapacityHistory {
     this.#samples = downsample([...this.#samples, { atMs: nowMs, ...this.#deps.measure() }], nowMs);
     if (this.#isStandby || Math.abs(nowMs - this.#savedAtMs) < HOUR_MS) return;
     this.#savedAtMs = nowMs;
-    this.#savePromise = this.#savePromise
-      .then(() => this.getSamples())
-      .then((samples) => this.#save(samples))
-      .catch(() => undefined);
+    // The history is expendable, so a failed save is ignored.
+    void this.#saves.run(async () => await this.#save(await this.getSamples()));
   }
 
   setStandby(isStandby: boolean): void {
@@ -84,7 +83,7 @@ export class CapacityHistory {
 
   /** Resolves when any pending save has finished. */
   close(): Promise<void> {
-    return this.#savePromise;
+    return this.#saves.drain();
   }
 
   /** Returns the samples, oldest first. */

@@ -3,17 +3,16 @@
  * links, case insensitivity or Unicode normalization. The second download is then rejected and the first is kept.
  */
 import * as fs from 'node:fs/promises';
+import { SerialQueue } from '../../../common/pacing/serial-queue.ts';
 
 export class SavedFiles {
   /** Maps "device:inode" to the path that is shown to the user. */
   readonly #paths = new Map<string, string>();
-  #queueTail: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
 
   /** Runs tasks sequentially, so that a check and the action based on it are atomic within this command. */
   runExclusive<T>(task: () => Promise<T>): Promise<T> {
-    const result = this.#queueTail.then(task);
-    this.#queueTail = result.catch(() => undefined);
-    return result;
+    return this.#queue.run(task);
   }
 
   /** Returns the display path under which this file was saved, or null if it was not saved or does not exist. */

@@ -11,6 +11,7 @@ import * as path from 'node:path';
 import { allocateBuffer, isPageAligned, PAGE_BYTES } from '../../../common/domain/bodies/body-memory.ts';
 import { getErrnoCode } from '../../../common/domain/errors/caught-errors.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import { SerialQueue } from '../../../common/pacing/serial-queue.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../../common/ports/disk.ts';
 import { lockDirectory } from './directory-lock.ts';
 import { FileDescriptor } from './file-descriptor.ts';
@@ -185,31 +186,28 @@ class OpenDirectory {
   /** Tells a failed fsync from a failure to open the directory. */
   isOpen = false;
   readonly #opening: Promise<FileDescriptor>;
-  /** Resolves when the last fsync has ended. Never rejects. */
-  #tail: Promise<unknown>;
+  readonly #queue = new SerialQueue();
   #nextSync: Promise<void> | null = null;
 
   constructor(directory: string) {
     this.path = directory;
     this.#opening = retryOnResourceShortage(() => FileDescriptor.open(directory, constants.O_RDONLY));
-    this.#tail = this.#opening.catch(() => undefined);
+    void this.#queue.run(() => this.#opening);
   }
 
   sync(): Promise<void> {
-    if (this.#nextSync !== null) return this.#nextSync;
-    const sync = this.#tail.then(async () => {
+    this.#nextSync ??= this.#queue.run(async () => {
       this.#nextSync = null;
       const handle = await this.#opening;
       this.isOpen = true;
       await syncWithoutRetry(() => handle.sync());
     });
-    this.#tail = sync.catch(() => undefined);
-    return (this.#nextSync = sync);
+    return this.#nextSync;
   }
 
   /** Closes the directory after the fsyncs requested so far. */
   close(): void {
-    this.#tail.then(async () => (await this.#opening).close()).catch(() => undefined);
+    void this.#queue.run(async () => (await this.#opening).close());
   }
 }
 
