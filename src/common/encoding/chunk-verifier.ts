@@ -2,11 +2,9 @@
  * Verifies the signature chain of an aws-chunked body on the calling thread.
  * Source: [S3] "Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks".
  */
-import { createHash, createHmac, hash } from 'node:crypto';
-import type { ChunkSignature, ChunkSigningContext } from '../domain/bodies/digests.ts';
+import { createHash, createHmac } from 'node:crypto';
+import { EMPTY_SHA256, type ChunkSignature, type ChunkSigningContext } from '../domain/bodies/digests.ts';
 import { constantTimeEqual } from './constant-time.ts';
-
-const EMPTY_SHA256 = hash('sha256', '', 'hex');
 
 export class ChunkVerifier {
   readonly #context: ChunkSigningContext;

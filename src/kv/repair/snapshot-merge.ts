@@ -14,6 +14,7 @@
  */
 import { hash } from 'node:crypto';
 import pMap from 'p-map';
+import { EMPTY_SHA256 } from '../../common/domain/bodies/digests.ts';
 import {
   compareBallots,
   equalBallots,
@@ -101,7 +102,6 @@ interface Rollback {
 
 const KEY_CONCURRENCY = 16;
 const COPY_ATTEMPTS = 3;
-const EMPTY_SHA256 = hash('sha256', '', 'hex');
 
 export class SnapshotMerge {
   readonly #deps: SnapshotMergeDeps;

@@ -1,6 +1,7 @@
 /** Streams the data of a version from the source to dht, and verifies it. */
 import { createHash, hash } from 'node:crypto';
 import pMap from 'p-map';
+import { EMPTY_SHA256 } from '../../common/domain/bodies/digests.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { unquote } from '../../common/s3-client/listing.ts';
 import { formatCompletion, SSE_HEADER, type Fields, type Message } from '../../common/s3-client/s3-client.ts';
@@ -25,7 +26,6 @@ export const MAX_PUT_BYTES = 5 * 2 ** 30;
 const MAX_PARTS = 10_000;
 const MIN_RANGE_BYTES = 64 * 2 ** 20;
 const PART_CONCURRENCY = 4;
-const EMPTY_SHA256 = hash('sha256', '');
 const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'];
 
 /**

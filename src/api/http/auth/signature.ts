@@ -9,7 +9,7 @@
  */
 import { createHmac, hash } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import type { ChunkSigningContext } from '../../../common/domain/bodies/digests.ts';
+import { EMPTY_SHA256, type ChunkSigningContext } from '../../../common/domain/bodies/digests.ts';
 import { constantTimeEqual } from '../../../common/encoding/constant-time.ts';
 import { CHECKSUM_ALGORITHMS, startChecksum } from '../../../model/records/checksums.ts';
 import { S3Error } from '../errors/s3-error.ts';
@@ -80,7 +80,6 @@ const MAX_SKEW_MS = 15 * 60_000;
 const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;
 const TIMESTAMP = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
 export const SHA256 = /^[0-9a-f]{64}$/;
-const EMPTY_SHA256 = hash('sha256', '', 'hex');
 const MAX_REGION_LENGTH = 64;
 const MAX_SIGNING_KEYS = 1024;
 const signingKeys = new Map<string, Buffer>();

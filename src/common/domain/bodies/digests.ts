@@ -8,6 +8,9 @@ export type BodyAlgorithm = 'SHA256' | 'BLAKE3';
 /** Hex digests of one body. Has an entry for each algorithm that was requested. */
 export type Digests = Readonly<Partial<Record<DigestAlgorithm, string>>>;
 
+/** The hex SHA-256 of zero bytes. */
+export const EMPTY_SHA256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
+
 /** Inputs for verifying the signatures of an aws-chunked body. `signature` is the seed signature. */
 export interface ChunkSigningContext {
   readonly key: Uint8Array;

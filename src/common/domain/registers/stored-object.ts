@@ -3,7 +3,7 @@
  * and have random IDs, so two writers never share one. The record holds the body's size, digest and location.
  * Source: protocol#registers.
  */
-import { hash } from 'node:crypto';
+import { EMPTY_SHA256 } from '../bodies/digests.ts';
 import type { Ballot } from './ballot.ts';
 import type { ObjectKey } from '../cluster/ring-position.ts';
 import { ID_HEX_LENGTH, type BodyId, type OpId } from '../ids.ts';
@@ -83,8 +83,6 @@ export function omitHistory(record: ObjectRecord): ObjectRecord {
     ? { ...record, ops: [], body: { ...record.body, chunkCrcs: [] } }
     : { ...record, ops: [] };
 }
-
-const EMPTY_SHA256 = hash('sha256', '', 'hex');
 
 /** Describes the body of a record that has none. An empty body is never staged or fetched. */
 export function describeEmptyBody({ hlc, nodeId }: Ballot): RecordBody {
