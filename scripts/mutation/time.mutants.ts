@@ -14,8 +14,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['the nodes of one host outvote the other hosts', 'hosts.length === 1', 'true'],
   ]),
   ...createMutants('src/node/lifecycle/monitoring/clock-monitor.ts', UNIT, [
-    ['a single node trusts a jump', 'now - this.#heldJump.at < JUMP_HOLD_MS', 'false'],
-    ['a second jump inherits the hold of the first', ' || !isNear(this.#heldJump.offset)', ''],
+    ['a single node trusts a jump', 'now - previous.at < JUMP_HOLD_MS', 'false'],
+    ['a second jump inherits the hold of the first', ' || !isNear(previous.offset)', ''],
     ['a confirmation never expires', 'now - this.#confirmed.at > CONFIRMATION_TTL_MS', 'false'],
     ['split clocks date a write early', 'b.low > a.low', 'false'],
   ]),

@@ -23,14 +23,27 @@ export interface ClockMonitorDeps {
   readonly views: Pick<ViewSource, 'current' | 'isQuietSince'>;
 }
 
-interface RoundStart {
+interface Round {
   /** Monotonic milliseconds, like every `at` in this file. */
   readonly at: number;
   readonly epoch: number;
   readonly local: ClockOffset;
   /** Whether writes wait for this round, because no other clock was known or the local one had jumped. */
   readonly isAwaited: boolean;
+  phase: 'sampling' | 'finished';
+  /** Resolves, and becomes null, when the round finds an agreement, has heard the reachable peers, or times out. */
+  firstResult: Promise<void> | null;
 }
+
+/** The next tick. A layout change cuts the long one of a `sole-member` short. */
+type Schedule = { readonly kind: 'stopped' } | { readonly kind: 'sole-member' | 'regular'; readonly timer: Timer };
+
+/** What is known about the clock of a cluster that has only one. `unused` if it has several, or before a verdict. */
+type SingleClock =
+  | { readonly kind: 'unused' }
+  | { readonly kind: 'trusted'; readonly trustedOffset: number }
+  /** The clock has jumped to `offset`, which is held back. */
+  | { readonly kind: 'jumped'; readonly trustedOffset: number; readonly offset: number; readonly at: number };
 
 interface Reading {
   readonly offset: ClockOffset;
@@ -56,14 +69,10 @@ const MAX_UNHELD_JUMP_MS = 60_000;
 
 export class ClockMonitor implements ClusterTime {
   readonly #deps: ClockMonitorDeps;
-  #timer: Timer | null = null;
-  #isAlone = false;
-  #isSampling = false;
+  #schedule: Schedule = { kind: 'stopped' };
   #isSkewed = false;
-  /** Resolves when the current round finds an agreement, has heard the reachable peers, or takes too long. */
-  #firstResult: Promise<void> | null = null;
   #roundCount = 0;
-  #last: RoundStart | null = null;
+  #last: Round | null = null;
   #isAgreed = false;
   #confirmed: { readonly at: number; readonly offset: number } | null = null;
   /** The last offset on which a majority agreed, for as long as some clock still shows it. */
@@ -72,9 +81,7 @@ export class ClockMonitor implements ClusterTime {
   #peers: readonly ClockOffset[] = [];
   /** The peers whose reply to another request has started a round, since a peer's clock was last known. */
   readonly #prompts = new Map<NodeId, Promise<void> | null>();
-  /** With only one clock, its offset before the jump that is being held back, if there is one. */
-  #trustedOffset: number | null = null;
-  #heldJump: { readonly at: number; readonly offset: number } | null = null;
+  #singleClock: SingleClock = { kind: 'unused' };
 
   constructor(deps: ClockMonitorDeps) {
     this.#deps = deps;
@@ -86,22 +93,23 @@ export class ClockMonitor implements ClusterTime {
     const intervalMs = isQuiet ? QUIET_ROUND_INTERVAL_MS : ROUND_INTERVAL_MS;
     this.#logNewSkew();
     // A sole member's tick is as long as a round, and may fire a moment early.
-    this.#sampleIfDue(this.#isAgreed && !this.#isAlone ? intervalMs : RETRY_INTERVAL_MS);
-    this.#isAlone = views.current()?.layout.members.length === 1;
-    const delayMs = this.#isAlone || isQuiet ? SOLE_MEMBER_TICK_MS : TICK_MS;
-    this.#timer = clock.after(alignDelay(clock, delayMs), () => this.start());
+    this.#sampleIfDue(this.#isAgreed && this.#schedule.kind !== 'sole-member' ? intervalMs : RETRY_INTERVAL_MS);
+    const isAlone = views.current()?.layout.members.length === 1;
+    const delayMs = isAlone || isQuiet ? SOLE_MEMBER_TICK_MS : TICK_MS;
+    const timer = clock.after(alignDelay(clock, delayMs), () => this.start());
+    this.#schedule = { kind: isAlone ? 'sole-member' : 'regular', timer };
   }
 
   /** The first peer must not have to wait for the long tick of a sole member. */
   onLayout(): void {
-    if (!this.#isAlone) return;
+    if (this.#schedule.kind !== 'sole-member') return;
     this.stop();
-    this.#timer = this.#deps.clock.after(TICK_MS, () => this.start());
+    this.#schedule = { kind: 'regular', timer: this.#deps.clock.after(TICK_MS, () => this.start()) };
   }
 
   stop(): void {
-    this.#isAlone = false;
-    this.#timer?.cancel();
+    if (this.#schedule.kind !== 'stopped') this.#schedule.timer.cancel();
+    this.#schedule = { kind: 'stopped' };
   }
 
   getConfirmed(): ConfirmedMs {
@@ -123,8 +131,8 @@ export class ClockMonitor implements ClusterTime {
   waitForSample(): Promise<void> | null {
     const isBlind = this.#isBlind();
     if (isBlind || this.#hasJumped()) this.#sampleIfDue(BLIND_INTERVAL_MS);
-    if (isBlind) return this.#firstResult ?? Promise.resolve();
-    return this.#last?.isAwaited === true ? this.#firstResult : null;
+    if (isBlind) return this.#last?.firstResult ?? Promise.resolve();
+    return this.#last?.isAwaited === true ? this.#last.firstResult : null;
   }
 
   /**
@@ -157,8 +165,8 @@ export class ClockMonitor implements ClusterTime {
    */
   get skewMs(): number {
     const local = this.#readLocal();
-    if (this.#trustedOffset !== null && this.#heldJump !== null)
-      return Math.round(this.#heldJump.offset - this.#trustedOffset);
+    const single = this.#singleClock;
+    if (single.kind === 'jumped') return Math.round(single.offset - single.trustedOffset);
     const skews = (this.#agreed === null ? this.#peers : [this.#agreed]).map((offset) => getSkewMs(local, offset));
     return Math.round(skews.reduce((a, b) => (Math.abs(b) > Math.abs(a) ? b : a), 0));
   }
@@ -196,7 +204,7 @@ export class ClockMonitor implements ClusterTime {
   #sampleIfDue(intervalMs: number): void {
     const { clock, views } = this.#deps;
     const view = views.current();
-    if (view === null || this.#isSampling) return;
+    if (view === null || this.#last?.phase === 'sampling') return;
     const [last, at, hasJumped] = [this.#last, clock.monotonicNow(), this.#hasJumped()];
     const { epoch } = view.layout;
     // A small cluster's majority changes with every member.
@@ -211,7 +219,7 @@ export class ClockMonitor implements ClusterTime {
     if (!this.#prompts.has(peer)) {
       // The current round may have given up on the peer, and gossip may not have noticed its return.
       this.#startRound({ ...view, unreachable: view.unreachable.difference(new Set([peer])) });
-      this.#prompts.set(peer, this.#firstResult);
+      this.#prompts.set(peer, this.#last?.firstResult ?? null);
     }
     await this.#prompts.get(peer);
   }
@@ -219,20 +227,20 @@ export class ClockMonitor implements ClusterTime {
   #startRound(view: ClusterView): void {
     const { clock } = this.#deps;
     const isAwaited = this.#hasJumped() || this.#isBlind();
-    this.#last = { at: clock.monotonicNow(), epoch: view.layout.epoch, isAwaited, local: this.#readLocal() };
     const { promise, resolve } = Promise.withResolvers<void>();
+    const start = { at: clock.monotonicNow(), epoch: view.layout.epoch, isAwaited, local: this.#readLocal() };
+    const round: Round = { ...start, phase: 'sampling', firstResult: promise };
     const release = (): void => {
       timer.cancel();
-      if (this.#firstResult === promise) this.#firstResult = null;
+      round.firstResult = null;
       resolve();
     };
     const timer = clock.after(MAX_WRITE_WAIT_MS, release);
-    this.#firstResult = promise;
-    void this.#sample(view, release).then(release);
+    this.#last = round;
+    void this.#sample(round, view, release).then(release);
   }
 
-  async #sample(view: ClusterView, release: () => void): Promise<void> {
-    const round = this.#last;
+  async #sample(round: Round, view: ClusterView, release: () => void): Promise<void> {
     const witnesses = selectWitnesses(view, this.#roundCount++);
     const offsets: ClockOffset[] = [];
     const local = this.#readLocal();
@@ -245,7 +253,6 @@ export class ClockMonitor implements ClusterTime {
       if (agreed !== null && offsets.some((other) => getSkewMs(other, agreed) === 0)) this.#agreed ??= agreed;
       this.#isAgreed = this.#applyVerdict(view, offsets, witnesses.length);
     };
-    this.#isSampling = true;
     this.#isAgreed = false;
     await Promise.all(
       witnesses.map(async (witness) => {
@@ -261,7 +268,7 @@ export class ClockMonitor implements ClusterTime {
     if (agreed !== null && offsets.length > 1 && offsets.every((offset) => getSkewMs(offset, agreed) !== 0))
       this.#agreed = null;
     this.#peers = listPeers();
-    this.#isSampling = false;
+    round.phase = 'finished';
   }
 
   /** Returns whether a majority agrees. */
@@ -271,24 +278,15 @@ export class ClockMonitor implements ClusterTime {
     const at = this.#deps.clock.monotonicNow();
     const isAlone = members.length === 1;
     const hasOneClock = isAlone || members.every(({ machine }) => machine !== '' && machine === members[0]?.machine);
-    if (!hasOneClock) this.#trustedOffset = null;
-    this.#confirmed = { at, offset: hasOneClock ? this.#holdJump(verdict.earliest, at) : verdict.earliest };
+    const { earliest } = verdict;
+    const single: SingleClock = hasOneClock ? observeSingleClock(this.#singleClock, earliest, at) : { kind: 'unused' };
+    this.#singleClock = single;
+    // During a jump, the earlier time is the safer one.
+    this.#confirmed = { at, offset: single.kind === 'jumped' ? Math.min(earliest, single.trustedOffset) : earliest };
     if (verdict.agreed === null) return false;
     // A node's agreement with itself must not outweigh the first peer that joins.
     this.#agreed = isAlone ? null : verdict.agreed;
     return true;
-  }
-
-  /** No other host can contradict a single clock, but the monotonic clock reveals a jump. Returns the safer offset. */
-  #holdJump(offset: number, now: number): number {
-    const isNear = (other: number): boolean => Math.abs(offset - other) <= MAX_UNHELD_JUMP_MS;
-    if (this.#trustedOffset !== null && !isNear(this.#trustedOffset)) {
-      if (this.#heldJump === null || !isNear(this.#heldJump.offset)) this.#heldJump = { at: now, offset };
-      if (now - this.#heldJump.at < JUMP_HOLD_MS) return Math.min(offset, this.#trustedOffset);
-    }
-    this.#trustedOffset = offset;
-    this.#heldJump = null;
-    return offset;
   }
 
   /** Returns null if the peer does not reply. */
@@ -301,4 +299,14 @@ export class ClockMonitor implements ClusterTime {
     const toOffset = (ms: number): ClockOffset => ({ low: ms - clock.monotonicNow(), high: ms - sentAt });
     return { offset: toOffset(reply.wallMs), agreed: reply.agreedMs === 0 ? null : toOffset(reply.agreedMs) };
   }
+}
+
+/** No other host can contradict a single clock, but the monotonic clock reveals a jump. */
+function observeSingleClock(previous: SingleClock, offset: number, now: number): SingleClock {
+  const isNear = (other: number): boolean => Math.abs(offset - other) <= MAX_UNHELD_JUMP_MS;
+  const trusted = { kind: 'trusted', trustedOffset: offset } as const;
+  if (previous.kind === 'unused' || isNear(previous.trustedOffset)) return trusted;
+  if (previous.kind === 'trusted' || !isNear(previous.offset))
+    return { kind: 'jumped', trustedOffset: previous.trustedOffset, offset, at: now };
+  return now - previous.at < JUMP_HOLD_MS ? previous : trusted;
 }
