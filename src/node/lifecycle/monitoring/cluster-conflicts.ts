@@ -47,29 +47,44 @@ export interface ClusterConflictsOptions {
   readonly pollsRemovedMembers: boolean;
 }
 
+/** How this process got its layout. Unlike the saved time of the bootstrap, `at` is immune to a clock step. */
+type Origin =
+  { readonly kind: 'no-layout' | 'loaded-or-joined' } | { readonly kind: 'bootstrapped'; readonly at: MonotonicMs };
+
+/** `first` keeps the report stable, and `latest` names the member most likely to be up. */
+interface Claims {
+  readonly first: Claim;
+  readonly latest: Claim;
+  readonly at: MonotonicMs;
+}
+
+type ClaimStatus =
+  | { readonly kind: 'unclaimed' }
+  | { readonly kind: 'claimed'; readonly claims: Claims }
+  /** The claimant replies with a layout that lacks this address, without claiming it. */
+  | { readonly kind: 'released'; readonly claims: Claims; readonly since: MonotonicMs };
+
+type ClaimCheck = 'listed' | 'unlisted' | 'unknown';
+
+type Polling = { readonly kind: 'stopped' | 'idle' } | { readonly kind: 'scheduled'; readonly timer: Timer };
+
 export class ClusterConflicts implements ForeignClusterObserver {
   readonly #deps: ClusterConflictsDeps;
   readonly #options: ClusterConflictsOptions;
   #state: ConflictState;
   #isDirty = false;
   #saving: Promise<void> | null = null;
-  #hasLayout: boolean;
-  /** When this process bootstrapped the cluster. Unlike the saved time, it is immune to a clock step. */
-  #bootstrappedAt: MonotonicMs | null = null;
-  /** `first` keeps the report stable, and `latest` names the member most likely to be up. */
-  #claims: { readonly first: Claim; readonly latest: Claim; readonly at: MonotonicMs } | null = null;
+  #origin: Origin;
+  #claimStatus: ClaimStatus = { kind: 'unclaimed' };
   /** When another cluster last replied at each expected address. */
   readonly #takenAt = new Map<string, MonotonicMs>();
-  /** Since when the claimant has replied with a layout that lacks this address, without claiming it. */
-  #unlistedSince: MonotonicMs | null = null;
-  #timer: Timer | null = null;
-  #isRunning = false;
+  #polling: Polling = { kind: 'stopped' };
 
   constructor(deps: ClusterConflictsDeps, options: ClusterConflictsOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#state = { advertise: options.advertise, bootstrap: null, fence: null, removed: [] };
-    this.#hasLayout = deps.getLayout() !== null;
+    this.#origin = { kind: deps.getLayout() === null ? 'no-layout' : 'loaded-or-joined' };
   }
 
   /** Call before serving peers or clients. */
@@ -85,17 +100,18 @@ export class ClusterConflicts implements ForeignClusterObserver {
     else if (saved.advertise === this.#options.advertise) this.#state = saved;
     this.#isDirty = saved !== null && text !== copy;
     const { fence } = this.#state;
-    if (fence !== null) this.#claims = { first: fence, latest: fence, at: clock.monotonicNow() };
+    if (fence !== null)
+      this.#claimStatus = { kind: 'claimed', claims: { first: fence, latest: fence, at: clock.monotonicNow() } };
   }
 
   start(): void {
-    this.#isRunning = true;
+    this.#polling = { kind: 'idle' };
     this.#update({});
   }
 
   async stop(): Promise<void> {
-    this.#isRunning = false;
-    this.#timer?.cancel();
+    if (this.#polling.kind === 'scheduled') this.#polling.timer.cancel();
+    this.#polling = { kind: 'stopped' };
     await this.#saving;
   }
 
@@ -106,8 +122,8 @@ export class ClusterConflicts implements ForeignClusterObserver {
   get conflict(): ClusterConflict | null {
     const { fence, advertise } = this.#state;
     if (fence !== null && this.isFenced) return { kind: 'fenced', address: advertise, peer: fence.peer };
-    if (this.#claims !== null && this.#isRecent(this.#claims.at))
-      return { kind: 'claimed', address: advertise, peer: this.#claims.first.peer };
+    const claim = this.#findFirstClaim();
+    if (claim !== null) return { kind: 'claimed', address: advertise, peer: claim.peer };
     const [address] = [...this.#takenAt.keys()].filter((it) => this.isTaken(it) && this.expectsMemberAt(it)).sort();
     return address === undefined ? null : { kind: 'taken', address, peer: advertise };
   }
@@ -115,16 +131,16 @@ export class ClusterConflicts implements ForeignClusterObserver {
   onLayout(layout: Layout): void {
     const { clock } = this.#deps;
     const { bootstrap, removed } = this.#state;
-    if (!this.#hasLayout && layout.epoch === 1 && this.#options.mayFence) {
-      this.#bootstrappedAt = clock.monotonicNow();
+    if (this.#origin.kind === 'no-layout' && layout.epoch === 1 && this.#options.mayFence) {
+      this.#origin = { kind: 'bootstrapped', at: clock.monotonicNow() };
       this.#update({ bootstrap: describeBootstrap(layout, clock.wallNow()) });
     } else if (bootstrap !== null && bootstrap.clusterId !== layout.clusterId) {
-      this.#claims = null;
+      this.#claimStatus = { kind: 'unclaimed' };
       this.#update({ bootstrap: null, fence: null });
     } else if (bootstrap !== null && !this.isFenced && layout.members.length !== bootstrap.memberCount) {
       this.#update({ bootstrap: null });
     }
-    this.#hasLayout = true;
+    if (this.#origin.kind === 'no-layout') this.#origin = { kind: 'loaded-or-joined' };
     this.#update({ removed: this.#options.pollsRemovedMembers ? updateRemoved(removed, layout, clock.wallNow()) : [] });
   }
 
@@ -155,17 +171,22 @@ export class ClusterConflicts implements ForeignClusterObserver {
     this.#takenAt.delete(advertise);
   }
 
-  async #checkClaim({ peer, clusterId }: Claim): Promise<'listed' | 'unlisted' | 'unknown'> {
+  async #checkClaim({ peer, clusterId }: Claim): Promise<ClaimCheck> {
     const layout = await this.#fetchLayout(peer);
     if (layout?.clusterId !== clusterId) return 'unknown';
     const isListed = layout.members.some(({ advertise }) => isSameAddress(advertise, this.#options.advertise));
     return isListed ? 'listed' : 'unlisted';
   }
 
+  /** Returns null unless the latest claim is recent. */
+  #findFirstClaim(): Claim | null {
+    const status = this.#claimStatus;
+    return status.kind !== 'unclaimed' && this.#isRecent(status.claims.at) ? status.claims.first : null;
+  }
+
   #recordClaim(claim: Claim): void {
-    const first = this.#claims !== null && this.#isRecent(this.#claims.at) ? this.#claims.first : claim;
-    this.#claims = { first, latest: claim, at: this.#deps.clock.monotonicNow() };
-    this.#unlistedSince = null;
+    const claims = { first: this.#findFirstClaim() ?? claim, latest: claim, at: this.#deps.clock.monotonicNow() };
+    this.#claimStatus = { kind: 'claimed', claims };
     if (this.isFenced || !this.#mayBeFenced()) return;
     this.#update({ fence: claim });
     this.#deps.onFenced();
@@ -180,25 +201,26 @@ export class ClusterConflicts implements ForeignClusterObserver {
     // A restored or salvaged cluster is one that the operator wants to keep.
     if (layout.recoveries.length > 0) return false;
     const ageMs =
-      this.#bootstrappedAt === null
-        ? Math.abs(clock.wallNow() - bootstrap.atMs)
-        : elapsedMs(this.#bootstrappedAt, clock.monotonicNow());
+      this.#origin.kind === 'bootstrapped'
+        ? elapsedMs(this.#origin.at, clock.monotonicNow())
+        : Math.abs(clock.wallNow() - bootstrap.atMs);
     return ageMs < NEW_CLUSTER_MS;
   }
 
   #schedulePoll(): void {
     const { clock, getLayout } = this.#deps;
     const hasWork = this.isFenced || this.#state.removed.length > 0;
-    if (this.#timer !== null || !this.#isRunning || !hasWork) return;
+    if (this.#polling.kind !== 'idle' || !hasWork) return;
     const scaledMs = POLL_MS.perMember * (getLayout()?.members.length ?? 0);
-    this.#timer = clock.after(Math.min(POLL_MS.max, Math.max(POLL_MS.min, scaledMs)), () => {
-      this.#timer = null;
+    const timer = clock.after(Math.min(POLL_MS.max, Math.max(POLL_MS.min, scaledMs)), () => {
+      this.#polling = { kind: 'idle' };
       const layout = getLayout();
       if (layout !== null) this.onLayout(layout);
       for (const { address } of this.#state.removed) void this.#pollRemoved(address);
       void this.#liftFenceIfResolved();
       this.#schedulePoll();
     });
+    this.#polling = { kind: 'scheduled', timer };
   }
 
   async #pollRemoved(address: string): Promise<void> {
@@ -218,13 +240,15 @@ export class ClusterConflicts implements ForeignClusterObserver {
 
   /** Silence is not enough, because the other cluster may only be down. */
   async #liftFenceIfResolved(): Promise<void> {
-    const claims = this.#claims;
-    if (!this.isFenced || claims === null || this.#isRecent(claims.at) || !claims.latest.pollsRemovedMembers) return;
-    if ((await this.#checkClaim(claims.latest)) !== 'unlisted') this.#unlistedSince = null;
-    else this.#unlistedSince ??= this.#deps.clock.monotonicNow();
+    if (!this.isFenced || this.#claimStatus.kind === 'unclaimed') return;
+    const { claims } = this.#claimStatus;
+    if (this.#isRecent(claims.at) || !claims.latest.pollsRemovedMembers) return;
+    const check = await this.#checkClaim(claims.latest);
+    const status = applyClaimCheck(this.#claimStatus, check, this.#deps.clock.monotonicNow());
+    this.#claimStatus = status;
     // A member that has just returned needs time for its first poll.
-    if (this.#claims !== claims || this.#unlistedSince === null || this.#isRecent(this.#unlistedSince)) return;
-    this.#claims = null;
+    if (status.kind !== 'released' || status.claims !== claims || this.#isRecent(status.since)) return;
+    this.#claimStatus = { kind: 'unclaimed' };
     this.#update({ fence: null });
     this.#deps.log.info('The other cluster no longer expects this address; accepting writes again');
   }
@@ -247,7 +271,7 @@ export class ClusterConflicts implements ForeignClusterObserver {
     const next = { ...this.#state, ...change };
     this.#isDirty ||= JSON.stringify(next) !== JSON.stringify(this.#state);
     this.#state = next;
-    if (this.#isDirty && this.#isRunning) this.#saving ??= this.#save();
+    if (this.#isDirty && this.#polling.kind !== 'stopped') this.#saving ??= this.#save();
     this.#schedulePoll();
   }
 
@@ -264,4 +288,11 @@ export class ClusterConflicts implements ForeignClusterObserver {
     }
     this.#saving = null;
   }
+}
+
+function applyClaimCheck(status: ClaimStatus, check: ClaimCheck, now: MonotonicMs): ClaimStatus {
+  if (status.kind === 'unclaimed') return status;
+  const { claims } = status;
+  if (check !== 'unlisted') return { kind: 'claimed', claims };
+  return status.kind === 'released' ? status : { kind: 'released', claims, since: now };
 }
