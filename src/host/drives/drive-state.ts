@@ -70,30 +70,46 @@ export interface RootKeyCheck {
   readonly kmsKey?: ExternalKeyId | undefined;
 }
 
-export interface NodeReport {
+/** What every report contains. */
+export interface NodeHeartbeat {
   /** `waiting` nodes respond, but are not ready. `closed` nodes serve only their peers. */
   readonly state: 'waiting' | 'ready' | 'stalled' | 'closed' | 'failed' | 'left';
   readonly reason: string;
+  /** With `clusterId`, the input of `assessMembership`. */
   readonly isMember: boolean;
-  /** Null if the node has no cluster. Absent until it has read its drive. */
   readonly clusterId?: string | null;
-  /** The reply to `check-root-key`. */
-  readonly rootKeyCheck?: RootKeyCheck & { readonly id: number };
-  /** The cluster's parity. Accompanies `rootKeyCheck`. */
-  readonly parity?: number;
-  /** Whether the drive holds the cluster secret in encrypted form. Accompanies `rootKeyCheck`. */
-  readonly isSecretEncrypted?: boolean;
-  /** The supervisor responds with `drive-reply`. */
-  readonly driveRequest?: DriveRequest & { readonly id: number };
   /** Whether the root key and the configured buckets are stored. */
   readonly isProvisioned?: boolean;
-  /** Whether the failure applies to the nodes of all drives, so that the supervisor must exit. */
-  readonly isFatal?: boolean;
-  /** Set once the node has closed its store and its ports, so that another process can take its place. */
-  readonly exitCode?: number;
   /** The node's own admin port on the loopback interface. */
   readonly adminPort: number;
 }
+
+/** The reply to `check-root-key`. */
+export interface RootKeyReply {
+  readonly rootKeyCheck: RootKeyCheck & { readonly id: number };
+  /** The cluster's parity. Absent until the node has started. */
+  readonly parity?: number;
+  /** Whether the drive holds the cluster secret in encrypted form. */
+  readonly isSecretEncrypted: boolean;
+}
+
+export type NodeEvent =
+  | RootKeyReply
+  /** The supervisor responds with `drive-reply`. */
+  | { readonly driveRequest: DriveRequest & { readonly id: number } }
+  /** The startup has failed. A fatal failure applies to the nodes of all drives, so the supervisor must exit. */
+  | { readonly isFatal: boolean }
+  /** The node has closed its store and its ports, so that another process can take its place. */
+  | { readonly exitCode: number };
+
+/** A heartbeat, with at most one event. */
+export type NodeReport = NodeHeartbeat | (NodeHeartbeat & NodeEvent);
+
+export type NodeMembership =
+  /** An `unknown` node has yet to read its drive. An `empty` one has no cluster. */
+  | { readonly kind: 'unknown' | 'empty' }
+  /** An `assigned` node has a cluster, but is not ready to serve it. */
+  | { readonly kind: 'assigned' | 'serving'; readonly clusterId: string };
 
 export interface DriveStatus {
   readonly directory: string;
@@ -110,6 +126,12 @@ export function assessNode(report: NodeReport | null, silentMs: number): Pick<Dr
   if (report === null) return { state: 'starting', reason: 'the node is starting' };
   if (silentMs > UNRESPONSIVE_MS) return { state: 'unresponsive', reason: 'the node process does not respond' };
   return { state: report.state, reason: report.reason };
+}
+
+export function assessMembership(report: NodeHeartbeat | null): NodeMembership {
+  if (report?.clusterId === undefined) return { kind: 'unknown' };
+  if (report.clusterId === null) return { kind: 'empty' };
+  return { kind: report.isMember ? 'serving' : 'assigned', clusterId: report.clusterId };
 }
 
 /** Returns the ready nodes. Failing that, those that can tell a client why, or that may merely be overloaded. */

@@ -17,6 +17,7 @@ import { releaseIfConfirmed, type EnrollmentGrant } from '../enrollment/enrollme
 import type { Inspection } from './drive-plan.ts';
 import { DRIVE_PLATFORM, type DrivePlatform, type NodeProcess } from './drive-platform.ts';
 import {
+  assessMembership,
   assessNode,
   DRIVE_NODE_COMMAND,
   getRestartDelayMs,
@@ -28,6 +29,7 @@ import {
   type NodeCommand,
   type NodeReport,
   type PublicPorts,
+  type RootKeyReply,
 } from './drive-state.ts';
 
 export const DRIVE_TIMEOUT_MS = 5_000;
@@ -84,7 +86,7 @@ export class Drive {
   #killAtMs = Infinity;
   #hasPendingIo = false;
   #secret: string | null = null;
-  readonly #rootKeyChecks = new Map<number, (report: NodeReport) => void>();
+  readonly #rootKeyChecks = new Map<number, (reply: RootKeyReply) => void>();
   #nextCheckId = 0;
 
   constructor(directory: string, deps: DriveDeps) {
@@ -140,7 +142,7 @@ export class Drive {
 
   /** Whether the node is on its way to taking its directory lock. */
   get isOpening(): boolean {
-    return !['failed', 'offline', 'left'].includes(this.state) && this.#report?.clusterId === undefined;
+    return !['failed', 'offline', 'left'].includes(this.state) && assessMembership(this.#report).kind === 'unknown';
   }
 
   /** True after an operation has timed out, until the drive responds. */
@@ -150,12 +152,13 @@ export class Drive {
 
   /** Whether the node is running and has no cluster. */
   get isEmpty(): boolean {
-    return this.state === 'waiting' && this.#report?.clusterId === null;
+    return this.state === 'waiting' && assessMembership(this.#report).kind === 'empty';
   }
 
   /** Null unless the node is running and ready to serve its cluster. */
   get servedClusterId(): string | null {
-    return this.isRunning && this.#report?.isMember === true ? (this.#report.clusterId ?? null) : null;
+    const membership = assessMembership(this.#report);
+    return this.isRunning && membership.kind === 'serving' ? membership.clusterId : null;
   }
 
   get state(): DriveStatus['state'] {
@@ -230,7 +233,7 @@ export class Drive {
   /** Returns the node's cluster secret only if a quorum confirms now that the node's root key is the current one. */
   async requestGrant(): Promise<EnrollmentGrant> {
     const [id, secret] = [this.#nextCheckId++, this.#secret];
-    const { promise, resolve } = Promise.withResolvers<NodeReport>();
+    const { promise, resolve } = Promise.withResolvers<RootKeyReply>();
     this.#rootKeyChecks.set(id, resolve);
     this.send({ kind: 'check-root-key', id });
     const report = await new Sleeper(this.#deps.clock).withTimeout(promise, ROOT_KEY_CHECK_TIMEOUT_MS);
@@ -282,10 +285,9 @@ export class Drive {
     const child = this.#platform.spawn([DRIVE_NODE_COMMAND, this.directory], (report) => {
       if (this.#process !== child) return;
       this.#recordReport(report);
-      const { exitCode: code } = report;
-      if (code !== undefined) exitTimer ??= clock.after(EXIT_TIMEOUT_MS, () => abandon(code));
-      if (report.rootKeyCheck) this.#rootKeyChecks.get(report.rootKeyCheck.id)?.(report);
-      if (report.driveRequest) {
+      if ('exitCode' in report) exitTimer ??= clock.after(EXIT_TIMEOUT_MS, () => abandon(report.exitCode));
+      else if ('rootKeyCheck' in report) this.#rootKeyChecks.get(report.rootKeyCheck.id)?.(report);
+      else if ('driveRequest' in report) {
         const { id, ...request } = report.driveRequest;
         void this.#deps.onDriveRequest?.(request).then((outcome) => child.send({ kind: 'drive-reply', id, outcome }));
       }

@@ -25,6 +25,7 @@ import {
   PROXY_TOKEN_HEADER,
   type DriveOutcome,
   type NodeCommand,
+  type NodeEvent,
   type NodeReport,
   type PublicPorts,
   type RootKeyCheck,
@@ -172,9 +173,9 @@ export class SupervisorLink {
     this.#report();
   }
 
-  #report(reply: Pick<NodeReport, 'rootKeyCheck' | 'driveRequest' | 'exitCode'> = {}): void {
+  #report(event?: NodeEvent): void {
     if (this.#node === null) return;
-    const { state, servers, services } = this.#node;
+    const { state, servers } = this.#node;
     const health = this.#finalState ?? assessHealth(state, this.minio !== null);
     this.#isReady = health.state === 'ready';
     // Makes keep-alive clients reconnect, and so move to another node.
@@ -184,12 +185,20 @@ export class SupervisorLink {
     this.#send({
       ...health,
       ...cluster,
-      ...reply,
-      ...(reply.rootKeyCheck && state.node && { parity: getParity(state.node.ring()) }),
-      ...(reply.rootKeyCheck && { isSecretEncrypted: services.secretProtection.isEncrypted }),
+      ...event,
       isMember,
       isProvisioned: state.isProvisioned,
       adminPort: servers.ports.adminPort,
+    });
+  }
+
+  #reportRootKey(id: number, check: RootKeyCheck): void {
+    if (this.#node === null) return;
+    const { state, services } = this.#node;
+    this.#report({
+      rootKeyCheck: { id, ...check },
+      ...(state.node && { parity: getParity(state.node.ring()) }),
+      isSecretEncrypted: services.secretProtection.isEncrypted,
     });
   }
 
@@ -212,9 +221,7 @@ export class SupervisorLink {
         this.#node?.state.node?.recordHeartbeats(command.heartbeats);
         return void (this.#siblingDirectories = new Map(command.directories));
       case 'check-root-key':
-        return void checkRootKey(this.#node).then((check) =>
-          this.#report({ rootKeyCheck: { id: command.id, ...check } }),
-        );
+        return void checkRootKey(this.#node).then((check) => this.#reportRootKey(command.id, check));
       case 'drive-reply':
         return this.#driveRequests.get(command.id)?.(command.outcome);
       case 'drain':

@@ -139,11 +139,12 @@ export class Supervisor implements EnrollingDrives {
           ...deps,
           minio: deps.minio && selectVolume(deps.minio, directory),
           proxyToken: this.proxyToken,
-          onReport: ({ isMember, clusterId = null, isProvisioned = false, isFatal = false }) => {
+          onReport: (report) => {
+            const { isMember, clusterId = null, isProvisioned = false } = report;
             this.#hasMember ||= isMember;
             this.#hasCluster ||= clusterId !== null;
             this.#isProvisioned ||= isProvisioned;
-            this.#hasFatalFailure ||= isFatal;
+            this.#hasFatalFailure ||= 'isFatal' in report && report.isFatal;
             this.#exitIfClustersDiffer();
           },
           onExit: () => this.#handleExit(),

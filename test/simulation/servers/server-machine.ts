@@ -235,7 +235,7 @@ export class ServerMachine {
       const checked = node;
       void node.objects.get({ name: 'root key', wantBody: false }).then(({ kind }) => {
         const verdict = kind === 'found' ? 'current' : 'unknown';
-        onReport({ ...toReport(checked), rootKeyCheck: { id: command.id, verdict } });
+        onReport({ ...toReport(checked), rootKeyCheck: { id: command.id, verdict }, isSecretEncrypted: false });
       });
     };
     const ignore = (): void => undefined;
