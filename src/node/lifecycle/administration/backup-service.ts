@@ -11,10 +11,11 @@ import type { BackupJson, BackupStatusJson } from '../../../common/domain/http/b
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Random } from '../../../common/ports/random.ts';
-import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { BackupReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../../storage/local-store.ts';
 import { DriveNames, type DriveNamesInput } from '../../status/drive-names.ts';
+import { callMembers } from '../../status/member-calls.ts';
 import type { BackupCoordinator } from '../../status/node-service.ts';
 import { findUnfinishedRestore } from '../startup/pending-restore.ts';
 
@@ -133,15 +134,8 @@ export class BackupService implements BackupCoordinator {
     members = this.#members,
     timeoutMs = CALL_TIMEOUT_MS,
   ): Promise<Replies> {
-    const unreachable = this.#deps.getView()?.unreachable;
-    const replies = new Map<NodeId, BackupReply>();
-    const send = async (member: LayoutMember): Promise<void> => {
-      const outcome = await this.#deps.caller.call<'backup'>(member, { ...EMPTY_REQUEST, ...fields }, timeoutMs);
-      const reply = getReply(outcome, 'backup-reply');
-      if (reply !== null) replies.set(member.nodeId, reply);
-    };
-    await Promise.all(members.filter(({ nodeId }) => unreachable?.has(nodeId) !== true).map(send));
-    return replies;
+    const recipients = { layout: { members }, unreachable: this.#deps.getView()?.unreachable ?? new Set<NodeId>() };
+    return await callMembers<'backup'>(this.#deps.caller, recipients, { ...EMPTY_REQUEST, ...fields }, timeoutMs);
   }
 
   /** @throws DhtError DHT_ERR_NOT_FOUND if no member knows the backup, or it has been ended. */

@@ -15,6 +15,7 @@ import type { Random } from '../../../common/ports/random.ts';
 import { getReply, type CallOutcome, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { MemberReport, RequestOf } from '../../../rpc/protocol/message.ts';
 import { findBehindMembers } from '../../status/health/health-verdict.ts';
+import { callMembers } from '../../status/member-calls.ts';
 import type { DriveServiceRequest } from '../../status/node-service.ts';
 import { isAvailableWithout } from '../../status/health/tolerance.ts';
 
@@ -95,17 +96,14 @@ async function sendClaim(
   { caller, getView }: DriveServiceDeps,
   claim: Omit<RequestOf<'drive-claim'>, 'kind'>,
 ): Promise<{ readonly responders: ReadonlySet<NodeId>; readonly claimed: readonly string[] }> {
-  const { layout, unreachable } = getView();
-  const responders = new Set<NodeId>();
-  const claimed = new Set<string>();
-  const send = async (member: LayoutMember): Promise<void> => {
-    const outcome = await caller.call<'drive-claim'>(member, { kind: 'drive-claim', ...claim }, QUERY_TIMEOUT_MS);
-    const reply = getReply(outcome, 'drive-claim-reply');
-    if (reply !== null) responders.add(member.nodeId);
-    for (const name of reply?.members ?? []) claimed.add(name);
-  };
-  await Promise.all(layout.members.filter(({ nodeId }) => !unreachable.has(nodeId)).map(send));
-  return { responders, claimed: [...claimed] };
+  const replies = await callMembers<'drive-claim'>(
+    caller,
+    getView(),
+    { kind: 'drive-claim', ...claim },
+    QUERY_TIMEOUT_MS,
+  );
+  const claimed = new Set(replies.values().flatMap(({ members }) => members));
+  return { responders: new Set(replies.keys()), claimed: [...claimed] };
 }
 
 function createRefusal(name: string, action: DriveAction, verdict: 'needed' | 'contended'): DhtError {

@@ -2,7 +2,8 @@
 import { EMPTY_UPDATE } from '../../../cluster/layout/layout-update.ts';
 import { getMinVersion } from '../../../common/domain/cluster/protocol-versions.ts';
 import type { VersionGate } from '../../../common/ports/version-gate.ts';
-import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import { callMembers } from '../../status/member-calls.ts';
 import { requestLayoutChange, type LayoutChangeDeps } from './request-layout-change.ts';
 
 const CHECK_TIMEOUT_MS = 2_000;
@@ -42,13 +43,8 @@ export class NodeVersionGate implements VersionGate {
     const { driver, caller } = this.#deps;
     const view = driver.current();
     if (view === null) return [];
-    return await Promise.all(
-      view.layout.members.map(async (member) => {
-        if (view.unreachable.has(member.nodeId)) return { name: member.name };
-        const outcome = await caller.call<'version-check'>(member, { kind: 'version-check' }, CHECK_TIMEOUT_MS);
-        return { name: member.name, versionMax: getReply(outcome, 'version-check-reply')?.versionMax };
-      }),
-    );
+    const replies = await callMembers<'version-check'>(caller, view, { kind: 'version-check' }, CHECK_TIMEOUT_MS);
+    return view.layout.members.map(({ name, nodeId }) => ({ name, versionMax: replies.get(nodeId)?.versionMax }));
   }
 
   async #request(minVersion: number): Promise<boolean> {

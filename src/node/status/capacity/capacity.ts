@@ -1,11 +1,12 @@
 /** Collects disk usage and rebalance progress from all members. */
 import type { NodeId } from '../../../common/domain/ids.ts';
 import { getUnusableBytes } from '../../../common/domain/drives/space-level.ts';
-import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import { MAX_LISTED_NODES } from '../../../rpc/protocol/capacity-messages.ts';
 import type { CapacityReply } from '../../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import type { LocalStore } from '../../../storage/local-store.ts';
+import { callMembers } from '../member-calls.ts';
 import type { CapacityHistory } from './capacity-history.ts';
 import { predictFirstFull, sumUsageHistory } from './growth.ts';
 import type { CapacityView } from '../node-service.ts';
@@ -68,18 +69,6 @@ export function buildCapacityView({ layout }: ClusterView, capacity: ReadonlyMap
 }
 
 /** Queries all reachable members. Members that do not reply are omitted. */
-export async function fetchCapacity(
-  caller: PeerCaller,
-  { layout, unreachable }: ClusterView,
-): Promise<ReadonlyMap<NodeId, CapacityReply>> {
-  const replies = await Promise.all(
-    layout.members
-      .filter(({ nodeId }) => !unreachable.has(nodeId))
-      .map(async (member) => {
-        const outcome = await caller.call<'capacity'>(member, { kind: 'capacity' }, CAPACITY_TIMEOUT_MS);
-        const reply = getReply(outcome, 'capacity-reply');
-        return [member.nodeId, reply] as const;
-      }),
-  );
-  return new Map(replies.flatMap(([nodeId, reply]) => (reply === null ? [] : [[nodeId, reply]])));
+export function fetchCapacity(caller: PeerCaller, view: ClusterView): Promise<ReadonlyMap<NodeId, CapacityReply>> {
+  return callMembers<'capacity'>(caller, view, { kind: 'capacity' }, CAPACITY_TIMEOUT_MS);
 }

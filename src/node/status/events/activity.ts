@@ -9,7 +9,8 @@ import {
 } from '../../../common/domain/status/activity.ts';
 import type { ActivityJson, LagJson, RequestStatsJson } from '../../../common/domain/http/activity-types.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
-import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import { callMembers, listMissingNodes } from '../member-calls.ts';
 
 export interface ClusterActivity extends NodeActivity {
   /** The names of the members that did not reply. */
@@ -19,22 +20,14 @@ export interface ClusterActivity extends NodeActivity {
 /** The timeout is short because a user is waiting for the result. */
 const TIMEOUT_MS = 2_000;
 
-export async function fetchActivity(
-  caller: PeerCaller,
-  { layout, unreachable }: ClusterView,
-): Promise<ClusterActivity> {
-  const replies = await Promise.all(
-    layout.members.map(async (member) => {
-      if (unreachable.has(member.nodeId)) return null;
-      const outcome = await caller.call<'activity'>(member, { kind: 'activity' }, TIMEOUT_MS);
-      return getReply(outcome, 'activity-reply');
-    }),
-  );
+export async function fetchActivity(caller: PeerCaller, view: ClusterView): Promise<ClusterActivity> {
+  const replies = await callMembers<'activity'>(caller, view, { kind: 'activity' }, TIMEOUT_MS);
+  const reports = [...replies.values()];
   return {
-    requests: replies.flatMap((reply) => reply?.body ?? []),
-    backlogs: replies.flatMap((reply) => reply?.backlogs ?? []),
-    webhookBacklogs: replies.flatMap((reply) => reply?.webhookBacklogs ?? []),
-    missingNodes: layout.members.filter((_, i) => replies[i] === null).map(({ name }) => name),
+    requests: reports.flatMap(({ body }) => body),
+    backlogs: reports.flatMap(({ backlogs }) => backlogs),
+    webhookBacklogs: reports.flatMap(({ webhookBacklogs }) => webhookBacklogs),
+    missingNodes: listMissingNodes(view, replies),
   };
 }
 

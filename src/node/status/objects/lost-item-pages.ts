@@ -1,9 +1,10 @@
 /** Merges the members' registries of lost items. Needs no quorum. Source: docs/operations/lost-data.md. */
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import type { LostItem, LostItems } from '../../../common/domain/status/lost-items.ts';
-import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import { MAX_LOST_PAGE_SIZE, MAX_LOST_SAMPLE_SIZE } from '../../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../../rpc/protocol/message.ts';
+import { callMembers, listMissingNodes } from '../member-calls.ts';
 
 export interface LostItemPage {
   /** In the order of their keys, which are hashes. */
@@ -19,25 +20,19 @@ const TIMEOUT_MS = 2_000;
 /** @param after - The `cursor` of the previous page, or "". */
 export async function fetchLostItems(
   caller: PeerCaller,
-  { layout, unreachable }: ClusterView,
+  view: ClusterView,
   after: string,
   requestedLimit: number,
 ): Promise<LostItemPage> {
   const limit = Math.min(requestedLimit, MAX_LOST_PAGE_SIZE);
-  const replies = await Promise.all(
-    layout.members.map(async (member) => {
-      if (unreachable.has(member.nodeId)) return null;
-      const outcome = await caller.call<'lost-items'>(member, { kind: 'lost-items', after, limit }, TIMEOUT_MS);
-      return getReply(outcome, 'lost-items-reply')?.body ?? null;
-    }),
-  );
+  const replies = await callMembers<'lost-items'>(caller, view, { kind: 'lost-items', after, limit }, TIMEOUT_MS);
   // The earliest report of an item comes last, and so takes precedence.
-  const reported = replies.flatMap((reply) => reply ?? []).sort((a, b) => b.sinceMs - a.sinceMs);
+  const reported = [...replies.values()].flatMap(({ body }) => body).sort((a, b) => b.sinceMs - a.sinceMs);
   const items = selectPage([...new Map(reported.map((item) => [item.key, item])).values()], after, limit);
   return {
     items,
     cursor: items.length === limit ? (items.at(-1)?.key ?? null) : null,
-    missingNodes: layout.members.filter((_, i) => replies[i] === null).map(({ name }) => name),
+    missingNodes: listMissingNodes(view, replies),
   };
 }
 
