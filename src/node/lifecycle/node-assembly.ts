@@ -7,7 +7,7 @@ import { getMinCodedBytes } from '../../common/domain/bodies/body-limits.ts';
 import { getVolumeWeight } from '../../common/domain/cluster/topology.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
-import { formatAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';
+import type { NodeAddress } from '../../common/domain/cluster/node-address.ts';
 import type { RingMember, RingMemberOptions } from '../../cluster/membership/driver/ring-member.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
@@ -46,7 +46,7 @@ import { findUnfinishedRestore } from './startup/pending-restore.ts';
 import { restoreFromSnapshots } from './startup/snapshot-restore.ts';
 import { withKeyBits } from './startup/open-store.ts';
 import type { HealthService } from './request-router.ts';
-import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
+import { openStorage, type NodeStorage } from './node-storage.ts';
 import { HostStandby } from './host-standby.ts';
 
 export interface NodeComponents
@@ -82,8 +82,6 @@ interface Assembly extends NodeStorage {
   readonly deps: NodeDeps;
   readonly options: NodeOptions;
   readonly address: NodeAddress;
-  readonly names: { readonly name: string; readonly advertise: string };
-  readonly directory: string;
   readonly meters: PeerMeters;
   /** The components that those of earlier steps call back. All are set before the node listens. */
   readonly late: { core?: NodeCore; maintenance?: Maintenance; monitoring?: Monitoring };
@@ -165,7 +163,6 @@ async function openNodeStorage(
   events: NodeEvents,
 ): Promise<Assembly> {
   const address = await resolveAddress(deps, requested);
-  const names = { name: formatAddress(address), advertise: requested.advertise ?? formatAddress(address) };
   const meters = new PeerMeters(deps.meter);
   const late: Assembly['late'] = {};
   const onCorrupt = (key: ObjectKey, cause?: 'body'): void => {
@@ -184,9 +181,8 @@ async function openNodeStorage(
   });
   const { store } = storage;
   const options = withKeyBits(requested, store.node.layout()?.keyBits ?? requested.ring.keyBits);
-  const directory = getNodeDirectory(options.dataDirectory, address);
   const isRestoring = (): boolean => findUnfinishedRestore(store) !== null;
-  return { ...storage, deps, options, address, names, directory, meters, late, onCorrupt, isRestoring };
+  return { ...storage, deps, options, address, meters, late, onCorrupt, isRestoring };
 }
 
 function connectPeers({ deps, options, names, meters, store, late }: Assembly, files: NodeReplica): NodePeers {

@@ -32,6 +32,8 @@ export interface NodeStorageDeps {
 export const INDEX_BUILD_REASON = 'building the index on disk; the log shows the progress';
 
 export interface NodeStorage {
+  readonly names: { readonly name: string; readonly advertise: string };
+  readonly directory: string;
   readonly store: LocalStore;
   readonly diskMonitor: DiskMonitor;
   readonly guard: DirectoryGuard;
@@ -45,13 +47,14 @@ export async function openStorage(
   { counters, events, meters, ...listeners }: NodeStorageDeps,
 ): Promise<NodeStorage> {
   const directory = getNodeDirectory(options.dataDirectory, address);
+  const name = formatAddress(address);
+  const names = { name, advertise: options.advertise ?? name };
   const operations = new StoreOperationMetrics(deps.meter, deps.clock);
   const { diskMonitor, onFailure } = startDiskMonitor(deps, options, directory, operations, events);
   // This reason stays until the node has started, so that no probe fails between the build and the start.
   let finalReason: string | null = null;
   const building = new TaskScope(deps.clock, deps.log);
   const onIndexBuild = (): void => {
-    const name = formatAddress(address);
     const isStalled = (): boolean => diskMonitor.stall !== null;
     if (finalReason === null) deferRemoval(building, deps, options, { name, directory, isStalled });
     finalReason = INDEX_BUILD_REASON;
@@ -73,7 +76,6 @@ export async function openStorage(
   const guard = new DirectoryGuard({ ...deps, ...callbacks, disk: diskMonitor.disk, random }, directory);
   const { disk } = guard;
   const context = { deps, options, address, directory, disk, meters, counters, onFailure, onWait, ...listeners };
-  const names = { name: formatAddress(address), advertise: options.advertise ?? formatAddress(address) };
   const selectRestorePoint = (copy: BackupCopy): Promise<RestorePoint | null> =>
     agreeOnRestorePoint({ ...context, names, port: address.port, onProgress: events.onStartupWait }, copy);
   store = await openNodeStore({ ...context, onIndexBuild, selectRestorePoint })
@@ -84,7 +86,7 @@ export async function openStorage(
     });
   diskMonitor.enableProbe(directory);
   events.onStartupWait(finalReason);
-  return { store, diskMonitor, guard, operations };
+  return { names, directory, store, diskMonitor, guard, operations };
 }
 
 /** Returns the node's `<host>_<port>` subdirectory of the data directory. */

@@ -15,6 +15,7 @@ import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
 import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 import type { Precondition } from '../../../model/transaction/guards.ts';
 import type { ImportedIdentity } from '../../../model/transaction/plans.ts';
+import { readAllBytes } from '../../../model/uploads/upload-data.ts';
 import { S3Error } from '../../http/errors/s3-error.ts';
 import { HEADER_VALUE } from '../../http/request/header-values.ts';
 import { parseExpectedChecksum } from '../checksum-headers.ts';
@@ -106,11 +107,7 @@ async function readBack(
 
 async function hasData({ body, open, version }: FoundObject, data: Buffer): Promise<boolean> {
   if (version.content.size !== data.length) return false;
-  if (body !== null) return body.equals(data);
-  const reader = open({ offset: 0, length: data.length });
-  const chunks: Buffer[] = [];
-  for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) chunks.push(chunk);
-  return Buffer.concat(chunks).equals(data);
+  return (body ?? (await readAllBytes(open({ offset: 0, length: data.length })))).equals(data);
 }
 
 /** Returns a rejection handler that rethrows only internal errors. */
