@@ -315,7 +315,7 @@ const SIMULATOR_EXCEPTIONS = [
   /\/s3\/history\.ts node:async_hooks$/,
   /\/support\/(?:tool-arguments|memory-objects|memory-replica|register-replica|test-encryption)\.ts$/,
   /\/support\/(?:conditional-writes|test-scope|scenario|damage-scenario|silent-log)\.ts$/,
-  /\/support\/(?:parse-frame|reference-shards|peek|memory-state)\.ts$/,
+  /\/support\/(?:parse-frame|reference-shards|peek|memory-state|blocking-layouts)\.ts$/,
 ];
 
 interface Import {

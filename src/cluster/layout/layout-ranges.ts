@@ -21,7 +21,7 @@ import {
 import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
 import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { runToEnd, type Steps } from '../../common/domain/steps.ts';
+import type { Steps } from '../../common/domain/steps.ts';
 import { findReplicaSets, type ReplicaSets } from '../ring/placement.ts';
 import { buildPreferenceList } from '../ring/preference-list.ts';
 import { buildSystemReplicas, getSystemRange } from '../ring/system-range.ts';
@@ -198,11 +198,6 @@ function chooseRestoredReplicas(
   }
   const present = sets.old.filter((nodeId) => members.has(nodeId));
   return wanted.some((nodeId) => present.includes(nodeId)) ? wanted : [...wanted, ...present];
-}
-
-/** The blocking form of `computeInitialRangesInSteps`. */
-export function computeInitialRanges(...input: Parameters<typeof computeInitialRangesInSteps>): LayoutRange[] {
-  return runToEnd(computeInitialRangesInSteps(...input));
 }
 
 /** Computes the ranges of the initial layout. */

@@ -15,7 +15,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import { getMinVersion, S3_PROFILE_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import type { S3Profile } from '../../common/domain/cluster/s3-profile.ts';
-import { runToEnd, type Steps } from '../../common/domain/steps.ts';
+import type { Steps } from '../../common/domain/steps.ts';
 import { balanceTokens, hasUnequalWeights, needsBalancing } from '../ring/token-balancing.ts';
 import { inheritRecoveries } from './lineage.ts';
 import { renameMember, type MemberRename } from './renaming.ts';
@@ -156,11 +156,6 @@ function withCode(layout: Layout, code: ErasureCode | undefined): Layout {
 export function hasSameTokens(a: Layout, b: Layout): boolean {
   const listTokens = ({ members }: Layout): unknown => members.map(({ nodeId, tokens }) => [nodeId, tokens]);
   return isDeepStrictEqual(listTokens(a), listTokens(b));
-}
-
-/** The blocking form of `applyUpdateInSteps`. */
-export function applyUpdate(layout: Layout, requested: LayoutUpdate): Layout | null {
-  return runToEnd(applyUpdateInSteps(layout, requested));
 }
 
 /** Returns the layout that follows the stable layout `layout`, or null if the update changes nothing. */

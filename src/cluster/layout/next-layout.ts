@@ -36,7 +36,7 @@ import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
 import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { isMajority } from '../../common/domain/cluster/quorum.ts';
-import { runToEnd, type Steps } from '../../common/domain/steps.ts';
+import type { Steps } from '../../common/domain/steps.ts';
 import {
   findMember,
   findReplicaSets,
@@ -111,11 +111,6 @@ export interface NextLayoutOptions {
  * finished. `complete`: in addition, all live members of those sets have finished.
  */
 export type RebalanceProgress = 'waiting' | 'quorum' | 'complete';
-
-/** The blocking form of `planNextLayoutInSteps`. */
-export function planNextLayout(...input: Parameters<typeof planNextLayoutInSteps>): Layout | null {
-  return runToEnd(planNextLayoutInSteps(...input));
-}
 
 /** Returns the layout to propose for the next epoch, or null if there is nothing to propose. */
 export function* planNextLayoutInSteps(

@@ -139,16 +139,6 @@ export class LayoutLeader {
     return this.#joins.size + this.#leaves.size + this.#checkedLeaves.size === 0 && this.#update === null;
   }
 
-  /** Names of the nodes waiting to join or leave. */
-  get pending(): { readonly joins: readonly string[]; readonly leaves: readonly string[] } {
-    return {
-      joins: [...this.#joins.values()].map(({ joiningNode }) => joiningNode.name),
-      leaves: [...this.#leaves.keys(), ...this.#checkedLeaves.keys()].map(
-        (nodeId) => this.#deps.table.getNodeRef(nodeId)?.name ?? nodeId,
-      ),
-    };
-  }
-
   /** Why joins or a rebalance wait, and what to do. Empty on all nodes but the leader, so that it is shown once. */
   get obstacles(): readonly string[] {
     const { layout } = this.#deps.layoutState;

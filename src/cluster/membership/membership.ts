@@ -25,7 +25,7 @@ import { applyLayoutDelta } from './layout-delta.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, NodeRef, PeerReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../ring/cluster-view.ts';
-import { findMember, getAllReplicaSets } from '../ring/placement.ts';
+import { findMember } from '../ring/placement.ts';
 import { findSuccessor } from '../ring/neighbors.ts';
 import { Bootstrap } from './bootstrap.ts';
 import { LayoutPaxosDriver, type LayoutPaxosDriverDeps } from './layout-paxos-driver.ts';
@@ -57,14 +57,6 @@ export interface MembershipState {
   readonly kind: 'idle' | 'joining' | 'member' | 'leaving' | 'left' | 'replaced' | 'failed';
   /** Human-readable reason for the state. */
   readonly detail: string;
-}
-
-export interface PendingLayoutChanges {
-  /** Names of the nodes waiting for the next rebalance. */
-  readonly joins: readonly string[];
-  readonly leaves: readonly string[];
-  /** Number of token ranges in the current rebalance. */
-  readonly ranges: number;
 }
 
 interface NewerEpochPeer {
@@ -260,12 +252,6 @@ export class Membership {
     return this.#join.detail === ''
       ? { kind: 'idle', detail: 'waiting for a join command' }
       : { kind: 'failed', detail: this.#join.detail };
-  }
-
-  get pendingChanges(): PendingLayoutChanges {
-    const { layout } = this.#layoutState;
-    const ranges = layout === null ? 0 : getAllReplicaSets(layout).filter(({ isMoving }) => isMoving).length;
-    return { ...this.#leader.pending, ranges };
   }
 
   /** @see LayoutLeader.obstacles */

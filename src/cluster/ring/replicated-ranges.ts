@@ -1,7 +1,4 @@
-/**
- * Finds the token ranges that a node replicates, for streaming, and those that it does not, for cleanup. Adjacent
- * ranges are merged, even where the ring wraps around.
- */
+/** Finds the token ranges that a node replicates. Adjacent ranges are merged, even where the ring wraps around. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import type { TokenRange } from '../../common/domain/cluster/ring-position.ts';
@@ -10,11 +7,6 @@ import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 /** Returns the ranges that the node replicates before or after the current rebalance. */
 export function findRangesReplicatedBy(layout: Layout, nodeId: NodeId): TokenRange[] {
   return filterRanges(layout, (replicaSets) => replicaSets.all.includes(nodeId));
-}
-
-/** Returns the ranges that the node does not replicate. Any local data in them is left over from earlier layouts. */
-export function findRangesNotReplicatedBy(layout: Layout, nodeId: NodeId): TokenRange[] {
-  return filterRanges(layout, (replicaSets) => !replicaSets.all.includes(nodeId));
 }
 
 /** Returns the ranges that both nodes replicate, excluding any that are being rebalanced. */

@@ -21,7 +21,7 @@ import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { parseAddress } from '../../common/domain/cluster/node-address.ts';
 import { getRingSize, type Position } from '../../common/domain/cluster/ring-position.ts';
 import { hasher, computeNodeKey } from '../../common/domain/cluster/hasher.ts';
-import { runToEnd, type Steps } from '../../common/domain/steps.ts';
+import type { Steps } from '../../common/domain/steps.ts';
 import { walkPreferenceList } from './preference-list.ts';
 import { findTokenIndex, buildTokenRing, type TokenOwner, type TokenRing } from './token-ring.ts';
 
@@ -116,11 +116,6 @@ export function createCandidateSource(
   const retired = code === undefined ? [] : ranges.filter(({ end }) => !tokens.has(end));
   if (retired.length < MIN_RETIRED_BOUNDARIES) return (label) => hasher(label, keyBits);
   return (label) => assertDefined(retired[hasher(label, keyBits) % retired.length], 'retired boundary').end;
-}
-
-/** The blocking form of `allocateTokensInSteps`. */
-export function allocateTokens(...input: Parameters<typeof allocateTokensInSteps>): Position[] {
-  return runToEnd(allocateTokensInSteps(...input));
 }
 
 export function* allocateTokensInSteps(

@@ -6,7 +6,6 @@ import { hash } from 'node:crypto';
 import type { Ballot } from '../../../src/common/domain/registers/ballot.ts';
 import { ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
 import type { BodyId, ClusterId, NodeId, OpId } from '../../../src/common/domain/ids.ts';
-import { computeInitialRanges } from '../../../src/cluster/layout/layout-ranges.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/cluster/layout.ts';
 import { compareNames } from '../../../src/common/domain/registers/name-order.ts';
 import type {
@@ -24,6 +23,7 @@ import type {
   RepairView,
   RingView,
 } from '../../../src/node/status/node-service.ts';
+import { computeInitialRanges } from '../../support/blocking-layouts.ts';
 import {
   isConditionMet,
   type ObjectService,

@@ -1,6 +1,6 @@
 /** Spread of replica sets and voters over generated topologies, and the report of single points of failure. */
 import { describe, expect, test } from '@jest/globals';
-import { isSettled, planNextLayout } from '../../../src/cluster/layout/next-layout.ts';
+import { isSettled } from '../../../src/cluster/layout/next-layout.ts';
 import { getMachineKey } from '../../../src/cluster/ring/failure-domains.ts';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { walkPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
@@ -11,6 +11,7 @@ import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/cluster/layout.ts';
 import { SYSTEM_POSITION } from '../../../src/common/domain/registers/partition.ts';
+import { planNextLayout } from '../../support/blocking-layouts.ts';
 import { scaled } from '../../support/long-run.ts';
 import { fc } from '../../support/property-testing.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../cluster/ring/ring-fixture.ts';

@@ -1,6 +1,7 @@
 /** Checks ring arithmetic against BigInt for 8 to 48 key bits, and token allocation for determinism and balance. */
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
+import { allocateTokens } from '../../support/blocking-layouts.ts';
 import { scaled } from '../../support/long-run.ts';
 import { fc } from '../../support/property-testing.ts';
 import type { LayoutMember } from '../../../src/common/domain/cluster/layout.ts';
@@ -15,7 +16,6 @@ import {
 import { hasher, computeNodeKey, objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
 import { computeRingShares } from '../../../src/cluster/ring/shares.ts';
-import { allocateTokens } from '../../../src/cluster/ring/token-allocation.ts';
 import { buildTokenRing } from '../../../src/cluster/ring/token-ring.ts';
 import { buildStableLayout, buildMember, position, toHashedNodeId } from '../cluster/ring/ring-fixture.ts';
 

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { applyUpdate, EMPTY_UPDATE } from '../../../src/cluster/layout/layout-update.ts';
+import { EMPTY_UPDATE } from '../../../src/cluster/layout/layout-update.ts';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
@@ -9,6 +9,7 @@ import { readIdentity, writeIdentity } from '../../../src/storage/directory/iden
 import { renewIdentity } from '../../../src/storage/directory/identity-renewal.ts';
 import { MAX_LOG_BATCH_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
+import { applyUpdate } from '../../support/blocking-layouts.ts';
 import {
   makeSingleNodeLayout,
   tokenRange,

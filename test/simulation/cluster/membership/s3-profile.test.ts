@@ -1,10 +1,11 @@
 /** Every member follows the S3 profile in the layout, which no member of release 0.6.0 is ever sent. */
 import { describe, expect, test } from '@jest/globals';
-import { EMPTY_UPDATE, applyUpdate } from '../../../../src/cluster/layout/layout-update.ts';
+import { EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
 import { S3_PROFILE_VERSION } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import { S3_PROFILES, type S3Profile } from '../../../../src/common/domain/cluster/s3-profile.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { applyUpdate } from '../../../support/blocking-layouts.ts';
 import { Scenario } from '../../../support/scenario.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';

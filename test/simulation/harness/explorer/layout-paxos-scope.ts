@@ -6,7 +6,7 @@ import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { createInitialLayout, type JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
-import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
+import { planNextLayout } from '../../../support/blocking-layouts.ts';
 import type { LayoutPaxosRules } from './layout-paxos-rules.ts';
 import { replicaId } from './register-scope.ts';
 

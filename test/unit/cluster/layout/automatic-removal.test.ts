@@ -3,6 +3,7 @@
  * long a member may be down before it is removed.
  */
 import { describe, expect, test } from '@jest/globals';
+import { planNextLayout } from '../../../support/blocking-layouts.ts';
 import { fc } from '../../../support/property-testing.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
@@ -14,7 +15,6 @@ import {
   type AutoRemovalOptions,
   type RemovalInput,
 } from '../../../../src/cluster/layout/automatic-removal.ts';
-import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import { getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { steadyState, buildInitialLayout, buildJoiningNode, toHashedNodeId as id } from '../ring/ring-fixture.ts';
 

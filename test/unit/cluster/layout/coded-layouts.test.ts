@@ -1,12 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
 import { decideRemovals } from '../../../../src/cluster/layout/automatic-removal.ts';
 import {
-  applyUpdate,
   describeUpdateRefusal,
   EMPTY_UPDATE,
   type LayoutUpdate,
 } from '../../../../src/cluster/layout/layout-update.ts';
-import { isSettled, planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
+import { isSettled, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { assessRecovery, buildRecoveryLayout, describeRecoveryCost } from '../../../../src/cluster/layout/recovery.ts';
 import { applyLayoutDelta, computeLayoutDelta } from '../../../../src/cluster/membership/layout-delta.ts';
 import { findReplicaSets, getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
@@ -17,6 +16,7 @@ import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { LAYOUT_MESSAGES } from '../../../../src/rpc/protocol/layout-messages.ts';
+import { planNextLayout, applyUpdate } from '../../../support/blocking-layouts.ts';
 import { buildInitialLayout, buildJoiningNode, position, steadyState, toHashedNodeId } from '../ring/ring-fixture.ts';
 
 const OPTIONS = { abortAfterMs: 10_000, catchUpWaitMs: 0 };

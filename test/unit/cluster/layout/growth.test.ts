@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
-import { applyUpdate, EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
+import { EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
 import { planSizeWeights } from '../../../../src/cluster/layout/weights.ts';
 import { getLayoutCode, parseCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -9,6 +9,7 @@ import { getVolumeWeight } from '../../../../src/common/domain/cluster/topology.
 import { runToEnd } from '../../../../src/common/domain/steps.ts';
 import { projectLayout } from '../../../../src/node/status/capacity/code-capacity.ts';
 import { describeCodeOffer } from '../../../../src/node/status/previews/code-offer.ts';
+import { applyUpdate } from '../../../support/blocking-layouts.ts';
 
 const toId = (i: number): NodeId => String(i).padStart(32, '0') as NodeId;
 

@@ -1,7 +1,6 @@
 /** The balance, planning time and message sizes of clusters whose hosts have several drives. */
 import { describe, expect, test } from '@jest/globals';
 import { createInitialLayoutInSteps, type JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
-import { computeInitialRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
 import { sumShares } from '../../../../src/cluster/ring/shares.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
@@ -16,6 +15,7 @@ import { listBalanceWarnings } from '../../../../src/node/status/capacity/usable
 import { encodeMessage } from '../../../../src/rpc/protocol/codec.ts';
 import { decodeDriveRecords, encodeDriveRecords } from '../../../../src/rpc/protocol/health-messages.ts';
 import { encodeLayouts, tryDecodeLayout } from '../../../../src/rpc/protocol/message-fields.ts';
+import { computeInitialRanges } from '../../../support/blocking-layouts.ts';
 import { IS_LONG_RUN } from '../../../support/long-run.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../ring/ring-fixture.ts';
 import { planStep } from '../ring/weights-fixture.ts';

@@ -6,13 +6,10 @@ import { SYSTEM_POSITION } from '../../../../src/common/domain/registers/partiti
 import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
 import { computeTransitionalRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
-import {
-  getRebalanceProgress,
-  planNextLayout,
-  type LayoutPlanInput,
-} from '../../../../src/cluster/layout/next-layout.ts';
+import { getRebalanceProgress, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { chooseVoters } from '../../../../src/cluster/layout/voter-selection.ts';
 import { getAllReplicaSets, findMember, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { planNextLayout } from '../../../support/blocking-layouts.ts';
 import { buildInitialLayout, steadyState, buildJoiningNode, toHashedNodeId } from '../ring/ring-fixture.ts';
 
 // In replica sets, `old` lists the source replicas of a rebalance and `new` lists the target replicas.

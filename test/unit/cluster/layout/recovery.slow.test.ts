@@ -2,6 +2,7 @@
  * Forced recovery from permanent quorum loss: the resulting cluster layout, the data loss estimate and layout ancestry.
  */
 import { describe, expect, test } from '@jest/globals';
+import { planNextLayout } from '../../../support/blocking-layouts.ts';
 import { scaled } from '../../../support/long-run.ts';
 import { fc } from '../../../support/property-testing.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
@@ -14,7 +15,6 @@ import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { readLayout, writeLayout } from '../../../../src/common/encoding/layout-encoding.ts';
 import { planAdoption } from '../../../../src/cluster/layout/adoption.ts';
 import { compareLineage } from '../../../../src/cluster/layout/lineage.ts';
-import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import {
   assessRecovery,
   describeRecoveryCost,

@@ -1,9 +1,10 @@
 import { expect, test } from '@jest/globals';
-import { applyUpdate, EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
+import { EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
 import { buildRestoreLayout, findProposer, planRestore } from '../../../../src/cluster/layout/restore-plan.ts';
 import { getAllReplicaSets, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import { applyUpdate } from '../../../support/blocking-layouts.ts';
 import { buildInitialLayout, buildJoiningNode } from '../ring/ring-fixture.ts';
 
 test('a restore keeps the addresses of lost members only if it runs at the previous addresses', () => {

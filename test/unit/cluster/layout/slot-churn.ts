@@ -3,8 +3,8 @@
  * and restores, without nodes or messages. Checks the slots of every layout (C5), and that a completed rebalance leaves
  * empty only the slots of lost members.
  */
-import { applyUpdate, EMPTY_UPDATE, type LayoutUpdate } from '../../../../src/cluster/layout/layout-update.ts';
-import { isSettled, planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
+import { EMPTY_UPDATE, type LayoutUpdate } from '../../../../src/cluster/layout/layout-update.ts';
+import { isSettled, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { isRecoveryLayout } from '../../../../src/cluster/layout/lineage.ts';
 import { buildRecoveryLayout } from '../../../../src/cluster/layout/recovery.ts';
 import { buildRestoreLayout } from '../../../../src/cluster/layout/restore-plan.ts';
@@ -15,6 +15,7 @@ import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/bo
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
+import { planNextLayout, applyUpdate } from '../../../support/blocking-layouts.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../ring/ring-fixture.ts';
 import { SlotChecker } from '../../../simulation/harness/checkers/slots.ts';
 import { chance, pick, shuffled, SimRandom } from '../../../simulation/harness/sim-random.ts';

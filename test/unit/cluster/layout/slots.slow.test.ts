@@ -1,10 +1,11 @@
 import { expect, test } from '@jest/globals';
-import { planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
+import type { LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { encodeLayouts, tryDecodeLayout } from '../../../../src/rpc/protocol/message-fields.ts';
 import { pick, SimRandom } from '../../../simulation/harness/sim-random.ts';
+import { planNextLayout } from '../../../support/blocking-layouts.ts';
 import { scaled } from '../../../support/long-run.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../ring/ring-fixture.ts';
 import { SlotChurn } from './slot-churn.ts';

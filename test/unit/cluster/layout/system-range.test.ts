@@ -1,5 +1,6 @@
 /** Placement of the system records, and rebalances that change replica lists without changing the members. */
 import { describe, expect, test } from '@jest/globals';
+import { planNextLayout } from '../../../support/blocking-layouts.ts';
 import { fc } from '../../../support/property-testing.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
@@ -9,7 +10,7 @@ import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { readLayout, writeLayout } from '../../../../src/common/encoding/layout-encoding.ts';
 import { isPlacedAsWanted } from '../../../../src/cluster/layout/layout-ranges.ts';
-import { planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
+import type { LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { assessRecovery, buildRecoveryLayout } from '../../../../src/cluster/layout/recovery.ts';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import { findOwner } from '../../../../src/cluster/ring/owner.ts';

@@ -1,10 +1,11 @@
 /** Removals that are not forced never leave fewer members than the replication factor (L14). */
 import { expect, test } from '@jest/globals';
 import { EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
-import { planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
+import type { LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';
+import { planNextLayout } from '../../../support/blocking-layouts.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState, toHashedNodeId } from '../ring/ring-fixture.ts';
 import { expectWithin, OPTIONS, startNodes } from './membership-fixture.ts';
 

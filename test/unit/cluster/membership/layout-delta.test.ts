@@ -1,12 +1,13 @@
 import { hash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
 import { applyLayoutDelta, computeLayoutDelta } from '../../../../src/cluster/membership/layout-delta.ts';
-import { planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
+import type { LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { Layout, LayoutDelta, LayoutMember } from '../../../../src/common/domain/cluster/layout.ts';
 import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { encodeLayouts } from '../../../../src/rpc/protocol/message-fields.ts';
+import { planNextLayout } from '../../../support/blocking-layouts.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../ring/ring-fixture.ts';
 
 const NEW_NODE = buildJoiningNode('new:1');

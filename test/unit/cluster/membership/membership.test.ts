@@ -332,7 +332,6 @@ describe('outages', () => {
     cluster.start(d, buildJoinEvent([a]));
     cluster.run(cluster.nowMs + 15_000);
     expect(getEpoch(cluster, d)).toBe(0);
-    expect(cluster.machine(a).pendingChanges.joins).toEqual([d]);
     cluster.start(b, buildJoinEvent([a]));
     cluster.start(c, buildJoinEvent([a]));
     expectWithin(cluster, 10_000, () => cluster.checkNeighbors([a, b, c, d]).length === 0);

@@ -11,13 +11,13 @@ import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import { EMPTY_SLOT, type Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
-import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import { Membership } from '../../../../src/cluster/membership/membership.ts';
 import type { MembershipEffect } from '../../../../src/cluster/membership/membership-effect.ts';
 import type { MembershipEvent, MembershipRequest } from '../../../../src/cluster/membership/membership-event.ts';
 import { MEMBERSHIP_TIMES, type DurableState } from '../../../../src/cluster/membership/membership-options.ts';
 import type { PeerReply, WhoAreYouReply } from '../../../../src/rpc/protocol/message.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
+import { planNextLayout } from '../../../support/blocking-layouts.ts';
 import { steadyState, buildJoiningNode, toSortableNodeId } from '../ring/ring-fixture.ts';
 import { buildJoinEvent } from './membership-fixture.ts';
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
-import { findRangesReplicatedBy, findRangesNotReplicatedBy } from '../../../../src/cluster/ring/replicated-ranges.ts';
+import { findRangesReplicatedBy } from '../../../../src/cluster/ring/replicated-ranges.ts';
 import { findNextOwner, findOwner } from '../../../../src/cluster/ring/owner.ts';
 import {
   getEffectiveReplicas,
@@ -124,14 +124,11 @@ describe('replicated ranges', () => {
     expect(findRangesReplicatedBy(ring, a)).toEqual([{ from: 128, to: 64 }]);
     expect(findRangesReplicatedBy(ring, b)).toEqual([{ from: 192, to: 128 }]);
     expect(findRangesReplicatedBy(ring, c)).toEqual([{ from: 64, to: 192 }]);
-    expect(findRangesNotReplicatedBy(ring, a)).toEqual([{ from: 64, to: 128 }]);
-    expect(findRangesNotReplicatedBy(ring, c)).toEqual([{ from: 192, to: 64 }]);
   });
 
   test('cover the whole ring for a member and nothing for a non-member under full replication', () => {
     const fullyReplicatedLayout = buildStableLayout(ring.members, { replicas: 3 });
     expect(findRangesReplicatedBy(fullyReplicatedLayout, a)).toEqual([{ from: 192, to: 192 }]);
-    expect(findRangesNotReplicatedBy(fullyReplicatedLayout, a)).toEqual([]);
-    expect(findRangesNotReplicatedBy(fullyReplicatedLayout, d)).toEqual([{ from: 192, to: 192 }]);
+    expect(findRangesReplicatedBy(fullyReplicatedLayout, d)).toEqual([]);
   });
 });

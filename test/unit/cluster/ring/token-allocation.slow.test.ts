@@ -1,10 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
+import { allocateTokens } from '../../../support/blocking-layouts.ts';
 import { buildStableLayout, toHashedNodeId, without } from './ring-fixture.ts';
 import type { LayoutMember } from '../../../../src/common/domain/cluster/layout.ts';
 import { parseAddress, type NodeAddress } from '../../../../src/common/domain/cluster/node-address.ts';
 import { computeNodeKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
-import { allocateTokens, type TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
+import type { TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
 
 const DEFAULTS: TokenAllocationOptions = { keyBits: 48, replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 };
 

@@ -3,8 +3,9 @@ import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
 import { EMPTY_UPDATE, type LayoutUpdate } from '../../../../src/cluster/layout/layout-update.ts';
-import { planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
+import type { LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
+import { planNextLayout } from '../../../support/blocking-layouts.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from './ring-fixture.ts';
 
 export interface ChangeResult {

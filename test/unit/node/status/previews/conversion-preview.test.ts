@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { runToEnd } from '../../../../../src/common/domain/steps.ts';
-import { applyUpdate, EMPTY_UPDATE } from '../../../../../src/cluster/layout/layout-update.ts';
+import { EMPTY_UPDATE } from '../../../../../src/cluster/layout/layout-update.ts';
 import { createInitialLayout } from '../../../../../src/cluster/layout/initial-layout.ts';
 import { sumShares } from '../../../../../src/cluster/ring/shares.ts';
 import { assertDefined } from '../../../../../src/common/domain/errors/assert.ts';
@@ -11,6 +11,7 @@ import {
   type ConversionPreview,
 } from '../../../../../src/node/status/previews/conversion-preview.ts';
 import type { MemberReport } from '../../../../../src/rpc/protocol/message.ts';
+import { applyUpdate } from '../../../../support/blocking-layouts.ts';
 import { buildInitialLayout, buildJoiningNode } from '../../../cluster/ring/ring-fixture.ts';
 
 const GIB = 2 ** 30;

@@ -1,5 +1,4 @@
 import { expect, test } from '@jest/globals';
-import { applyUpdate } from '../../../../../src/cluster/layout/layout-update.ts';
 import { runToEnd } from '../../../../../src/common/domain/steps.ts';
 import type { TopologyRequest } from '../../../../../src/node/status/node-service.ts';
 import {
@@ -7,6 +6,7 @@ import {
   previewUpdate,
   type TopologyPreview,
 } from '../../../../../src/node/status/previews/topology-preview.ts';
+import { applyUpdate } from '../../../../support/blocking-layouts.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../../cluster/ring/ring-fixture.ts';
 
 /** Previews a change to four nodes with three replicas, of which `d:1` was stopped gracefully. */
