@@ -641,6 +641,19 @@ describe('NodeHttpClient', () => {
     });
   });
 
+  test('reuses its connection after a HEAD request', async () => {
+    const sockets = new Set<net.Socket>();
+    respond = (res, req) => {
+      sockets.add(req.socket);
+      res.writeHead(200, { 'content-length': '5' }).end();
+    };
+    for (let i = 0; i < 3; i++) {
+      await client.send({ method: 'HEAD', url, headers: {}, body: null, idleTimeoutMs: 5000 });
+      await new Promise(setImmediate);
+    }
+    expect(sockets.size).toBe(1);
+  });
+
   test('fails on a truncated, oversized or missing response', async () => {
     respond = (res) => {
       res.writeHead(200, { 'content-length': '10' });

@@ -90,7 +90,8 @@ export class NodeHttpClient implements HttpClient {
     };
     const agent = await (this.#agent ??= this.#createAgent());
     const timeouts = { headersTimeout: idleTimeoutMs, bodyTimeout: idleTimeoutMs };
-    const options = { ...timeouts, onInfo: createInformationalLimit() };
+    // By default, undici closes the connection after a HEAD, and an import sends one for each object.
+    const options = { ...timeouts, ...(method === 'HEAD' && { reset: false }), onInfo: createInformationalLimit() };
     // undici accepts async iterables as bodies, although its types omit them.
     const response = await agent
       .request({ origin, path: path || '/', method, headers, body: body as Readable | null, ...options })
