@@ -76,6 +76,7 @@ function parseBackupDuration(text: string): number {
 async function wrapCommand(context: CommandContext, words: readonly string[], acceptedCode = 0): Promise<void> {
   const { terminal, clock } = context.deps;
   if (words.length === 0) throw createUsageError('expected "dht backup -- COMMAND...", "begin" or "end"');
+  if (words[0] === 'status') throw createUsageError('"dht status" shows the running and the last good backup');
   const client = new NodeClient(context);
   const started = await client.call(BeginBackup, { body: { durationSeconds: LEASE_SECONDS, requiresId: true } });
   const { id } = started;

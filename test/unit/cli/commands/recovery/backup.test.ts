@@ -61,6 +61,13 @@ describe('dht backup -- COMMAND', () => {
     expect(backup.adapters.stdout).toBe('');
   });
 
+  test('does not take "status" for the command, and names "dht status"', async () => {
+    const backup = new Backup(['status'], { begin: jsonResponse(409, CONFLICT) });
+    expect(await backup.exitCode).toBe(EXIT.USAGE);
+    expect(backup.steps).toEqual([]);
+    expect(backup.adapters.stderr).toContain('"dht status"');
+  });
+
   test('accepts that a temporary file has vanished under rsync', async () => {
     expect(await new Backup(['--', '/usr/bin/rsync']).finish('exit code 24')).toBe(EXIT.OK);
     expect(await new Backup(['--', 'rsync']).finish('exit code 23')).toBe(EXIT.ERROR);
