@@ -8,6 +8,7 @@ import type { SalvageOptions, SalvageResult } from '../../common/ports/offline-s
 import type { Random } from '../../common/ports/random.ts';
 import { readKmsKey } from '../../compat/minio/server/kms-variables.ts';
 import { ServerEnvironment } from '../../compat/minio/server/server-environment.ts';
+import { expandRanges } from '../../compat/minio/server/server-hosts.ts';
 import { createOfflineRegisters } from '../../kv/offline/offline-registers.ts';
 import { salvageNode } from '../../kv/offline/salvage.ts';
 import { createRunningError, findDirectories, StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
@@ -42,9 +43,13 @@ export function createOfflineExport(deps: OfflineExportDeps): OfflineExport {
     openCluster: async (options) => {
       const { variables } = await ServerEnvironment.load(options.environment ?? {}, createServerFiles());
       const keyService = options.keyService ?? (await loadOfflineKeyService(variables, deps));
-      return await openCluster(deps, { ...options, keyService });
+      return await openCluster(deps, {
+        ...options,
+        directories: options.directories.flatMap(expandRanges),
+        keyService,
+      });
     },
-    checkOutput: checkExportDirectory,
+    checkOutput: async (path, directories) => await checkExportDirectory(path, directories.flatMap(expandRanges)),
     createOutput: (path) => NodeExportDirectory.create(path),
     salvage: (path, options) => salvage(deps, path, options),
   };

@@ -431,6 +431,16 @@ test('exports past a gap in a log, and names the keys that no other directory co
   expect(await runExport([0, 1, 2])).toMatchObject({ code: 0, summary: { exported: 3 } });
 });
 
+test('expands a range of directories, as "dht server" does', async () => {
+  await fixture.put('data');
+  await replicate([0, 1, 2]);
+  await stopNodes();
+  const range = ['--data-dir', path.join(root, 'data', 'node_{1...2}')];
+  expect(await runExport([0], range)).toMatchObject({ code: 0, summary: { exported: 1 } });
+  const inside = await runExport([0], [...range, '-o', path.join(getDirectory(2), 'out')]);
+  expect(inside.code).toBe(2);
+});
+
 test('without a quorum, exports what it finds and reports the share of the ring', async () => {
   await fixture.put('data');
   await replicate([0, 3], (name) => !isSystemName(name));
