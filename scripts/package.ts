@@ -10,6 +10,7 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { isPatchedRuntime } from '../src/platform/runtime/program/patched-runtime.ts';
+import { REVISION_FILE } from '../src/platform/runtime/program/program-version.ts';
 import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
 import { formatLicenses } from './licenses.ts';
 import { listLockedRuntimes, readLockedPackages } from './locked-packages.ts';
@@ -36,6 +37,19 @@ function run(program: string, args: readonly string[], cwd = ROOT): string {
   // COPYFILE_DISABLE keeps macOS from adding its metadata to archives.
   const env = { ...process.env, COPYFILE_DISABLE: '1' };
   return execFileSync(program, args, { cwd, env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] });
+}
+
+/** Returns the path of the npm package. The revision must not stay in the checkout, where it would become outdated. */
+function buildNpmPackage(output: string): string {
+  const revisionFile = path.join(ROOT, REVISION_FILE);
+  const isCheckout = fs.existsSync(path.join(ROOT, '.git'));
+  fs.writeFileSync(revisionFile, isCheckout ? run('git', ['rev-parse', 'HEAD']) : 'unknown\n');
+  try {
+    const packed = run('npm', ['pack', '--ignore-scripts', '--loglevel=error', '--pack-destination', output]);
+    return path.join(output, packed.trim());
+  } finally {
+    fs.rmSync(revisionFile);
+  }
 }
 
 /** Returns the directories of the installed packages. */
@@ -98,8 +112,7 @@ run(process.execPath, ['scripts/build.ts']);
 const completions = Object.entries(COMPLETION_FILES).map(
   ([shell, file]) => [file, run(process.execPath, ['bin/dht.js', 'completion', shell])] as const,
 );
-const packed = run('npm', ['pack', '--ignore-scripts', '--loglevel=error', '--pack-destination', output]);
-const npmPackage = path.join(output, packed.trim());
+const npmPackage = buildNpmPackage(output);
 const files = [npmPackage, ...values.platform.map((platform) => buildArchive(npmPackage, platform))];
 const checksums = files.map((file) => `${hash('sha256', fs.readFileSync(file))}  ${path.basename(file)}\n`);
 fs.writeFileSync(path.join(output, 'SHA256SUMS'), checksums.join(''));

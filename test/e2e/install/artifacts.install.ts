@@ -59,7 +59,7 @@ test('the npm package contains only the program', async () => {
   expect(files.filter((file) => !/^package\/dist\/.*\.js$/.test(file)).sort()).toEqual(
     [
       ...['LICENSE', 'README.md', 'bin/dht', 'bin/dht.js'],
-      ...['dist/app-licenses.txt', 'dist/console-licenses.txt', 'dist/console.html'],
+      ...['dist/app-licenses.txt', 'dist/console-licenses.txt', 'dist/console.html', 'dist/revision.txt'],
       ...['package.json', 'packaging/systemd/dht.env', 'packaging/systemd/dht.service'],
     ].map((file) => `package/${file}`),
   );
@@ -98,6 +98,9 @@ describe.each(['archive', 'npm'] as const)('installed from the %s file', (kind) 
       expect(Buffer.from(await (await fetch(`${url}/demo/object`)).arrayBuffer()).equals(body)).toBe(true);
       const page = await (await fetch(`http://localhost:${port + 5}/`)).text();
       expect(page).toContain('<script');
+      const revision = (await run('git', ['rev-parse', 'HEAD'], { cwd: ROOT })).trim();
+      const metrics = await (await fetch(`http://localhost:${port + 4}/metrics`)).text();
+      expect(/^dht_build_info\{.*revision="(\w*)"/m.exec(metrics)?.[1]).toBe(revision);
     } finally {
       host.kill('SIGTERM');
     }
