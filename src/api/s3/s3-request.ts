@@ -309,8 +309,8 @@ export class S3Request {
     if (!this.req.complete && hasRequestBody(this.req)) discardBody(this.req);
   }
 
-  respondXml(root: XmlNode, headers: readonly string[] = [], status = 200): void {
-    this.respond(status, ['content-type', XML_TYPE, ...headers], serializeXml(root));
+  respondXml(root: XmlNode, headers: readonly string[] = []): void {
+    this.respond(200, ['content-type', XML_TYPE, ...headers], serializeXml(root));
   }
 
   /**

@@ -19,16 +19,16 @@ const STDERR = 2;
 const MAX_BUFFER_BYTES = 1024 * 1024;
 const RETRY_MS = 100;
 
-/** @param fd - Standard error, standard output or an open file. */
-export function createLogSink(onLinesDropped: (count: number) => void, fd = STDERR): (line: string) => void {
-  if (fstatSync(fd).isFile()) return createLineWriter({ write: (bytes) => writeSync(fd, bytes), onLinesDropped });
-  const output = openWithoutBlocking(fd);
+/** Writes to standard error. */
+export function createLogSink(onLinesDropped: (count: number) => void): (line: string) => void {
+  if (fstatSync(STDERR).isFile())
+    return createLineWriter({ write: (bytes) => writeSync(STDERR, bytes), onLinesDropped });
+  const output = openWithoutBlocking(STDERR);
   if (output !== null) return createBufferedLineWriter({ write: (bytes) => writeSync(output, bytes), onLinesDropped });
-  const stream = fd === STDERR ? process.stderr : process.stdout;
   return createLineWriter({
     write: (bytes) => {
-      if (stream.writableLength > MAX_BUFFER_BYTES) return 0;
-      stream.write(bytes);
+      if (process.stderr.writableLength > MAX_BUFFER_BYTES) return 0;
+      process.stderr.write(bytes);
       return bytes.length;
     },
     onLinesDropped,

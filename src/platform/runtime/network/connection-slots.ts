@@ -19,11 +19,9 @@ export class ConnectionSlots {
   readonly #waitingByClient = new Map<string, { readonly isAddress: boolean; readonly slots: Set<ConnectionSlot> }>();
   #waitingAtAddresses = 0;
   readonly #shares: FairShares;
-  readonly #onEvict: () => void;
 
-  constructor(maxSlots: number, onEvict: () => void = () => undefined) {
+  constructor(maxSlots: number) {
     this.#shares = new FairShares(maxSlots);
-    this.#onEvict = onEvict;
   }
 
   /** Allocates a slot until the socket closes. Returns null if none is available; the caller must close the socket. */
@@ -33,7 +31,6 @@ export class ConnectionSlots {
       const victim = this.#findVictim(client);
       if (victim === undefined) return null;
       victim.close();
-      this.#onEvict();
     }
     const slot = new ConnectionSlot(this, socket, client);
     socket.once('close', () => {
