@@ -5,6 +5,29 @@ import { EQUIVALENTS } from '../../src/compat/minio/admin/equivalents.ts';
 
 export const MC_COMMANDS_PATH = path.resolve(import.meta.dirname, '../../docs/reference/mc-commands.md');
 
+/** MinIO's command, its scope, and our equivalent. */
+const SUPPORTED = [
+  ['`mc admin user`, `group`', '`add`, `info`, `ls`, `rm`, `enable`, `disable`', '`dht user`, `dht group`'],
+  [
+    '`mc admin policy`',
+    '`create`, `info`, `ls`, `rm`, `attach`, `detach`, `entities`; in older clients, `add` and `set`',
+    '`dht policy`',
+  ],
+  [
+    '`mc admin accesskey`, `user svcacct`',
+    '`add` or `create`, `info`, `ls`, `rm`, `edit`, `enable`, `disable`',
+    '`dht key`',
+  ],
+  ['`mc admin info`', 'Lists the nodes. With `--json`, it adds disk space and usage.', '`dht status`'],
+  ['`mc admin trace`', 'HTTP requests only', '[`dht trace`](trace.md)'],
+  [
+    '`mc admin prometheus`',
+    "See [MinIO's metrics](minio-metrics.md).",
+    '`/metrics` on the [admin port](../glossary.md#admin-port)',
+  ],
+  ['`mc quota`', '`set`, `info`, `clear`', '`dht bucket quota`'],
+];
+
 export function renderMcCommands(): string {
   const rows = EQUIVALENTS.filter(({ commands }) => commands.length > 0).map(
     ({ commands, advice }) => `| ${commands.map((command) => `\`mc ${command}\``).join(', ')} | ${advice}. |`,
@@ -24,13 +47,7 @@ So do the following [administrative commands](../guides/mc-admin.md), with
 
 | MinIO | Subcommands or scope | Also available as |
 |---|---|---|
-| \`mc admin user\`, \`group\` | \`add\`, \`info\`, \`ls\`, \`rm\`, \`enable\`, \`disable\` | \`dht user\`, \`dht group\` |
-| \`mc admin policy\` | \`create\`, \`info\`, \`ls\`, \`rm\`, \`attach\`, \`detach\`, \`entities\`; in older clients, \`add\` and \`set\` | \`dht policy\` |
-| \`mc admin accesskey\`, \`user svcacct\` | \`add\` or \`create\`, \`info\`, \`ls\`, \`rm\`, \`edit\`, \`enable\`, \`disable\` | \`dht key\` |
-| \`mc admin info\` | Lists the nodes. With \`--json\`, it adds disk space and usage. | \`dht status\` |
-| \`mc admin trace\` | HTTP requests only | [\`dht trace\`](trace.md) |
-| \`mc admin prometheus\` | See [MinIO's metrics](minio-metrics.md). | \`/metrics\` on the [admin port](../glossary.md#admin-port) |
-| \`mc quota\` | \`set\`, \`info\`, \`clear\` | \`dht bucket quota\` |
+${SUPPORTED.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}
 
 \`mc admin\` gives a policy file the meaning that it has in MinIO, whereas \`dht policy\` and \`dht key\` read it as AWS
 does. The same file [can therefore allow less](../guides/identity-policies.md#policies-written-for-minio) if you store
