@@ -133,14 +133,18 @@ export const settingsSchema = z.object({
       'Data directory. This node stores its files in DIRECTORY/HOST_PORT/. With several directories, one node ' +
       'runs per drive, on consecutive ports from --port and behind one gateway; see docs/operations/drives.md.',
   }),
-  join: setting(SEED_ADDRESSES, [], { help: 'Seed nodes of the cluster to join. One reachable seed is sufficient.' }),
+  join: setting(SEED_ADDRESSES, [], {
+    help: 'Addresses of nodes in the cluster to join. It is enough that one is reachable.',
+  }),
   bootstrapExpect: setting(integer(1, 100), 1, {
     help:
       'Number of nodes that bootstrap a new cluster: the first COUNT addresses of --join. Use the same list on ' +
       'every node, including the node itself. The cluster is created only if all of them are reachable and empty.',
   }),
   noJoin: setting(BOOLEAN, false, {
-    help: 'Wait for POST /v1/node/join. By default, an empty node without --join bootstraps a new cluster.',
+    help:
+      'Keep an empty node waiting until you run "dht join". By default, an empty node without --join bootstraps' +
+      ' a new cluster.',
   }),
   restore: setting(matching('ID', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), null, {
     help:
@@ -152,8 +156,9 @@ export const settingsSchema = z.object({
   }),
   minioAccept: setting(matching('DIGEST', /^[0-9a-f]{12}$/, '12 hexadecimal digits'), null, {
     help:
-      'For "dht server" on a volume of MinIO: accepts what the refusal with this digest describes, and nothing else. ' +
-      'It can stay set. See docs/reference/minio-conversion.md.',
+      'If "dht server" refuses to convert a MinIO volume, it lists the problems and prints a digest. Set this ' +
+      'to that digest to accept exactly those problems. It can stay set. See ' +
+      'docs/reference/minio-conversion.md.',
     isEnvironmentOnly: true,
   }),
   minioFiles: setting(defineEnum('MODE', ['keep', 'delete', 'force-delete']), 'keep', {
@@ -164,7 +169,9 @@ export const settingsSchema = z.object({
     isEnvironmentOnly: true,
   }),
   replicas: setting(integer(1, MAX_REPLICATION_FACTOR), 3, {
-    help: 'Replication factor. Applies only at bootstrap; change it later with "dht topology replicas".',
+    help:
+      'Replication factor: the number of copies of each object. Applies only at bootstrap; change it later with' +
+      ' "dht topology replicas".',
   }),
   code: setting(CODE, null, {
     help:
@@ -176,8 +183,8 @@ export const settingsSchema = z.object({
   }),
   tokens: setting(integer(1, 256), 16, {
     help:
-      'Ring tokens (virtual nodes) per node. More tokens balance data more evenly; fewer produce larger token ' +
-      'ranges. Applies only at bootstrap.',
+      'Number of positions (tokens) that each node has on the hash ring. More tokens balance data more evenly. ' +
+      'Applies only at bootstrap.',
   }),
   candidates: setting(integer(1, 64), 8, {
     help:
@@ -186,8 +193,8 @@ export const settingsSchema = z.object({
   }),
   zone: setting(matching('NAME', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), '', {
     help:
-      'Failure domain of this node. Replicas and voters are spread evenly over zones. ' +
-      'A change applies at the next start.',
+      'Zone of this node, such as its rack or availability zone. Replicas are spread evenly over zones. A ' +
+      'change applies at the next start.',
   }),
   machine: setting(matching('NAME', /^[\w.-]{1,253}$/, 'up to 253 letters, digits, dots, hyphens or underscores'), '', {
     help:
@@ -284,8 +291,8 @@ export const settingsSchema = z.object({
   buckets: setting(BUCKET_NAMES, [], { help: 'Buckets to create at startup if they do not exist.' }),
   s3Profile: setting(defineEnum('PROFILE', S3_PROFILES), DEFAULT_S3_PROFILE, {
     help:
-      'S3 defaults of the cluster; see docs/reference/s3-profiles.md. Applies only at bootstrap; change it later ' +
-      'with "dht topology profile".',
+      'Whether the cluster follows the defaults of MinIO or of AWS where they differ; see ' +
+      'docs/reference/s3-profiles.md. Applies only at bootstrap; change it later with "dht topology profile".',
   }),
   corsOrigins: setting(CORS_ORIGINS, null, {
     help: 'Origins whose scripts may use STS, and the buckets that have no CORS configuration.',
@@ -414,8 +421,9 @@ export const settingsSchema = z.object({
   }),
   diskReserve: setting(integer(64, 99_999_999, 'MIB'), null, {
     help:
-      'Free space to keep on each file system for deletes and compaction, in MiB. Below it, uploads get ' +
-      '507. Repair and uploads in flight may use 5/8 of it. It grows if indexes need more than half of it.',
+      'Free space to keep on each file system for deletes and compaction, in MiB. With less free space, new ' +
+      'uploads fail with 507. Repairs and uploads in flight may use 5/8 of this reserve. It grows automatically' +
+      ' if the indexes need more than half of it.',
     defaultText: '1024, or 8% of a volume below 12.5 GiB',
   }),
   metricsBuckets: setting(integer(0, 1000), 0, {

@@ -75,8 +75,8 @@ export class Transfers {
     const rebuilds = meter.counter({
       name: 'dht_shard_rebuilds_total',
       help:
-        "Attempts to rebuild this node's shard of erasure-coded data. linked: shared with another version. copied: " +
-        "from the slot's previous holder. decoded: from other shards.",
+        'Attempts to rebuild a shard on this node. linked: shared with another version. copied: from the node ' +
+        'that stored it before. decoded: from other shards.',
       ...declareLabels({ result: REBUILD_RESULTS }),
     });
     this.sleeper = new Sleeper(clock);

@@ -35,7 +35,7 @@ export class RepairMetrics {
     });
     this.#readRepairs = meter.counter({
       name: 'dht_read_repairs_total',
-      help: 'Read repairs triggered by reads that found divergent replicas.',
+      help: 'Repairs that were started because a read found an outdated replica.',
       ...declareLabels({ result: RESULTS }),
     });
     this.#keyRepairAttempts = meter.counter({

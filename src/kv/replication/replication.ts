@@ -93,7 +93,7 @@ export class Replication {
     const { bodies, transferTimeoutMs } = options;
     const retries = meter.counter({
       name: 'dht_gateway_replica_retries_total',
-      help: 'Read and write rounds that this node retried as the coordinator.',
+      help: 'Exchanges with replicas that this node repeated while handling a client request.',
       ...declareLabels({ op: RETRIED_OPS }),
     });
     const writes = meter.counter({
@@ -110,13 +110,15 @@ export class Replication {
     const directBytes = meter.counter({
       name: 'dht_shard_direct_read_bytes_total',
       help:
-        "Shard bytes that this node wanted from its host's drives. direct: read from the file. fallback: requested " +
-        "from the drive's node, because the file was unusable or the drive was slow.",
+        'Shard bytes that this node read from other drives of its host. direct: read from the file. fallback: ' +
+        "requested from the drive's node, because the file was unusable or the drive was slow.",
       ...declareLabels({ result: DIRECT_READ_RESULTS }),
     });
     const rewrites = meter.counter({
       name: 'dht_coding_rewrites_total',
-      help: 'Bodies that were encoded again. restage: a write had too few shards. recode: to match the cluster code.',
+      help:
+        'Objects and parts that were encoded again. restage: too few nodes stored the shards of an upload. ' +
+        'recode: to match the code of the cluster.',
       ...declareLabels({ reason: ['restage', 'recode'] }),
     });
     this.#views = views;

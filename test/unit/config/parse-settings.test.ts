@@ -8,7 +8,8 @@ import {
   parseSettings,
   type Environment,
 } from '../../../src/config/parse-settings.ts';
-import { formatSettingsDocument, formatSettingsHelp } from '../../../src/config/settings-help.ts';
+import { renderSettingsDocument } from '../../../scripts/generate/settings-document.ts';
+import { formatSettingsHelp } from '../../../src/config/settings-help.ts';
 
 function parseValid(args: readonly string[], environment: Environment = {}): NodeSettings {
   const outcome = parseSettings(args, environment);
@@ -226,7 +227,7 @@ describe('settings schema', () => {
 
   test('matches docs/reference/settings.md', () => {
     expect(readFileSync(path.resolve(import.meta.dirname, '../../../docs/reference/settings.md'), 'utf8')).toBe(
-      formatSettingsDocument(),
+      renderSettingsDocument(),
     );
   });
 });

@@ -49,7 +49,7 @@ export function registerFailureDetectorMetrics(
   });
   const refutations = meter.counter({
     name: 'dht_failure_detector_refutations_total',
-    help: 'Suspicions refuted by the suspected process.',
+    help: 'Times that a node which was suspected of being down proved to be alive.',
   });
   const downTransitions = meter.counter({
     name: 'dht_failure_detector_down_total',
@@ -88,7 +88,9 @@ function registerDetectorGauges(
 ): void {
   const health = meter.gauge({
     name: 'dht_failure_detector_local_health_score',
-    help: 'Lifeguard local health score, from 0 (healthy) to 8. Probe timeouts are scaled by it.',
+    help:
+      'How strongly this node suspects that it is slow itself, from 0 (healthy) to 8. It lengthens probe ' +
+      'timeouts.',
   });
   const gossipQueue = meter.gauge({
     name: 'dht_gossip_queue_messages',

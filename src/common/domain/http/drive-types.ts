@@ -7,7 +7,7 @@ export const scrubSeconds = int
   .nullable()
   .describe('Projected duration of a full scrub pass. Null if not measured yet.');
 
-/** Described in docs/reference/cli.md. */
+/** Described in docs/reference/health-causes.md. */
 export const DRIVE_STATES = [
   'ok',
   'slow',

@@ -35,7 +35,7 @@ interface LabeledGauge<T extends string> {
 const RING_GAUGES: readonly Gauge[] = [
   {
     name: 'dht_ring_epoch',
-    help: "Epoch of this node's latest durable layout.",
+    help: "Version number (epoch) of this node's layout.",
     value: ({ node }) => node.epoch,
   },
   {
@@ -110,7 +110,7 @@ const CODING_GAUGES: readonly Gauge[] = [
   },
   {
     name: 'dht_coding_unswept_bytes',
-    help: 'Size of the unreferenced shards that await the sweeper. Cluster-wide.',
+    help: 'Size of the shards of overwritten or deleted objects that have yet to be freed. Cluster-wide.',
     value: ({ ring }) => ring.coding?.unsweptBytes ?? 0,
   },
 ];
@@ -123,7 +123,7 @@ const STORE_GAUGES: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_registers',
-    help: 'Keys in the local index: objects, tombstones, and keys that have only a Paxos promise.',
+    help: 'Keys in the local index: objects, tombstones, and keys whose first write has not completed.',
     value: ({ totals }) => totals.registers,
   },
   {

@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { createProgram, runCommandLine } from '../../../../src/cli/commands/command-line.ts';
@@ -151,8 +151,9 @@ describe('dht', () => {
     expect(adapters.requests).toEqual([]);
   });
 
-  test('docs/reference/cli.md documents every exit code, command and flag', () => {
-    const page = readFileSync(path.resolve(import.meta.dirname, '../../../../docs/reference/cli.md'), 'utf8');
+  test('the CLI reference documents every exit code, command and flag', () => {
+    const files = globSync(path.resolve(import.meta.dirname, '../../../../docs/reference/cli*.md'));
+    const page = files.map((file) => readFileSync(file, 'utf8')).join('\n');
     for (const exitCode of Object.values(EXIT)) expect(page).toContain(`| ${exitCode} |`);
     for (const command of COMMAND_NAMES) expect(page).toContain(`dht ${command}`);
     const commands = [PROGRAM, ...PROGRAM.commands.flatMap((command) => [command, ...command.commands])];
