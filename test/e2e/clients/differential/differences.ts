@@ -242,7 +242,8 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject:
-        '`s3:LocationConstraint`, `aws:groups`, `ldap:*`, `BinaryEquals`, a Deny for service accounts only, or an ' +
+        'A policy with `s3:LocationConstraint`, `aws:groups`, `ldap:*`, `BinaryEquals`, ' +
+        'a Deny for service accounts only, or an ' +
         'inapplicable part of a bucket policy',
       dht: 'The policy is rejected',
       minio: 'Accepted',
@@ -345,7 +346,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
-      subject: 'Replication rules with tags, or for only one of delete markers and version deletes',
+      subject: 'A replication rule that filters by tags, or replicates delete markers or version deletes but not both',
       dht: 'Rejected',
       minio: 'Supported',
     },
@@ -362,7 +363,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     {
       subject: '`*` within the prefix or suffix of a notification rule, other than in `a/*` or `*.jpg`',
       dht: 'Rejected',
-      minio: 'A wildcard',
+      minio: 'Matches any characters',
     },
   ],
   'Objects and listings': [
