@@ -50,7 +50,7 @@ So do the following [administrative commands](../guides/mc-admin.md), with
 ${SUPPORTED.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}
 
 \`mc admin\` gives a policy file the meaning that it has in MinIO, whereas \`dht policy\` and \`dht key\` read it as AWS
-does. The same file [can therefore allow less](../guides/identity-policies.md#policies-written-for-minio) if you store
+does. The same file [can therefore allow less](policies.md#policies-written-for-minio) if you store
 it with \`dht\`.
 
 ## Commands that behave differently

@@ -2,7 +2,7 @@
  * Keeps the cluster secret off the drives, or encrypted on them. Each node changes only its own drive, and records the
  * result in the cluster, so that any node can say what a drive yields, even after it has failed.
  *
- * @see docs/guides/encryption.md#what-a-drive-yields
+ * @see docs/guides/protect-keys.md#what-a-drive-yields
  */
 import pMap from 'p-map';
 import type { ClusterSecretJson, SecretState } from '../../common/domain/http/encryption-types.ts';
@@ -43,7 +43,7 @@ export interface SecretProtectionDeps {
 
 const READ_CONCURRENCY = 8;
 const MAX_LISTED_MEMBERS = 5;
-const GUIDE = 'docs/guides/encryption.md#what-a-drive-yields';
+const GUIDE = 'docs/guides/protect-keys.md#what-a-drive-yields';
 const UNPROTECTED =
   'The cluster secret is on a drive in plaintext, so that drive yields every access key. ' +
   `Once all members are upgraded, run "dht cluster-secret protect". See ${GUIDE}.`;

@@ -1,5 +1,6 @@
 /**
- * Follows the Helm sections of docs/guides/declarations.md and docs/guides/notifications.md. Needs kubectl on the PATH.
+ * Follows the Helm sections of docs/guides/declarations.md, docs/guides/application-bucket.md and
+ * docs/reference/notifications.md. Needs kubectl on the PATH.
  */
 import {
   GetObjectCommand,
@@ -150,9 +151,9 @@ test('a rollback restores a user, and the chart tests pass', async () => {
   expect(await runHelm('test', RELEASE, '--namespace', namespace)).toMatch(/dht-test-object.*Succeeded/s);
 });
 
-const guide = await readFile(`${ROOT}/docs/guides/declarations.md`, 'utf8');
+const guide = await readFile(`${ROOT}/docs/guides/application-bucket.md`, 'utf8');
 const [GUIDE_VALUES = {}, GUIDE_CONTAINER = {}] = [
-  ...guide.slice(guide.indexOf('### Credentials for an application')).matchAll(/```yaml\n([^`]+)/g),
+  ...guide.slice(guide.indexOf('## With the Helm chart')).matchAll(/```yaml\n([^`]+)/g),
 ].map(([, text = '']) => parse(text) as object);
 
 describe('helm template and kubectl apply, with an immutable cluster Secret', () => {

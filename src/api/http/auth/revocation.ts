@@ -2,7 +2,7 @@
  * Closes requests whose access is revoked while they are in flight. Otherwise a client could start an upload, send the
  * body slowly for days, and complete the write long after losing access.
  *
- * @see docs/guides/authorization.md
+ * @see docs/reference/authorization.md
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';

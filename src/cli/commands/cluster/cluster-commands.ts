@@ -79,7 +79,7 @@ const POLL_INTERVAL_MS = 1000;
 export const MAX_WAIT_SECONDS = 7 * 24 * 3600;
 
 const EXPOSURE_NOTICE =
-  'Once it has left, its drive may still yield credentials; see docs/guides/encryption.md#what-a-drive-yields.';
+  'Once it has left, its drive may still yield credentials; see docs/guides/protect-keys.md#what-a-drive-yields.';
 
 export function registerClusterCommands(program: Command, context: CommandContext): void {
   program

@@ -80,7 +80,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   Access: [
     {
       subject: "Deleting a version, using an object's ACL, or access to versions or tags through a bucket policy",
-      dht: 'Needs [the specific action](../guides/identity-policies.md#policies-written-for-minio)',
+      dht: 'Needs [the specific action](policies.md#policies-written-for-minio)',
       minio: 'Needs only the general action, such as `s3:DeleteObject`',
       tolerances: [
         // S3 User Guide, "Required permissions for Amazon S3 API operations"
@@ -128,7 +128,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       subject: "An Allow of `BUCKET/*` in a user's, key's or session's policy",
       dht:
         '[Never allows deleting the bucket, or changing its access or protection settings]' +
-        '(../guides/identity-policies.md#policies-written-for-minio)',
+        '(policies.md#policies-written-for-minio)',
       minio: 'Covers every action on the bucket',
       // IAM User Guide, "Actions, resources, and condition keys for Amazon S3"
       tolerances: [
