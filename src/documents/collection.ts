@@ -2,6 +2,7 @@
 import pMap from 'p-map';
 import type * as z from 'zod';
 import { DhtError } from '../common/domain/errors/error-catalog.ts';
+import { abbreviateList } from '../common/domain/formatting/list-text.ts';
 import { ignoreLost } from '../common/domain/registers/lost-record.ts';
 import { throwIfDisconnected, type IsClientWaiting } from '../common/domain/registers/object-operation.ts';
 import type { Clock } from '../common/ports/clock.ts';
@@ -287,9 +288,7 @@ export function mergeRecord<T extends NamedRecord>(label: string, existing: T, f
 
 /** @throws DhtError DHT_ERR_CONFLICT, naming the first few of `holders`, unless there are none. */
 export function rejectIfInUse(problem: string, holders: readonly string[]): void {
-  const more = holders.length > 5 ? ` and ${holders.length - 5} more` : '';
-  if (holders.length > 0)
-    throw new DhtError('DHT_ERR_CONFLICT', `${problem}: ${holders.slice(0, 5).join(', ')}${more}.`);
+  if (holders.length > 0) throw new DhtError('DHT_ERR_CONFLICT', `${problem}: ${abbreviateList(holders, 5)}.`);
 }
 
 /** For a write that other nodes or requests make too, so that losing the race is not an error. */

@@ -10,6 +10,7 @@ import { normalizeAddress } from '../../common/domain/cluster/node-address.ts';
 import { getUnusableBytes, MIN_RESERVE_BYTES } from '../../common/domain/drives/space-level.ts';
 import { formatBytes } from '../../common/domain/formatting/byte-text.ts';
 import { formatDuration } from '../../common/domain/formatting/duration-text.ts';
+import { abbreviateList } from '../../common/domain/formatting/list-text.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Steps } from '../../common/domain/steps.ts';
 import { sumShares } from '../ring/shares.ts';
@@ -183,7 +184,7 @@ export function describeHeldJoins(
   if (count === 0) return null;
   const subject = count === 1 ? '1 node has not joined' : `${count} nodes have not joined`;
   const refusals = held.flatMap((decision) => describeRefusal(decision) ?? []).sort();
-  const missing = formatList([...findMissing(layout, candidates)], ', ');
+  const missing = abbreviateList([...findMissing(layout, candidates)], MAX_NAMES);
   if (refusals.length === 0)
     return (
       `${subject}: waiting for ${missing}, so that the data moves only once. ` +
@@ -203,7 +204,8 @@ export function describeHeldJoins(
     ...(canWeight ? [`To give a node less data, restart it with a lower --weight${autoWeights}.`] : []),
     ...(has('unproven') ? ['To try again without more room, restart the node that filled.'] : []),
   ];
-  return `${subject}: ${formatList(refusals, '; ')}. The cluster continues as it is. ${advice.join(' ')}`;
+  const reasons = abbreviateList(refusals, MAX_NAMES, '; ');
+  return `${subject}: ${reasons}. The cluster continues as it is. ${advice.join(' ')}`;
 }
 
 /** A host's only drive stores a full replica at any weight, unless there are more hosts than replicas. */
@@ -221,11 +223,6 @@ function describeRefusal(decision: JoinDecision & { readonly name: string }): st
   if (decision.kind === 'full') return `${name} filled during its join, which was rolled back, and is still full`;
   if (decision.kind === 'unproven') return `${name} filled during its join, which was rolled back`;
   return decision.kind === 'silent' ? `${name} does not report its free space` : null;
-}
-
-function formatList(items: readonly string[], separator: string): string {
-  const more = items.length > MAX_NAMES ? ` and ${items.length - MAX_NAMES} more` : '';
-  return items.slice(0, MAX_NAMES).join(separator) + more;
 }
 
 function listNames({ name, advertise }: JoiningNode): string[] {

@@ -1,4 +1,5 @@
 /** Decides whether to convert, resume, serve or refuse. Does no I/O. Source: docs/internals/conversion.md. */
+import { abbreviateList } from '../../common/domain/formatting/list-text.ts';
 import {
   createState,
   selectState,
@@ -203,8 +204,7 @@ export function listChanges(before: Fingerprint, after: Fingerprint): string {
       kind === 'created' || kind === 'deleted' ? `bucket ${name} ${kind}` : `${kind} of ${name}`,
     ),
   ];
-  const more = changes.length > MAX_NAMED_CHANGES ? ` and ${changes.length - MAX_NAMED_CHANGES} more` : '';
-  return changes.slice(0, MAX_NAMED_CHANGES).join(', ') + more;
+  return abbreviateList(changes, MAX_NAMED_CHANGES);
 }
 
 function refuse(message: string): Refusal {

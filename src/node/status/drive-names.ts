@@ -1,4 +1,5 @@
 /** Names members as their operator knows them: by host and path. */
+import { abbreviateList } from '../../common/domain/formatting/list-text.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import type { MemberDrive } from '../../common/domain/drives/member-drive.ts';
@@ -72,8 +73,7 @@ export class DriveNames {
 }
 
 export function formatNames(names: readonly string[]): string {
-  const overflow = names.length > MAX_LISTED_NAMES ? ` and ${names.length - MAX_LISTED_NAMES} more` : '';
-  return names.slice(0, MAX_LISTED_NAMES).join(', ') + overflow;
+  return abbreviateList(names, MAX_LISTED_NAMES);
 }
 
 function listFaults(reports: DriveNamesInput['reports']): readonly DriveFault[] {

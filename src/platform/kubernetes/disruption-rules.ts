@@ -1,5 +1,6 @@
 /** The decisions of the disruption guard, as pure functions. Source: protocol#disruptions. */
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
+import { abbreviateList } from '../../common/domain/formatting/list-text.ts';
 import type { EvictionLabel, Pod } from './pod-control.ts';
 import type { MemberCondition, StopSafety } from '../../node/status/health/stop-safety.ts';
 
@@ -186,8 +187,7 @@ function listDisruptions({ cluster, pods, desiredPods }: DisruptionState): reado
 
 /** Members that are catching up come last, because they are usually an effect of the other reasons. */
 export function formatList(items: readonly string[]): string {
-  const omitted = items.length - MAX_LISTED_REASONS;
   const rank = (item: string): number => Number(item.endsWith('catching up'));
   const sorted = items.toSorted().sort((a, b) => rank(a) - rank(b));
-  return sorted.slice(0, MAX_LISTED_REASONS).join(', ') + (omitted > 0 ? ` and ${omitted} more` : '');
+  return abbreviateList(sorted, MAX_LISTED_REASONS);
 }

@@ -3,6 +3,7 @@ import { posix } from 'node:path';
 import { CONFIRMATION_FILE } from '../../../common/domain/drives/drive-confirmation.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { isSystemEntry, marksManagedVolume } from '../../../common/domain/drives/system-entries.ts';
+import { abbreviateList } from '../../../common/domain/formatting/list-text.ts';
 import { isBucketName } from '../../../model/buckets/bucket.ts';
 import { GUIDE, IMPORT_COMMAND } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
@@ -198,8 +199,7 @@ function isNodeName(name: string): boolean {
 }
 
 function formatNames(names: readonly string[]): string {
-  const more = names.length > MAX_LISTED_NAMES ? ` and ${names.length - MAX_LISTED_NAMES} more` : '';
-  return names.slice(0, MAX_LISTED_NAMES).join(', ') + more;
+  return abbreviateList(names, MAX_LISTED_NAMES);
 }
 
 function rejectVolume(reason: string): never {

@@ -4,6 +4,7 @@
  * None of them terminates the node. It cannot tell whether its own secret or its peer's is wrong, and without the
  * keyring it can still serve unencrypted objects.
  */
+import { abbreviateList } from '../../../common/domain/formatting/list-text.ts';
 import { listShardDomainWarnings } from '../../status/health/domain-warnings.ts';
 import {
   formatCode,
@@ -132,10 +133,9 @@ export class ConfigurationCheck {
     const relevant = peers ?? (this.#deps.getLayout() === null ? mismatches : this.#deps.getPeerAddresses());
     const names = mismatches.filter((address) => relevant.includes(address)).sort();
     if (names.length === 0) return null;
-    const overflow = names.length > MAX_LISTED_PEERS ? ` and ${names.length - MAX_LISTED_PEERS} more` : '';
     return (
-      `The cluster secret of ${this.#name} does not match that of ${names.slice(0, MAX_LISTED_PEERS).join(', ')}` +
-      `${overflow}. Restart the node that has the wrong secret with the cluster's secret (--cluster-secret-file or ` +
+      `The cluster secret of ${this.#name} does not match that of ${abbreviateList(names, MAX_LISTED_PEERS)}. ` +
+      "Restart the node that has the wrong secret with the cluster's secret (--cluster-secret-file or " +
       'DHT_CLUSTER_SECRET).'
     );
   }

@@ -1,3 +1,4 @@
+import { abbreviateList } from '../../../common/domain/formatting/list-text.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
 
@@ -30,17 +31,13 @@ export function warnIfMembersMissing(
     const { nodeId } = node.view();
     const unreachable = members.filter((member) => member.nodeId !== nodeId && member.liveness !== 'alive');
     if (unreachable.length * 2 < members.length || unreachable.length === 0) return;
-    const names = unreachable
-      .map(({ name }) => name)
-      .sort()
-      .slice(0, MAX_LISTED_MEMBERS);
-    const overflowSuffix = unreachable.length > names.length ? ` and ${unreachable.length - names.length} more` : '';
+    const names = abbreviateList(unreachable.map(({ name }) => name).sort(), MAX_LISTED_MEMBERS);
     const summary =
       unreachable.length === members.length - 1 ? 'only this one is running' : `${unreachable.length} are unreachable`;
     log.warn('Other cluster members are unreachable', {
       detail:
         `the data in ${dataDirectory} belongs to a cluster of ${members.length} nodes, of which ${summary}. ` +
-        `Start the others: ${names.join(', ')}${overflowSuffix}. To create a new cluster, use another directory`,
+        `Start the others: ${names}. To create a new cluster, use another directory`,
     });
   });
 }

@@ -9,6 +9,7 @@ import { selectRestorePoint, type DirectoryReport, type RestorePoint } from '../
 import { findRestore } from '../../../common/domain/cluster/restore.ts';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import { abbreviateList } from '../../../common/domain/formatting/list-text.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import { MAX_MEMBERS } from '../../../common/domain/limits.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
@@ -58,8 +59,7 @@ export async function agreeOnRestorePoint(
 async function rejectIfFilesAreMissing({ directory }: RestorePointContext, copy: BackupCopy): Promise<void> {
   const missing = await copy.listMissingFiles();
   if (missing.length === 0) return;
-  const others = missing.length - MAX_NAMED_FILES;
-  const names = missing.slice(0, MAX_NAMED_FILES).join(', ') + (others > 0 ? ` and ${others} more` : '');
+  const names = abbreviateList(missing, MAX_NAMED_FILES);
   throw new DhtError(
     'DHT_ERR_DATA_DAMAGED',
     `${directory} is an incomplete copy from backup ${copy.label.id}, and was left unchanged. These files of its log ` +
