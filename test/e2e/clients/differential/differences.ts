@@ -243,8 +243,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     {
       subject:
         'A policy with `s3:LocationConstraint`, `aws:groups`, `ldap:*`, `BinaryEquals`, ' +
-        'a Deny for service accounts only, or an ' +
-        'inapplicable part of a bucket policy',
+        'a Deny for service accounts only, or an inapplicable part of a bucket policy',
       dht: 'The policy is rejected',
       minio: 'Accepted',
       tolerances: [
@@ -279,7 +278,9 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: 'A lifecycle rule with `DelMarkerExpiration`',
-      dht: 'Rejected. [`ExpiredObjectDeleteMarker`](../guides/lifecycle.md#actions) removes a marker that has no versions left.',
+      dht:
+        'Rejected. [`ExpiredObjectDeleteMarker`](../guides/lifecycle.md#actions) ' +
+        'removes a marker that has no versions left.',
       minio: 'Deletes all versions of a deleted key',
     },
     {
