@@ -284,7 +284,7 @@ website:
 oidc:
   kubernetes:
     # -- Lets pods exchange a projected service account token for temporary credentials. Adds the provider
-    # `kubernetes`. See docs/guides/single-sign-on.md.
+    # `kubernetes`. See docs/guides/service-accounts.md.
     enabled: false
     # -- Audience that the projected tokens must have. Must differ from that of the Kubernetes API.
     audience: dht
