@@ -5,6 +5,7 @@ import path from 'node:path';
 import { slug } from 'github-slugger';
 import { defineConfig, type MarkdownRenderer } from 'vitepress';
 import { checkBuiltLinks, rewriteLinks } from './links.ts';
+import { SEARCH_OPTIONS } from './search.ts';
 import { readSidebar } from './sidebar.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
@@ -55,7 +56,7 @@ export default defineConfig({
     ],
     sidebar: readSidebar(ROOT),
     outline: [2, 3],
-    search: { provider: 'local', options: { detailedView: true } },
+    search: { provider: 'local', options: SEARCH_OPTIONS },
     socialLinks: REPOSITORY === undefined ? [] : [{ icon: 'github', link: REPOSITORY }],
   },
   vite: {

@@ -61,6 +61,17 @@ test.each([
   expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(viewport.width);
 });
 
+test.each([
+  ['how do I replace a drive', 'docs/operations/drives.html'],
+  ['undo a scale-down', 'docs/operations/kubernetes-scaling.html'],
+  ['tombstone', 'docs/glossary.html'],
+])('the first result for "%s" is %s', async (query, file) => {
+  const page = await openPage('');
+  await page.getByRole('button', { name: 'Search' }).click();
+  await page.getByRole('searchbox').fill(query);
+  expect(await page.getByRole('listbox').getByRole('link').first().getAttribute('href')).toContain(BASE + file);
+});
+
 test('the sidebar opens a page in a collapsed group', async () => {
   const page = await openPage('');
   const sidebar = page.getByRole('complementary');
