@@ -1,6 +1,6 @@
 /**
- * Runs the README's commands as written, in a copy of the checkout and on the default ports, which must be free.
- * As for a reader, the later sections rely on the installation in the first.
+ * Runs the commands of the README and the development cluster's guide as written, in a copy of the checkout and on the
+ * default ports, which must be free. As for a reader, the later sections rely on the installation in the first.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -19,7 +19,18 @@ const README = path.join(ROOT, 'README.md');
 /** Includes `npm ci` and the build. */
 const START_TIMEOUT_MS = 240_000;
 
-const blocks = listCodeBlocks(README).filter(({ language }) => language !== 'mermaid');
+const QUICK_START = 'Quick start without Kubernetes';
+const KUBERNETES_SECTIONS = [
+  '1. Install with Helm',
+  '2. Put and get over HTTP',
+  '3. Watch it in Grafana',
+  '4. Load it with k6',
+  '5. Kill a pod',
+];
+
+const blocks = [README, path.join(ROOT, 'docs/development-cluster.md')]
+  .flatMap((file) => listCodeBlocks(file))
+  .filter(({ language }) => language !== 'text');
 const readBlocks = (section: string): string[] =>
   blocks.flatMap(({ heading, text }) => (heading === section ? text : []));
 
@@ -70,20 +81,22 @@ async function runBlocks(
 test('every code block is run here, by the test of the Kubernetes guide, or by CI itself', () => {
   const twice = (section: string): string[] => [section, section];
   expect(blocks.map(({ heading }) => heading)).toEqual([
-    ...twice('Quick start'),
-    ...twice('Kubernetes'),
-    'Tests',
-    ...twice('A development cluster'),
+    ...twice('dht'),
+    ...KUBERNETES_SECTIONS,
+    ...twice(QUICK_START),
+    ...twice('Start five nodes'),
     ...twice('The Chord exercise'),
   ]);
-  expect(listRunnableBlocks().map(({ text }) => text)).toEqual(expect.arrayContaining(readBlocks('Kubernetes')));
-  expect(readBlocks('Tests')).toEqual(['npm ci && npm test\n']);
+  expect(listRunnableBlocks().map(({ text }) => text)).toEqual(
+    expect.arrayContaining(KUBERNETES_SECTIONS.flatMap(readBlocks)),
+  );
+  expect(readBlocks('dht')).toEqual([readBlocks('Start five nodes')[0], 'npm ci && npm test\n']);
   const ciScript = ['run', 'lib.sh'].map((file) => fs.readFileSync(path.join(ROOT, '.ci', file), 'utf8')).join('');
   for (const command of [/^ .*npm ci\b/m, /^ *npm test\b/m]) expect(ciScript).toMatch(command);
 });
 
 test('the quick start leads to an object in the console', () =>
-  runBlocks(readBlocks('Quick start'), 'Serving clients', async (stdout) => {
+  runBlocks(readBlocks(QUICK_START), 'Serving clients', async (stdout) => {
     expect(stdout).toMatch(/ hello\.txt\nHello, world\n$/);
     const [, url = '', accessKey, secretKey] =
       /console\*\* at <(.+?)>.*?access key `(.+?)`.*?secret key `(.+?)`/s.exec(fs.readFileSync(README, 'utf8')) ?? [];
@@ -97,8 +110,8 @@ test('the quick start leads to an object in the console', () =>
   }));
 
 test("the backup guide restores the quick start's object after it was deleted", async () => {
-  const [exports = ''] = /^export .*\n/m.exec(readBlocks('Quick start')[1] ?? '') ?? [];
-  const [start = ''] = /^dht server .*\n/m.exec(readBlocks('Quick start')[0] ?? '') ?? [];
+  const [exports = ''] = /^export .*\n/m.exec(readBlocks(QUICK_START)[1] ?? '') ?? [];
+  const [start = ''] = /^dht server .*\n/m.exec(readBlocks(QUICK_START)[0] ?? '') ?? [];
   const [backUp = '', restore = ''] = listCodeBlocks(path.join(ROOT, 'docs/operations/backup.md'))
     .filter(({ language }) => language === 'sh')
     .map(({ text }) => exports + text.replaceAll('~/backups', cwd));
@@ -112,7 +125,7 @@ test("the backup guide restores the quick start's object after it was deleted", 
 });
 
 test('the development cluster serves an object through another node', () =>
-  runBlocks(readBlocks('A development cluster'), 'is ready', (stdout) => {
+  runBlocks(readBlocks('Start five nodes'), 'is ready', (stdout) => {
     expect(stdout).toMatch(/^Hello, world$.*Reported by localhost:7400/ms);
   }));
 
