@@ -244,10 +244,10 @@ export class ClusterConflicts implements ForeignClusterObserver {
     const { claims } = this.#claimStatus;
     if (this.#isRecent(claims.at) || !claims.latest.pollsRemovedMembers) return;
     const check = await this.#checkClaim(claims.latest);
-    const status = applyClaimCheck(this.#claimStatus, check, this.#deps.clock.monotonicNow());
+    const status = applyClaimCheck(this.#claimStatus, claims, check, this.#deps.clock.monotonicNow());
     this.#claimStatus = status;
     // A member that has just returned needs time for its first poll.
-    if (status.kind !== 'released' || status.claims !== claims || this.#isRecent(status.since)) return;
+    if (status.kind !== 'released' || this.#isRecent(status.since)) return;
     this.#claimStatus = { kind: 'unclaimed' };
     this.#update({ fence: null });
     this.#deps.log.info('The other cluster no longer expects this address; accepting writes again');
@@ -290,9 +290,9 @@ export class ClusterConflicts implements ForeignClusterObserver {
   }
 }
 
-function applyClaimCheck(status: ClaimStatus, check: ClaimCheck, now: MonotonicMs): ClaimStatus {
-  if (status.kind === 'unclaimed') return status;
-  const { claims } = status;
+/** @param claims - Those that were checked. If a newer claim has arrived since, the check is outdated. */
+function applyClaimCheck(status: ClaimStatus, claims: Claims, check: ClaimCheck, now: MonotonicMs): ClaimStatus {
+  if (status.kind === 'unclaimed' || status.claims !== claims) return status;
   if (check !== 'unlisted') return { kind: 'claimed', claims };
   return status.kind === 'released' ? status : { kind: 'released', claims, since: now };
 }
