@@ -19,16 +19,20 @@ export function printNotice(terminal: Terminal, message: string): void {
  * Lists the remaining work of a rebalance, such as "7 token ranges and 2.0 KiB", or returns null if none is known.
  * Zeros are omitted, because a node reports 0 bytes until its first range completes and gives it an estimate.
  *
- * @param counts - Counts by their plural unit.
+ * @param counts - Counts by their singular unit.
  */
 export function formatRemainingWork(counts: Readonly<Record<string, number>>, bytes: number): string | null {
-  const parts = Object.entries(counts).flatMap(([unit, count]) => (count > 0 ? [`${count} ${unit}`] : []));
+  const parts = Object.entries(counts).flatMap(([unit, count]) => (count > 0 ? [formatCount(count, unit)] : []));
   if (bytes > 0) parts.push(formatBytes(bytes));
   return parts.length === 0 ? null : new Intl.ListFormat('en-GB').format(parts);
 }
 
 export function formatObjectCount(count: number): string {
-  return `${count} ${count === 1 ? 'object' : 'objects'}`;
+  return formatCount(count, 'object');
+}
+
+function formatCount(count: number, unit: string): string {
+  return `${count} ${unit}${count === 1 ? '' : 's'}`;
 }
 
 /** Returns one line per row, with each column padded to its widest cell. */

@@ -92,7 +92,7 @@ export class Progress {
   /** For example "40%, 4 of 10 versions, 2.0 GiB of 5.0 GiB, 1 versions/s, 80.0 MiB/s, about 38 s left". */
   describe(): string {
     const { versions, bytes, totalVersions, totalBytes, percent, ...rates } = this.toJson();
-    if (this.#step === 'waiting') return 'a Kubernetes Deployment needs the strategy Recreate';
+    if (this.#step === 'waiting') return 'stop MinIO; on Kubernetes, a Deployment needs the strategy Recreate';
     if (this.#step === 'settings') return 'before any object is copied';
     if (totalBytes === null) return `${versions} versions so far`;
     return [

@@ -8,6 +8,7 @@ import type { DeploymentStyle, ProcessManager } from '../../common/domain/status
 import { isMajority } from '../../common/domain/cluster/quorum.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { describeUnderReplicated } from './health/repair-report.ts';
 
 export type DownMembers = ReadonlyMap<NodeId, DownMember & { readonly decision: RemovalDecision }>;
 
@@ -59,7 +60,7 @@ export function assessRemoval(
       `the code needs ${layout.replicas} nodes. Add a node, or narrow it with "dht topology code", ` +
         'whose --dry-run compares the usable capacity',
     );
-  if (underReplicatedObjects > 0) return reject(`${underReplicatedObjects} objects are under-replicated`);
+  if (underReplicatedObjects > 0) return reject(describeUnderReplicated(underReplicatedObjects));
   const isOtherNodeUp = (nodeId: NodeId): boolean => nodeId !== self && isUp(nodeId);
   const downNames = others.filter((member) => !isUp(member.nodeId)).map((member) => member.name);
   const keepsQuorum =

@@ -311,7 +311,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
   ];
   if (moves.ranges > 0) {
     const eta = moves.estimatedSeconds === null ? '' : `, about ${formatDuration(moves.estimatedSeconds)}`;
-    const remaining = formatRemainingWork({ 'token ranges': moves.ranges, keys: moves.keysLeft }, moves.bytesLeft);
+    const remaining = formatRemainingWork({ 'token range': moves.ranges, key: moves.keysLeft }, moves.bytesLeft);
     lines.push(`Rebalancing: ${remaining ?? ''} remaining${eta}.`);
   }
   const scrubSeconds = Math.max(0, ...drives.map((drive) => drive.scrubSeconds ?? 0));

@@ -222,7 +222,7 @@ function describeConversion({ coding, members, replicationFactor }: CodeStatus, 
 function formatProgress({ members }: z.infer<typeof transfersSchema>): string {
   const ranges = members.reduce((sum, { capacity }) => sum + (capacity?.rangesLeft ?? 0), 0);
   const bytes = members.reduce((sum, { capacity }) => sum + (capacity?.bytesLeft ?? 0), 0);
-  const work = formatRemainingWork({ 'token range replicas': ranges }, bytes);
+  const work = formatRemainingWork({ 'token range replica': ranges }, bytes);
   return work === null ? 'Rebalancing: waiting for the next layout.' : `Rebalancing: ${work} remaining.`;
 }
 

@@ -147,7 +147,7 @@ async function waitForRebalance(context: CommandContext, progress: ProgressLine,
     if (ring?.phase === 'stable') return;
     if (elapsedMs(startedAt, clock.monotonicNow()) >= seconds * 1000)
       throw new CommandFailure(EXIT.UNAVAILABLE, `the rebalance did not finish within ${seconds} s`);
-    const work = ring === null ? null : formatRemainingWork({ keys: ring.moves.keysLeft }, ring.moves.bytesLeft);
+    const work = ring === null ? null : formatRemainingWork({ key: ring.moves.keysLeft }, ring.moves.bytesLeft);
     progress.show(`Waiting for the rebalance${work === null ? '' : `: ${work} left`}.`);
     await sleep(clock, POLL_INTERVAL_MS);
   }

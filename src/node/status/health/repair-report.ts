@@ -74,9 +74,13 @@ export function withClusterCount(repair: RepairView, underReplicatedObjects: num
   return { ...repair, underReplicatedObjects, summary };
 }
 
+export function describeUnderReplicated(objects: number): string {
+  return `${objects} ${objects === 1 ? 'object is' : 'objects are'} under-replicated`;
+}
+
 function formatSummary(objects: number, peersLeft: number, oldestSeconds: number | null): string {
   const parts: string[] = [];
-  if (objects > 0) parts.push(`${objects} objects are under-replicated`);
+  if (objects > 0) parts.push(describeUnderReplicated(objects));
   if (peersLeft > 0)
     parts.push(`anti-entropy with ${peersLeft} ${peersLeft === 1 ? 'peer' : 'peers'} is pending after an outage`);
   if (parts.length === 0) return 'No objects are under-replicated.';

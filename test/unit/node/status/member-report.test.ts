@@ -61,6 +61,7 @@ describe('removal safety', () => {
       'No: a rebalance is in progress',
     );
     expect(assessRemoval(buildLayout(4), id('n0:1'), allUp, 3).removal).toContain('No: 3 objects are under-replicated');
+    expect(assessRemoval(buildLayout(4), id('n0:1'), allUp, 1).removal).toContain('No: 1 object is under-replicated');
     expect(assessRemoval(buildLayout(4), id('n0:1'), allUpExcept('n2:1'), 0)).toMatchObject({
       isRemovable: false,
       removal: 'No: n2:1 is not up, and some token ranges would lose their quorum.',

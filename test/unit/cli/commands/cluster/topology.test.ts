@@ -77,6 +77,7 @@ test.each([
 test.each([
   [7, 2048, 'Rebalancing: 7 token range replicas and 2.0 KiB remaining.'],
   [7, 0, 'Rebalancing: 7 token range replicas remaining.'],
+  [1, 0, 'Rebalancing: 1 token range replica remaining.'],
   [0, 0, 'Rebalancing: waiting for the next layout.'],
 ])('shows only the known parts of the progress with %i ranges and %i bytes', async (rangesLeft, bytesLeft, line) => {
   adapters.responses = [
