@@ -1,16 +1,33 @@
-/** The README must stay short enough to read, and the runbooks usable on every platform. */
+/** The README and the guides must stay readable and findable, and the runbooks usable on every platform. */
 import { expect, test } from '@jest/globals';
 import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
+const GUIDES = 'docs/{guides,operations}/*.md';
 const RUNBOOKS = 'docs/operations/runbooks/*.md';
 
 const listFiles = (pattern: string): string[] => globSync(pattern, { cwd: ROOT });
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
 
-test('README.md stays within 1,300 words, as `wc -w` counts them', () => {
-  expect(read('README.md').match(/\S+/g)?.length).toBeLessThanOrEqual(1_300);
+// To shorten a page, split it or move a subject to the reference. Do not compress its sentences.
+test('the README and each guide stay within 1,300 words, as `wc -w` counts them', () => {
+  const countWords = (file: string): number => read(file).match(/\S+/g)?.length ?? 0;
+  expect(['README.md', ...listFiles(GUIDES)].filter((file) => countWords(file) > 1_300)).toEqual([]);
+});
+
+test('the guides and runbooks use no terms of the implementation', () => {
+  const internalTerm = /\b(?:ballots?|Paxos|watermarks?|memtables?|sorted runs?|write-backs?)\b/i;
+  expect([GUIDES, RUNBOOKS].flatMap(listFiles).filter((file) => internalTerm.test(read(file)))).toEqual([]);
+});
+
+// The page of alerts lists the runbooks.
+test('the table of contents, which is also the sidebar of the site, lists every other page', () => {
+  const contents = read('docs/README.md');
+  const unlisted = listFiles('docs/**/*.md').filter(
+    (file) => !file.includes('/runbooks/') && !contents.includes(`](${path.relative('docs', file)})`),
+  );
+  expect(unlisted).toEqual(['docs/README.md']);
 });
 
 test('only the runbooks of Kubernetes alerts need kubectl', () => {
