@@ -84,7 +84,9 @@ function formatEnvironment({ environment, beganAt }: Report): string {
   const orUnknown = (value: string | number | null): string => String(value ?? 'unknown');
   return (
     `${target}: dht ${orUnknown(version)} on Node ${orUnknown(nodeVersion)}, ${orUnknown(replicas)} nodes, ` +
-    `${orUnknown(replicationFactor)} replicas, chart ${orUnknown(chartVersion)}; ` +
+    // Only /v1 reports the replication factor.
+    (replicationFactor === null ? '' : `${replicationFactor} replicas, `) +
+    `chart ${orUnknown(chartVersion)}; ` +
     `client: ${orUnknown(machine)}; started ${beganAt}`
   );
 }

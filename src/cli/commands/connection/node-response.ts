@@ -6,9 +6,8 @@ import { EXIT, type ExitCode } from '../../../common/domain/errors/exit-codes.ts
 import { CommandFailure } from '../command-failure.ts';
 
 const CREDENTIALS_HINT =
-  'Check DHT_TOKEN or MINIO_ROOT_PASSWORD; a replaced root key stays revoked. Status and recovery also accept the ' +
-  'cluster secret (--cluster-secret-file), even without a quorum. If the cluster has no administrator, restart a ' +
-  'node with DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY set.';
+  'Check DHT_TOKEN or MINIO_ROOT_PASSWORD. If no key works, status and recovery also accept ' +
+  '--cluster-secret-file; see docs/reference/authentication.md.';
 const ANONYMOUS_HINT =
   'No credentials were sent. Export DHT_TOKEN=ACCESS_KEY:SECRET_KEY. MINIO_ROOT_USER and MINIO_ROOT_PASSWORD also ' +
   'work, but only for a "dht server" that the command finds without a URL.';
