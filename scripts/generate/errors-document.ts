@@ -39,9 +39,15 @@ slowly, and 431 if they exceed 16 KiB.
 
 ## Errors of requests
 
-Several entries mention the \`Idempotency-Key\`, a header with which a \`/v1\` client can retry a write without
-applying it twice. A [node](../glossary.md#node) is one dht process, and a [quorum](../glossary.md#quorum) is a
-majority of the nodes that store an object.
+The entries use these terms:
+
+- A [node](../glossary.md#node) is one dht process. The nodes that store an object are its *replicas*, and a
+  [quorum](../glossary.md#quorum) is a majority of them.
+- A *seed* is a node whose address you give to a new node, in \`--join\` or \`dht join\`, so that it finds the cluster.
+- The \`Idempotency-Key\` is a header with which a \`/v1\` client can [retry a write](v1-api.md#retries) without
+  applying it twice. Its value should be a UUIDv7, which contains a timestamp. To generate a key "from the Date
+  response header", use the time in that header instead of the client's clock.
+- A [version token](v1-api.md#etags-and-version-tokens) identifies one write of an object in the \`/v1\` API.
 
 | Code | Status | Meaning and action |
 |---|---|---|
@@ -50,6 +56,8 @@ ${requestRows.join('\n')}
 ## Errors in a node's logs
 
 A node logs these when it cannot start, has to stop, or rejects a connection from another node, called a *peer*.
+A *member* is a node that has joined the cluster. The cluster remembers how far each member's data had advanced, so it
+can detect a data directory that was put back from a backup or snapshot.
 
 | Code | Meaning and action |
 |---|---|
