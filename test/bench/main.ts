@@ -124,7 +124,7 @@ index and disks need root.
   --seconds 2       compare: duration of each measurement
   --cold N          compare: fill each store with N objects, and drop the page cache before each row; needs root
                     one round by default; with --write, runs of different --systems add up to one table
-  --write           compare: update the results in docs/reference/performance.* and README.md
+  --write           compare: update the results in docs/reference/performance*
                     aging: update the chart in docs/reference/scale.md
                     disks, network: update docs/reference/hardware.*`;
 
