@@ -116,7 +116,9 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       tolerances: [{ ...LOSS, operations: /^HeadBucket$/, when: (it) => hasInPolicy(it, /s3:\*.*"Deny"/) }],
     },
     {
-      subject: 'A policy that allows `s3:DeleteObjectVersion` or a similar action, but not the general action',
+      subject:
+        'A policy that allows `s3:DeleteObjectVersion` but not `s3:DeleteObject`, ' +
+        'or likewise for another version action',
       dht: 'Allows the request for a version, unless the policy is imported',
       minio: 'Allows nothing',
       // S3 API Reference, DeleteObject
@@ -155,7 +157,9 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       subject:
         'A condition on a value that the request lacks, or `ForAnyValue` or `ForAllValues` with a negated operator',
       dht: 'An Allow follows AWS, and a Deny applies if it would on AWS or in MinIO. Imported policies follow MinIO.',
-      minio: 'Treats some missing values as empty, and negates the whole test instead of each comparison',
+      minio:
+        'Treats some missing values as empty strings. ' +
+        'Negates the result for the whole set, whereas AWS negates it for each value.',
       // IAM User Guide, "IAM JSON policy elements: Condition operators"
       tolerances: [
         { ...LOSS, when: (it) => isWritten(it) && hasInPolicy(it, ODD_CONDITION) },
@@ -217,7 +221,9 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: 'An unsigned `x-amz-*` header, such as `x-amz-acl`, on a signed request',
-      dht: 'Rejected, unless it is a header that CDNs add',
+      dht:
+        'Rejected, except for `x-amz-cf-*`, `x-amz-apigw-id` and `x-amz-user-agent`, ' +
+        'which proxies and libraries add',
       minio: 'Takes effect',
     },
     {
@@ -243,7 +249,8 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     {
       subject:
         'A policy with `s3:LocationConstraint`, `aws:groups`, `ldap:*`, `BinaryEquals`, ' +
-        'a Deny for service accounts only, or an inapplicable part of a bucket policy',
+        'or a Deny for service accounts only; a bucket policy with [a part that would have no effect]' +
+        '(policies.md#policy-language)',
       dht: 'The policy is rejected',
       minio: 'Accepted',
       tolerances: [
