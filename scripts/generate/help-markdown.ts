@@ -4,7 +4,7 @@ import path from 'node:path';
 /** Links the documents that the text mentions, and formats its flags and variables as code. */
 export function formatHelpAsMarkdown(text: string): string {
   return text
-    .replaceAll(/"(dht [^"]+)"|(?<![\w-])(--[a-z][a-z-]*|DHT_[A-Z_]+)/g, '`$1$2`')
+    .replaceAll(/"(dht [^"]+)"|(?<![\w-])(--[a-z][a-z-]*|DHT_[A-Z\d_]+)/g, '`$1$2`')
     .replaceAll(/\bdocs\/([\w/-]+\.md)/g, (_, file: string) => `[${file}](${path.posix.relative('reference', file)})`)
     .replaceAll(/(?<=^| )\*(?= |$)/g, '`*`');
 }

@@ -87,12 +87,12 @@ need only a few of them. \`dht node --help\` prints the same list. The page is g
 
 ## How to set them
 
-Pass a setting to \`dht server\` or \`dht node\` as a flag, or as an environment variable. A flag takes precedence,
-and an empty variable counts as unset.
+Pass a setting to [\`dht server\` or \`dht node\`](../glossary.md#dht-server-and-dht-node) as a flag, or as an
+environment variable. A flag takes precedence, and an empty variable counts as unset.
 
 - For a flag that takes no value, set the variable to \`true\` or \`false\`.
 - For a list, shown as \`,...\`, repeat the flag or separate the values with commas.
-- Secrets have no flag, because other users could see it in the process list.
+- Secrets have no flag, because other users could see them in the process list.
 
 An invalid or unknown setting, including any unknown \`DHT_*\` variable, makes the node exit with code 2 and a one-line
 error. In your own Kubernetes manifests, therefore set \`enableServiceLinks: false\`. Otherwise, a Service named \`dht\`
@@ -108,9 +108,11 @@ and also reads MinIO's variables. If you set something in both ways, dht's setti
 
 - Its drive arguments replace \`--data-dir\`, and \`--anonymous\` has no effect.
 - It ignores the variables \`DHT_HTTP_PORT\` and \`DHT_CONSOLE_PORT\`, and a host in \`MINIO_ADDRESS\` overrides
-  \`DHT_HTTP_LISTEN\`. The three corresponding flags do override MinIO's addresses.
-- If the drives are given as URLs, it derives the cluster's addresses from them. It then rejects \`--host\`, \`--port\`,
-  \`--advertise\`, \`--join\`, \`--bootstrap-expect\` and \`--insecure-transport\`.
+  \`DHT_HTTP_LISTEN\`. The flags \`--http-port\`, \`--console-port\` and \`--http-listen\` do override
+  MinIO's addresses.
+- If the drives are given as [URLs](../glossary.md#drive-url), it derives the cluster's addresses from them. It then
+  rejects \`--host\`, \`--port\`, \`--advertise\`, \`--join\`, \`--bootstrap-expect\` and
+  \`--insecure-transport\`.
 - It refuses to start if the root key, the erasure code, OpenID providers or notification targets are set in both ways.
 
 ${SECTIONS.map(formatSection).join('\n\n')}

@@ -205,8 +205,9 @@ export const settingsSchema = z.object({
   weight: setting(WEIGHT, 1, {
     help:
       'Capacity of this node relative to the others; auto derives it from the size of its volume. If unset, a ' +
-      'joining node follows the cluster, and a new cluster of "dht server" uses auto. Applies only when the node ' +
-      'joins; change it later with "dht topology weights".',
+      'joining node uses auto if the cluster weights by size, and otherwise the median weight of the members. A ' +
+      'new cluster of "dht server" uses auto. Applies only when the node joins; change it later with "dht topology ' +
+      'weights".',
   }),
   outAfter: setting(seconds(0, MONTH_SECONDS), 600, {
     help:
@@ -215,8 +216,9 @@ export const settingsSchema = z.object({
   }),
   protocolMax: setting(integer(PROTOCOL_VERSIONS.min, PROTOCOL_VERSIONS.max, 'VERSION'), PROTOCOL_VERSIONS.max, {
     help:
-      'Highest peer protocol version to negotiate. It does not keep a data directory readable by an ' +
-      'older release.',
+      'Highest version of the protocol between nodes that this node offers. Nodes agree on a version by ' +
+      'themselves, so you normally leave this unset. It does not keep a data directory readable by an older ' +
+      'release.',
   }),
   clusterSecret: setting(SECRET, null, {
     help: 'Cluster secret, which authenticates and encrypts traffic between nodes.',
@@ -249,8 +251,8 @@ export const settingsSchema = z.object({
   }),
   declarationFile: setting(FILE, null, {
     help:
-      'YAML or JSON file of buckets, users, groups and policies. The cluster is reconciled with it whenever its ' +
-      'revision grows, without a restart. See docs/guides/declarations.md.',
+      'YAML or JSON file of buckets, users, groups and policies. The cluster applies it, without a restart, ' +
+      'whenever you raise the number in its "revision" field. See docs/guides/declarations.md.',
   }),
   rootKeyFile: setting(FILE, null, {
     help: 'File containing ACCESS_KEY:SECRET_KEY, as an alternative to DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY.',
@@ -286,7 +288,9 @@ export const settingsSchema = z.object({
     help: 'Allow an http:// address other than loopback. Keys and tokens then cross the network unencrypted.',
   }),
   vaultCacheDuration: setting(seconds(1, 86_400), 300, {
-    help: 'How long a node uses a key that Vault has unwrapped. After that, encrypted objects need Vault again.',
+    help:
+      'How long a node keeps an encryption key in memory after Vault has decrypted it. After that, encrypted ' +
+      'objects need Vault again.',
   }),
   buckets: setting(BUCKET_NAMES, [], { help: 'Buckets to create at startup if they do not exist.' }),
   s3Profile: setting(defineEnum('PROFILE', S3_PROFILES), DEFAULT_S3_PROFILE, {
@@ -370,8 +374,9 @@ export const settingsSchema = z.object({
   }),
   kubernetesSecretDir: setting(FILE, null, {
     help:
-      'Directory at which --kubernetes-secret is mounted, so that a restart can read the root key without the API. ' +
-      'A read-only Secret mounted at the same path plus "-supplied" can provide "rootKey" and "clusterId".',
+      'Directory at which --kubernetes-secret is mounted, so that a restart can read the root key without the ' +
+      'Kubernetes API. To supply "rootKey" or "clusterId" yourself, mount a second Secret at this path with ' +
+      '"-supplied" appended.',
   }),
   kubernetesZone: setting(BOOLEAN, false, {
     help:
@@ -381,7 +386,8 @@ export const settingsSchema = z.object({
   leavePolicy: setting(defineEnum('POLICY', ['auto', 'never', 'always']), 'never', {
     help:
       'Whether the node leaves the cluster on a stop signal. "never" keeps its membership for a restart. "auto" ' +
-      'leaves only if a StatefulSet scale-down removed its pod. "always" leaves whenever that is safe.',
+      'leaves only if a StatefulSet scale-down removed its pod. "always" hands off its data and leaves at every ' +
+      'stop, unless too few other nodes are up.',
   }),
   reapAfter: setting(seconds(60, MONTH_SECONDS), 600, {
     help:
@@ -404,26 +410,26 @@ export const settingsSchema = z.object({
   httpRequestsMax: setting(integer(1, 100_000), 1024, {
     help:
       'Maximum concurrent object requests, capped at 75% of the connection limit. Excess requests get 503 with ' +
-      'Retry-After. One user, or all anonymous clients together, may use at most 75% of the limit. Allow 256 KiB of ' +
-      'memory per request, because a stalled download holds one chunk.',
+      'Retry-After. One user, or all anonymous clients together, may use at most 75% of the limit. Allow 256 KiB ' +
+      'of memory per request, because a stalled download buffers that much.',
   }),
   hashThreads: setting(integer(0, 64), null, {
     help:
-      'Maximum worker threads that hash and encrypt uploads above 128 KiB, and decode rebuilds. They start under ' +
-      'load and exit when idle. With 0, the main thread does that work.',
-    defaultText: '1 or 2; uploads start none if the host has no more cores than nodes',
+      'Maximum worker threads that hash and encrypt uploads above 128 KiB, and recompute missing shards. They ' +
+      'start under load and exit when idle. With 0, the main thread does that work.',
+    defaultText: 'up to 2; uploads use none unless the host has more cores than nodes',
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
     help:
       'Size of the index cache, in MiB. It affects speed, and does not limit the number of objects. The drives of a ' +
       'host share it, and each gets at least 16.',
-    defaultText: 'a third of the remaining host or container memory',
+    defaultText: 'a third of the host or container memory that the dht processes do not need',
   }),
   diskReserve: setting(integer(64, 99_999_999, 'MIB'), null, {
     help:
       'Free space to keep on each file system for deletes and compaction, in MiB. With less free space, new ' +
-      'uploads fail with 507. Repairs and uploads in flight may use 5/8 of this reserve. It grows automatically' +
-      ' if the indexes need more than half of it.',
+      'uploads fail with 507. Repairs and uploads in flight may use 5/8 of this reserve. The reserve grows ' +
+      'automatically if the indexes of the nodes on the file system need more than half of it.',
     defaultText: '1024, or 8% of a volume below 12.5 GiB',
   }),
   metricsBuckets: setting(integer(0, 1000), 0, {
@@ -433,8 +439,8 @@ export const settingsSchema = z.object({
   }),
   metricsPerPeer: setting(BOOLEAN, false, {
     help:
-      'Export the suspicion level and time since last contact for each peer. In a cluster of n nodes, each of ' +
-      'these metrics has n^2 series.',
+      'Export two metrics about each other node: the time since the last contact, and how strongly this node ' +
+      'suspects that it is down. In a cluster of n nodes, each of these metrics has n^2 series.',
   }),
   logLevel: setting(defineEnum('LEVEL', ['debug', 'info', 'warn', 'error']), 'info', { help: 'Minimum log level.' }),
   auditLog: setting({ ...FILE, allowedValues: 'a path or "-"' }, null, {
