@@ -37,7 +37,8 @@ export function renderMcCommands(): string {
 <!-- Generated from src/compat/minio/admin/equivalents.ts by "npm run generate -- mc". -->
 
 This page says which commands of MinIO's client \`mc\` work with dht, and what to use in place of the others.
-The \`dht\` command has no aliases. Instead, [set \`DHT_URL\` and \`DHT_TOKEN\`](cli.md#finding-the-server).
+The \`dht\` command has nothing like \`mc alias\`. Instead,
+[set \`DHT_URL\` and \`DHT_TOKEN\`](cli.md#finding-the-server).
 
 ## Commands that work
 

@@ -57,11 +57,11 @@ export class JobMetrics {
     });
     this.#events = meter.gauge({
       name: 'dht_jobs_outbox_events',
-      help: "Events in this node's own token ranges that some subscription has not received.",
+      help: "Events in this node's own token ranges that a webhook, broker or replication target still awaits.",
     });
     this.#freedBytes = meter.counter({
       name: 'dht_jobs_freed_bytes_total',
-      help: 'Bytes of multipart upload parts and manifests that garbage collection has deleted, without replicas.',
+      help: 'Bytes of multipart parts and part lists that garbage collection has deleted, counting one copy of each.',
     });
     this.#scanned = meter.counter({
       name: 'dht_jobs_scanned_records_total',
@@ -69,7 +69,7 @@ export class JobMetrics {
     });
     this.#prefetched = meter.counter({
       name: 'dht_jobs_scan_prefetches_total',
-      help: 'Names and records that the scan has read ahead.',
+      help: 'Keys (name) and their metadata (record) that the periodic scan has read ahead.',
       ...declareLabels({ kind: ['name', 'record'] }),
     });
     const scanAge = meter.gauge({

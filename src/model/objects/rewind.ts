@@ -121,7 +121,7 @@ export class Rewinds {
     this.#deps = deps;
     this.#keys = deps.meter.counter({
       name: 'dht_rewind_keys_total',
-      help: 'Keys that rewinds have handled through this node, without dry runs.',
+      help: 'Keys that "dht rewind" has handled through this node. Dry runs are not counted.',
       ...declareLabels({ result: REWIND_OUTCOMES }),
     });
   }

@@ -105,12 +105,12 @@ export class DisruptionGuard {
     if (deps.api === null) this.#readDenial = 'the Kubernetes integration is disabled';
     this.#drainsBlocked = deps.meter.gauge({
       name: 'dht_kubernetes_drains_blocked',
-      help: '1 if the drain of some host would wait, or if the node cannot read the Kubernetes API; otherwise 0.',
+      help: '1 if the pods would block kubectl drain on some host, or if this pod cannot read the Kubernetes API.',
       ...declareLabels({}),
     });
     this.#scaleDownDeadline = deps.meter.gauge({
       name: 'dht_kubernetes_scale_down_deadline_timestamp_seconds',
-      help: 'Unix time at which Kubernetes kills a surplus pod that may not leave for this reason; 0 if there is none.',
+      help: 'Unix time at which Kubernetes kills a surplus pod whose handoff is blocked; 0 if there is none.',
       ...declareLabels({ reason: SCALE_DOWN_OBSTACLES }),
     });
   }

@@ -32,11 +32,11 @@ export class ReplicationMetrics {
     });
     const gaps = meter.gauge({
       name: 'dht_jobs_replication_gaps',
-      help: 'Replicated objects that a restore would miss or get outdated, as of their last verification.',
+      help: 'Objects whose off-site copy was missing or outdated when it was last compared with the source.',
     });
     const age = meter.gauge({
       name: 'dht_jobs_replication_verification_age_seconds',
-      help: 'The longest time since a replicated bucket was last verified; 0 if there is none.',
+      help: 'The longest time since a bucket was last compared with its off-site copy; 0 if there is none.',
     });
     meter.onScrape(() => {
       const all = [...this.#verifications.values()];

@@ -95,7 +95,7 @@ export class GatewayMetrics {
     });
     this.#rejectedRequests = meter.counter({
       name: 'dht_gateway_rejected_requests_total',
-      help: 'Requests rejected before processing, and slow requests evicted to free a slot (too_slow).',
+      help: 'Requests rejected before processing, and slow requests aborted to make room for others (too_slow).',
       ...declareLabels({ reason: REJECT_REASONS }),
     });
     this.#quorumFailures = meter.counter({
@@ -110,7 +110,7 @@ export class GatewayMetrics {
     this.#sentBytes = meter.counter({ name: 'dht_gateway_sent_bytes_total', help: 'Object bytes sent to clients.' });
     this.#abortedTransfers = meter.counter({
       name: 'dht_gateway_aborted_transfers_total',
-      help: 'Transfers aborted by a client disconnect, an eviction or a read error.',
+      help: 'Transfers aborted by a client disconnect, a read error, or the node because they were too slow.',
       ...declareLabels({ transfer: TRANSFERS }),
     });
     this.#inFlight = meter.gauge({ name: 'dht_gateway_inflight_requests', help: 'Requests in flight.' });

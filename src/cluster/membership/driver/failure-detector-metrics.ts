@@ -109,12 +109,12 @@ function registerDetectorGauges(
 function registerPerPeerGauges(meter: Meter): (snapshot: FailureDetectorSnapshot) => void {
   const level = meter.gauge({
     name: 'dht_peer_suspicion_level',
-    help: 'Suspicion level of a member: 0 healthy, 0 to 1 missed pings, 1 suspect, 2 down. Requires per-peer metrics.',
+    help: 'Suspicion level of a member: 0 healthy, 0 to 1 missed pings, 1 suspect, 2 down. Needs --metrics-per-peer.',
     labelNames: ['peer'],
   });
   const contact = meter.gauge({
     name: 'dht_peer_last_contact_timestamp_seconds',
-    help: 'Time of the last direct contact with a member. Requires per-peer metrics.',
+    help: 'Time of the last direct contact with a member. Needs --metrics-per-peer.',
     labelNames: ['peer'],
   });
   let exportedPeers: readonly string[] = [];

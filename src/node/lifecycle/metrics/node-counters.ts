@@ -22,7 +22,7 @@ export function registerNodeCounters(meter: Meter): NodeCounters {
   });
   const scrubResults = meter.counter({
     name: 'dht_storage_scrubbed_objects_total',
-    help: 'Objects verified by the scrub. All checkpoints together count as one object.',
+    help: 'Objects verified by the scrub. Verifying the checkpoint files adds one to the count.',
     ...declareLabels({ result: ['ok', 'corrupt', 'error'] }),
   });
   return {

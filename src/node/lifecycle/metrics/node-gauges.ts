@@ -90,7 +90,7 @@ const CODING_GAUGES: readonly Gauge[] = [
   },
   {
     name: 'dht_coding_degraded_objects',
-    help: 'Versions and parts that lack a replica or a shard. Cluster-wide.',
+    help: 'Versions and parts that lack a replica or a shard; 0 without erasure coding. Cluster-wide.',
     value: ({ ring }) => ring.coding?.degradedObjects ?? 0,
   },
   {
@@ -191,12 +191,12 @@ const VOLUME_GAUGES: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_disk_used_bytes',
-    help: 'Disk space used by the log, index, large objects and the reserve file, excluding uploads in progress.',
+    help: 'Disk space used by the log, index, large objects and the ballast, excluding uploads in progress.',
     value: ({ diskUsedBytes }) => diskUsedBytes,
   },
   {
     name: 'dht_storage_ballast_bytes',
-    help: 'Space reserved on the data volume so that deletes can always be logged.',
+    help: 'Size of the ballast, a file that holds space so that deletes still work on a full volume.',
     value: ({ space }) => space.ballastBytes,
   },
   {
