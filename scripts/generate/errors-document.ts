@@ -46,7 +46,8 @@ The entries use these terms:
 - A *seed* is a node whose address you give to a new node, in \`--join\` or \`dht join\`, so that it finds the cluster.
 - The \`Idempotency-Key\` is a header with which a \`/v1\` client can [retry a write](v1-api.md#retries) without
   applying it twice. Its value should be a UUIDv7, which contains a timestamp. To generate a key "from the Date
-  response header", use the time in that header instead of the client's clock.
+  response header", use the time in that header instead of the client's clock. If that clock is behind, even a new
+  key can look like a retry that is too old to check.
 - A [version token](v1-api.md#etags-and-version-tokens) identifies one write of an object in the \`/v1\` API.
 
 | Code | Status | Meaning and action |

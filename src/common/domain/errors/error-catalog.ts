@@ -60,13 +60,13 @@ export const ERRORS = {
     status: 403,
     retryable: false,
     title: 'Access denied',
-    remedy: 'Request access from the bucket owner, or have an operator run dht user grant.',
+    remedy: 'Request access from the bucket owner, or have an administrator run "dht user grant".',
   },
   DHT_ERR_QUOTA_EXCEEDED: {
     status: 403,
     retryable: false,
     title: 'The bucket quota is exceeded',
-    remedy: 'Delete objects or noncurrent versions, or raise the quota with dht bucket quota.',
+    remedy: 'Delete objects or noncurrent versions, or raise the quota with "dht bucket quota".',
   },
   DHT_ERR_CROSS_SITE: {
     status: 403,
@@ -104,7 +104,10 @@ export const ERRORS = {
     status: 409,
     retryable: false,
     title: 'The cluster cannot spare the drive',
-    remedy: 'Restore the drives that "dht status" names and let them catch up, or use --force.',
+    remedy:
+      'Some data would be unavailable without it. Bring the drives that "dht status" names back online, let them ' +
+      'catch up, and repeat "dht drive offline" or "dht drive replace". Adding --force skips this check, and can ' +
+      'lose data.',
   },
   DHT_ERR_REQUEST_TIMEOUT: {
     status: 408,
@@ -171,14 +174,14 @@ export const ERRORS = {
     retryable: false,
     title: 'The data is lost',
     remedy:
-      'Run "dht lost" to list the lost items. Restore each from a copy with "dht lost adopt", or remove it with ' +
-      '"dht lost discard". See docs/operations/lost-data.md.',
+      'Run "dht lost" to list the lost items. Restore each from a copy with "dht lost adopt", or delete it ' +
+      'permanently with "dht lost discard". See docs/operations/lost-data.md.',
   },
   DHT_ERR_BODY_GONE: {
     status: 503,
     retryable: true,
     title: 'No replica still has the data of a read in progress',
-    remedy: 'Read the object again; it was probably replaced or deleted. If the error persists, run dht fsck.',
+    remedy: 'Read the object again; it was probably replaced or deleted. If the error persists, run "dht fsck".',
   },
   DHT_ERR_EARLIER_TRY_UNKNOWN: {
     status: 409,
@@ -268,8 +271,9 @@ export const ERRORS = {
     retryable: false,
     title: 'The data directory is older than the cluster remembers',
     remedy:
-      'If several volumes were restored or damaged, start every node with --restore and a new ID. If only this one ' +
-      'was, start the other members; this node then rejoins empty. See docs/operations/snapshot-restore.md.',
+      'If several volumes were restored or damaged, start every node with --restore and a restore ID that you ' +
+      'have not used before. If only this one was, start the other members; this node then rejoins empty, and is ' +
+      'refilled from them. See docs/operations/snapshot-restore.md.',
   },
   DHT_ERR_DATA_DIR_NEWER: {
     status: 500,
