@@ -113,6 +113,7 @@ and also reads MinIO's variables. If you set something in both ways, dht's setti
 - If the drives are given as [URLs](../glossary.md#drive-url), it derives the cluster's addresses from them. It then
   rejects \`--host\`, \`--port\`, \`--advertise\`, \`--join\`, \`--bootstrap-expect\` and
   \`--insecure-transport\`.
+- MinIO's variables for CORS origins and stale uploads [take precedence](s3-profiles.md#overrides).
 - It refuses to start if the root key, the erasure code, OpenID providers or notification targets are set in both ways.
 
 ${SECTIONS.map(formatSection).join('\n\n')}

@@ -80,8 +80,8 @@ function setting<T, Default extends T | null>(
 export const settingsSchema = z.object({
   host: setting(HOST, 'localhost', {
     help:
-      "Host name of this node. Together with --port, it determines the node's name, hash ring position and " +
-      'directory.',
+      'Host name of this node. Together with --port, it determines the name of the node, its hash ring position and ' +
+      'its directory. If you change either, the node no longer uses its data; to move it, use --advertise.',
   }),
   port: setting(PORT, 7400, { help: 'Port for connections from other nodes.' }),
   advertise: setting(ADDRESS, null, {
@@ -99,7 +99,9 @@ export const settingsSchema = z.object({
     defaultText: 'loopback if --host is loopback, otherwise all interfaces',
   }),
   adminListen: setting(HOST, null, {
-    help: 'Interface to bind for the admin port. If it is not loopback, every POST requires credentials.',
+    help:
+      'Interface to bind for the admin port. If it is not loopback, changes through that port require credentials, ' +
+      'even without authentication.',
     defaultText: 'loopback',
   }),
   httpPort: setting(PORT, 8080, { help: 'Gateway port, which serves the S3 and /v1 object APIs.' }),
@@ -149,7 +151,8 @@ export const settingsSchema = z.object({
   restore: setting(matching('ID', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), null, {
     help:
       'Restore the cluster from volume snapshots of all nodes. Use the same ID on every node, and a new ID for each ' +
-      'restore. It takes effect once, so it can stay set. A node with this setting never bootstraps a cluster.',
+      'restore. It takes effect once, so it can stay set. A node with this setting never bootstraps a cluster. See ' +
+      'docs/operations/snapshot-restore.md.',
   }),
   restoreWithout: setting(SEED_ADDRESSES, [], {
     help: 'Names of the members that have no snapshot, which --restore then removes. Use the same list on every node.',
@@ -163,9 +166,9 @@ export const settingsSchema = z.object({
   }),
   minioFiles: setting(defineEnum('MODE', ['keep', 'delete', 'force-delete']), 'keep', {
     help:
-      'For "dht server" on a volume of MinIO: "delete" deletes the files of each key once it is converted, so that a ' +
-      'nearly full volume fits. There is then no way back to MinIO. "force-delete" also confirms that MinIO has ' +
-      'stopped, if it has left no record of that. See docs/reference/minio-conversion.md.',
+      'For "dht server" on a volume of MinIO: "delete" deletes the files of each key once it is converted, so that ' +
+      'a nearly full volume fits. There is then no way back to MinIO. "force-delete" does the same, but skips the ' +
+      'check that MinIO has shut down, so make sure yourself that it has. See docs/reference/minio-conversion.md.',
     isEnvironmentOnly: true,
   }),
   replicas: setting(integer(1, MAX_REPLICATION_FACTOR), 3, {
@@ -179,7 +182,9 @@ export const settingsSchema = z.object({
       'K + M nodes must bootstrap the cluster. Applies only at bootstrap; change it later with "dht topology code".',
   }),
   keyBits: setting(integer(MIN_KEY_BITS, MAX_KEY_BITS, 'M'), MAX_KEY_BITS, {
-    help: 'Size of the hash space in bits (M); the hash ring has 2^M positions. Applies only at bootstrap.',
+    help:
+      'Size of the hash space in bits (M); the hash ring has 2^M positions. You normally keep the default. Applies ' +
+      'only at bootstrap.',
   }),
   tokens: setting(integer(1, 256), 16, {
     help:
@@ -188,8 +193,8 @@ export const settingsSchema = z.object({
   }),
   candidates: setting(integer(1, 64), 8, {
     help:
-      'Candidate positions evaluated for each token; the one that balances the ring best is used. Applies only at ' +
-      'bootstrap.',
+      'Candidate positions evaluated for each token; the one that balances the ring best is used. You normally keep ' +
+      'the default. Applies only at bootstrap.',
   }),
   zone: setting(matching('NAME', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), '', {
     help:
@@ -204,10 +209,10 @@ export const settingsSchema = z.object({
   }),
   weight: setting(WEIGHT, 1, {
     help:
-      'Capacity of this node relative to the others; auto derives it from the size of its volume. If unset, a ' +
-      'joining node uses auto if the cluster weights by size, and otherwise the median weight of the members. A ' +
-      'new cluster of "dht server" uses auto. Applies only when the node joins; change it later with "dht topology ' +
-      'weights".',
+      'Capacity of this node relative to the others; auto derives it from the size of its volume. Applies only when ' +
+      'the node joins; change it later with "dht topology weights". If unset, a joining node follows the members: ' +
+      'it uses auto if their weights are derived from size, and otherwise their median weight.',
+    defaultText: 'in a new cluster, 1 with "dht node" and auto with "dht server"',
   }),
   outAfter: setting(seconds(0, MONTH_SECONDS), 600, {
     help:
@@ -226,8 +231,8 @@ export const settingsSchema = z.object({
   }),
   clusterSecretFile: setting(FILE, null, {
     help:
-      'File containing the cluster secret (at least 32 bytes; generate one with openssl rand -hex 32). Required ' +
-      'for a non-loopback host. On loopback, the bootstrap node generates a secret.',
+      'File containing the cluster secret (at least 32 bytes; generate one with openssl rand -hex 32). A ' +
+      'non-loopback host needs this or DHT_CLUSTER_SECRET. On loopback, the bootstrap node generates a secret.',
     defaultText: 'cluster-secret in the data directory (loopback only)',
   }),
   insecureTransport: setting(BOOLEAN, false, {
@@ -238,16 +243,16 @@ export const settingsSchema = z.object({
   rootAccessKey: setting(ACCESS_KEY, null, {
     help:
       'Root access key, which has full access and is used to create other users and keys. Setting it enables ' +
-      'authentication, which a non-loopback address requires. Use the same value on all nodes: a new key ' +
-      'permanently revokes the previous one.',
+      'authentication, which a non-loopback address requires. Use the same value on all nodes: a new key revokes ' +
+      'the previous one, and with "dht node" it does so permanently.',
     isEnvironmentOnly: true,
   }),
   rootSecretKey: setting(SECRET_KEY, null, { help: 'Secret key for DHT_ROOT_ACCESS_KEY.', isEnvironmentOnly: true }),
   anonymous: setting(BOOLEAN, false, {
     help:
-      'Serve clients without credentials, even on a non-loopback address or in a cluster that requires ' +
-      'authentication. Remote clients can then access all data, but cannot manage users, keys or nodes. Ignored on a ' +
-      'node that has a root key.',
+      'Serve clients without credentials, even on a non-loopback address. Anyone who reaches this node can then ' +
+      'read and change all data of the cluster, even if the other nodes require authentication. Remote clients ' +
+      'cannot manage users, keys or nodes. Ignored if this node is started with a root key.',
   }),
   declarationFile: setting(FILE, null, {
     help:
@@ -339,13 +344,17 @@ export const settingsSchema = z.object({
     help: 'Undelivered notifications of one bucket, above which its writes fail with SlowDown. No event is dropped.',
   }),
   lifecycleDay: setting(seconds(1, 86_400), 86_400, {
-    help: 'Length of a day in lifecycle rules. Lower it to test rules.',
+    help:
+      'Length of a day in lifecycle rules. Lower it only on a test cluster: even on one node, a lower value deletes ' +
+      'real objects early, in every bucket that has an expiration rule.',
   }),
   allowedHosts: setting(HOST_PATTERNS, [], {
     help:
-      'Additional host names accepted in the Host header of unauthenticated requests. IP addresses, single-label ' +
-      'names, --host, --advertise and the names in the TLS certificate are always accepted. Cross-origin browser ' +
-      'requests are allowed only from the hosts listed here.',
+      'Further host names of this node, and hosts whose web pages it trusts. To stop other websites from using the ' +
+      'browser of a visitor, a node without authentication rejects requests for unknown host names, and from pages ' +
+      'of other origins. IP addresses, names without a dot, --host, --advertise and the names in the TLS ' +
+      'certificate are always known. With authentication, the S3 API does not make this check, and CORS rules alone ' +
+      'decide which pages may use it.',
   }),
   trustedProxies: setting(IP_RANGES, [], {
     help:
@@ -375,8 +384,8 @@ export const settingsSchema = z.object({
   kubernetesSecretDir: setting(FILE, null, {
     help:
       'Directory at which --kubernetes-secret is mounted, so that a restart can read the root key without the ' +
-      'Kubernetes API. To supply "rootKey" or "clusterId" yourself, mount a second Secret at this path with ' +
-      '"-supplied" appended.',
+      'Kubernetes API. If it is /secret, for example, the node also reads a "rootKey" or "clusterId" of your own ' +
+      'from the directory /secret-supplied, where the chart mounts the Secret that you manage.',
   }),
   kubernetesZone: setting(BOOLEAN, false, {
     help:
@@ -415,27 +424,26 @@ export const settingsSchema = z.object({
   }),
   hashThreads: setting(integer(0, 64), null, {
     help:
-      'Maximum worker threads that hash and encrypt uploads above 128 KiB, and recompute missing shards. They ' +
-      'start under load and exit when idle. With 0, the main thread does that work.',
-    defaultText: 'up to 2; uploads use none unless the host has more cores than nodes',
+      'Maximum worker threads that hash and encrypt uploads above 128 KiB, and recompute missing shards. They start ' +
+      'under load and exit when idle. With 0, the main thread does that work.',
+    defaultText: 'for uploads, the cores per node on this host (rounded up) minus 1, and at most 2',
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
     help:
       'Size of the index cache, in MiB. It affects speed, and does not limit the number of objects. The drives of a ' +
       'host share it, and each gets at least 16.',
-    defaultText: 'a third of the host or container memory that the dht processes do not need',
+    defaultText: 'up to a third of the host or container memory',
   }),
   diskReserve: setting(integer(64, 99_999_999, 'MIB'), null, {
     help:
-      'Free space to keep on each file system for deletes and compaction, in MiB. With less free space, new ' +
-      'uploads fail with 507. Repairs and uploads in flight may use 5/8 of this reserve. The reserve grows ' +
-      'automatically if the indexes of the nodes on the file system need more than half of it.',
+      'Free space to keep on each file system for deletes and compaction, in MiB. With less free space, new uploads ' +
+      'fail with 507. The node raises the reserve if it needs more; see docs/reference/disk-space.md.',
     defaultText: '1024, or 8% of a volume below 12.5 GiB',
   }),
   metricsBuckets: setting(integer(0, 1000), 0, {
     help:
-      'Export the size and object count of this many of the largest buckets by name. Anyone who can reach the admin ' +
-      'port can read them. Set the same value on all nodes.',
+      'Number of buckets, largest first, whose name, size and object count are exported as metrics. Anyone who can ' +
+      'reach the admin port can read them. Set the same value on all nodes.',
   }),
   metricsPerPeer: setting(BOOLEAN, false, {
     help:
