@@ -56,8 +56,8 @@ it with \`dht\`.
 
 ## Commands that behave differently
 
-- \`mc admin info\` shows the version and uptime of the responding node for all nodes. Ignore its erasure sets, because
-  dht has none.
+- \`mc admin info\` lists every node with the same version and uptime: those of the node that answered.
+  Ignore its erasure sets, because dht has none.
 - \`mc admin service restart\` succeeds **without restarting**. With \`--json\`, it says so with \`"dryRun": true\`.
   Restart the process yourself, for example with \`systemctl restart dht\`.
 - \`mc admin config set\` succeeds only if it sets the region that is already in effect. Pass settings as
@@ -68,7 +68,7 @@ it with \`dht\`.
 
 ## Unsupported commands
 
-The following commands fail with status 501, and print this advice:
+Apart from the cases above, the following commands fail with status 501, and print this advice:
 
 | MinIO | Instead |
 |---|---|

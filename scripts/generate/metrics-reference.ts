@@ -55,28 +55,46 @@ const INTRODUCTIONS: Readonly<Record<string, string>> = {
     "The gateway is the HTTP server that handles client requests, for S3 and for dht's own `/v1` API. A " +
     '[quorum](../glossary.md#quorum) is a majority of the nodes that store an object. A node handles a limited ' +
     'number of [concurrent requests](s3-limits.md#concurrent-requests), and aborts very slow ones to make room. In ' +
-    'the `dht_gateway_operation` metrics, `op` is the name of an S3 operation, such as `GetObject`.',
+    'the `dht_gateway_operation` metrics, `op` is the name of an S3 operation, such as `GetObject`.' +
+    ' In the retry metric, `update` is any write or delete, and `identity` stores an unchanged value again so ' +
+    'that a quorum has it. A `cross_site` rejection is a browser request from another web site.',
   'Temporary credentials':
-    'Temporary credentials come from STS. Their *parent* is what they were issued for: an access key, or an ' +
-    'OpenID identity.',
+    'Temporary credentials come from STS. Their *parent* is what they were issued for: an access key ' +
+    '(`key`), an OpenID token that acts as a dht user (`web_identity`), or a single sign-on user ' +
+    'whose groups or policies come from the OpenID provider (`federated`).',
   Replication:
     'These describe the copies, or [replicas](../glossary.md#replica), within the cluster. Off-site bucket ' +
     'replication is under [background jobs](#background-jobs).',
   Repair:
     'A node that has missed a write learns of it from a [hint](../glossary.md#hint) that another node has ' +
     'kept, from a read, or from [anti-entropy](../glossary.md#anti-entropy), the periodic comparison of ' +
-    'replicas. The `dht_resync_` metrics describe its queue of data to fetch.',
+    'replicas. The `dht_resync_` metrics describe its queue of data to fetch.' +
+    ' Their `cause` is a missed `write`, a `read` that found the node outdated, or missing or damaged object data' +
+    ' (`body`). A hint is dropped after an hour (`expired`), if 200,000 are queued (`full`), or if its recipient ' +
+    'has `left` the cluster. Every node also keeps a spare copy of the [system ' +
+    'records](../glossary.md#system-records) for disaster recovery, and refreshes it every few seconds. If ' +
+    '`dht_system_copy_age_seconds` is high, that copy may lack recent changes.',
   'Erasure coding':
     'With the [erasure code](../glossary.md#erasure-code) K+M, an object is stored as K data shards and M ' +
-    'parity shards on different nodes.',
+    'parity shards on different nodes.' +
+    ' If too few nodes store the shards of an upload, dht *restages* it: it encodes the data again, usually with ' +
+    'a lower K, and the request continues. A node can read shards directly from the other drives of its host, ' +
+    'which saves a request to their nodes. With an erasure code, `dht_coding_degraded_objects` equals ' +
+    '`dht_replication_under_replicated_objects`, so alert only on the latter.',
   Rebalancing:
     'A [rebalance](../glossary.md#rebalance) moves data between nodes after one has joined or left. A [token ' +
-    'range](../glossary.md#token-range) is a group of keys that are stored on the same nodes.',
+    'range](../glossary.md#token-range) is a group of keys that are stored on the same nodes.' +
+    ' To measure the transferred bytes, use the direction `in`, because `out` omits large objects.',
   Ring:
     "These describe the cluster's [health](../operations/health.md) and its members. Keys are hashed onto a " +
     '[ring](../glossary.md#ring), which is divided into [token ranges](../glossary.md#token-range). The ' +
     '[layout](../glossary.md#layout) says which nodes store each range. A node *owns* the ranges of which it is ' +
-    'the first replica, and *replicates* all ranges that it stores.',
+    'the first replica, and *replicates* all ranges that it stores.' +
+    ' A join attempt ends in `no_ring` if the contacted node is not in a cluster yet.',
+  Node:
+    'dht compares the [clocks of its hosts](guarantees.md#clocks), so that one wrong clock cannot make lifecycle ' +
+    'rules or the end of a retention delete data early. The state `damaged` means that the node has stopped ' +
+    'because it has lost writes or its ID is in use twice.',
   'Failure detection':
     'Nodes ping each other with *probes*. A node that does not reply becomes *suspect*, and then *down*.',
   Gossip: 'Nodes tell each other which members are up or down. These messages are called gossip.',
@@ -95,13 +113,23 @@ const INTRODUCTIONS: Readonly<Record<string, string>> = {
     'the parts of deleted multipart objects, `recovery` finishes interrupted writes, `outbox` delivers ' +
     'notifications and off-site replication, `lifecycle` applies lifecycle rules, `orphans` deletes leftover ' +
     'data, and `usage` measures buckets. The last three share one periodic scan.',
+  Buckets: '[`dht rewind`](rewind.md) returns a bucket to an earlier time. Its page explains each `result`.',
   Declarations:
     'A [declaration](../guides/declarations.md) is a file that lists the buckets, users and policies that the' +
-    ' cluster should have.',
+    ' cluster should have.' +
+    ' A node ignores its file if that is `invalid`, has a lower revision than the cluster (`older`), or has the ' +
+    'same revision with other content (`diverged`). `conflict` means that [an entry cannot be ' +
+    'applied](declarations.md#conflicts).',
+  'Object checks (`dht fsck`)':
+    '[`dht fsck`](../operations/fsck.md) checks the stored objects. A version is `unverifiable` if the check ' +
+    'cannot decrypt it, as with SSE-C or a disabled KMS key.',
   Kubernetes:
     'A *surplus pod* is one that a [scale-down](kubernetes-disruptions.md#scaling-down) removes. It cannot hand off ' +
     'its data if too few pods would remain for the replication factor (`consent`) or the erasure code (`code`), if ' +
-    'the data does not fit on them (`space`), or if some of them are down (`members`).',
+    'the data does not fit on them (`space`), or if some of them are down (`members`).' +
+    ' To consent to fewer replicas, set the Helm value `cluster.acceptFewerReplicas`. Drains are normally blocked' +
+    ' for a while during a restart or a rebalance, so only a lasting 1 in `dht_kubernetes_drains_blocked` needs ' +
+    'attention.',
 };
 
 /** Labels whose values depend on the deployment or the traffic, or are too many to list. */
@@ -124,8 +152,8 @@ The page is generated by \`npm run generate -- metrics\`.
 
 - Names that end in \`_total\` are counters. The others are gauges, unless they are marked as histograms. Counters and
   histograms start at 0, except the durations of requests to peers, which appear on first use.
-- A metric's labels are shown in braces, and their values follow the description. A host with several drives adds
-  the label \`drive\`. No label contains an object key.
+- A metric's labels are shown in braces, and short, fixed lists of values follow the description. A host with
+  several drives adds the label \`drive\`. No label contains an object key.
 - Most metrics describe one node. Those marked *cluster-wide* describe the whole cluster, and several nodes report the
   same value, so aggregate them with \`max\`, not \`sum\`. Do the same for
   \`dht_time_below_replication_factor_seconds_total\`.

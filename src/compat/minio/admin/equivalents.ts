@@ -60,8 +60,8 @@ export const EQUIVALENTS: readonly Equivalent[] = [
     commands: ['support', 'license', 'admin top', 'admin speedtest', 'admin inspect', 'admin profile'],
     calls: /^(?:[\w-]+-kv\?.*=(?:subnet|callhome)\b|healthinfo|speedtest|profil|inspect|top\/|force-unlock|license)/,
     advice:
-      'dht contacts no vendor and has no locks to list. Use `dht status --json` for diag, `dht trace` for top, ' +
-      '`dht explain BUCKET/KEY` for inspect, and an S3 benchmark such as warp for perf',
+      'dht contacts no vendor. Use `dht status --json` for diagnostics, `dht trace` to watch requests, ' +
+      '`dht explain BUCKET/KEY` to inspect an object, and an S3 benchmark such as warp to measure speed',
   },
   {
     commands: ['admin config'],
@@ -91,7 +91,7 @@ export const EQUIVALENTS: readonly Equivalent[] = [
     calls: /^site-replication\//,
     advice:
       'There is no site replication. Replicate each bucket one way with `dht target add` and a replication rule, and ' +
-      'copy users with `dht config export FILE`',
+      'copy users with `dht config export FILE` and `dht config import FILE`',
   },
   {
     commands: ['replicate add', 'replicate backlog', 'admin bucket remote'],
@@ -104,9 +104,9 @@ export const EQUIVALENTS: readonly Equivalent[] = [
     commands: ['admin user sts info', 'admin accesskey sts-revoke', 'idp openid accesskey'],
     calls: /^(?:temporary-account-info|revoke-tokens|idp\/openid)\b/,
     advice:
-      'Temporary credentials are not stored. `dht sts whoami` describes those in use. Removing their parent key ' +
-      'with `dht key remove`, or the policies of their group, revokes them. `mc admin accesskey` manages the ' +
-      'access keys of OpenID users, and `dht key remove-all` ends their keys and sessions',
+      'Temporary credentials are not stored. `dht sts whoami` describes those in use. To revoke them, remove the ' +
+      'access key that requested them with `dht key remove`. For an OpenID user, `dht key remove-all USER` ends ' +
+      'all keys and sessions, and `mc admin accesskey` manages single keys',
   },
   {
     commands: ['idp ldap'],

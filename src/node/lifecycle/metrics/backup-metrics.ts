@@ -5,7 +5,7 @@ export function registerBackupMetrics(meter: Meter, getBackup: () => LocalBackup
   const running = meter.gauge({ name: 'dht_backup_running', help: '1 while "dht backup" is running on this node.' });
   const retainedBytes = meter.gauge({
     name: 'dht_backup_retained_bytes',
-    help: 'Deleted files that are kept until the backup ends.',
+    help: 'Size of the deleted files that are kept until the backup ends.',
   });
   const lastSuccess = meter.gauge({
     name: 'dht_backup_last_success_timestamp_seconds',

@@ -15,7 +15,7 @@ export function registerClusterHealthMetrics(meter: Meter): (nodeId: string, rin
   });
   const safeGauge = meter.gauge({
     name: 'dht_ring_safe',
-    help: '1 if all nodes are up, and all data is fully replicated or on a standalone node.',
+    help: '1 if the cluster is healthy, or degraded only by an external dependency such as Vault.',
   });
   const removableGauge = meter.gauge({
     name: 'dht_node_safe_to_remove',

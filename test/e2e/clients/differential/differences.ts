@@ -79,9 +79,9 @@ const equalIgnoring =
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   Access: [
     {
-      subject: "Deleting a version, using an object's ACL, or access to versions or tags through a bucket policy",
-      dht: 'Needs [the specific action](policies.md#policies-written-for-minio)',
-      minio: 'Needs only the general action, such as `s3:DeleteObject`',
+      subject: 'Deleting a version, or using versions or tags as an anonymous client',
+      dht: 'Needs its own action, such as `s3:DeleteObjectVersion`, `s3:GetObjectVersion` or `s3:PutObjectTagging`',
+      minio: 'Needs only `s3:DeleteObject`, `s3:GetObject` or `s3:PutObject`',
       tolerances: [
         // S3 User Guide, "Required permissions for Amazon S3 API operations"
         { ...LOSS, operations: /^DeleteObject$/, when: (it) => hasPolicy(it) && hasVersionId(it) },
@@ -94,8 +94,14 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
+      subject: "Reading or setting an object's ACL",
+      dht: 'Needs `s3:GetObjectAcl` or `s3:PutObjectAcl`',
+      minio: 'Needs `s3:GetBucketPolicy` or `s3:PutBucketPolicy`',
+    },
+    {
       subject:
-        'A Deny of an action that MinIO does not check for a request, such as `s3:PutObjectTagging` in an upload',
+        'A Deny of a version, tagging or ACL action that MinIO does not check, such as `s3:GetObjectVersion` in a ' +
+        'read of a version, or `s3:PutObjectTagging` in an upload with tags',
       dht: 'Applies',
       minio: 'Has no effect',
       // As above.
@@ -119,7 +125,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       subject:
         'A policy that allows `s3:DeleteObjectVersion` but not `s3:DeleteObject`, ' +
         'or likewise for another version action',
-      dht: 'Allows the request for a version, unless the policy is imported',
+      dht: 'Allows the request for a version, unless the policy is MinIO-style',
       minio: 'Allows nothing',
       // S3 API Reference, DeleteObject
       tolerances: [
@@ -129,8 +135,8 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     {
       subject: "An Allow of `BUCKET/*` in a user's, key's or session's policy",
       dht:
-        '[Never allows deleting the bucket, or changing its access or protection settings]' +
-        '(policies.md#policies-written-for-minio)',
+        'Never allows deleting the bucket, or changing its policy, versioning, lifecycle or ' +
+        '[similar settings](policies.md#where-dht-allows-less-than-minio)',
       minio: 'Covers every action on the bucket',
       // IAM User Guide, "Actions, resources, and condition keys for Amazon S3"
       tolerances: [
@@ -145,7 +151,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: "A resource pattern such as `*-logs` in a user's, key's or session's policy",
-      dht: 'Also matches buckets, except in an imported Allow',
+      dht: 'Also matches buckets, except in an Allow of a MinIO-style policy',
       minio: 'Matches only objects',
       // IAM User Guide, "Using wildcards in resource ARNs"
       tolerances: [
@@ -155,11 +161,12 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject:
-        'A condition on a value that the request lacks, or `ForAnyValue` or `ForAllValues` with a negated operator',
-      dht: 'An Allow follows AWS, and a Deny applies if it would on AWS or in MinIO. Imported policies follow MinIO.',
-      minio:
-        'Treats some missing values as empty strings. ' +
-        'Negates the result for the whole set, whereas AWS negates it for each value.',
+        'A condition on a key that the request lacks, such as `aws:Referer` without that header, or ' +
+        '`ForAnyValue` or `ForAllValues` with an operator such as `StringNotEquals`',
+      dht:
+        'An Allow is evaluated as on AWS, or as in MinIO if the policy is MinIO-style. ' +
+        'A Deny applies if it would on either.',
+      minio: 'Can treat the missing key as an empty string. Applies `Not` to the whole set of values, not to each.',
       // IAM User Guide, "IAM JSON policy elements: Condition operators"
       tolerances: [
         { ...LOSS, when: (it) => isWritten(it) && hasInPolicy(it, ODD_CONDITION) },
@@ -208,7 +215,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: 'A bucket policy',
-      dht: 'Applies to users and anonymous clients. An imported one applies as in MinIO.',
+      dht: 'Applies to users and anonymous clients. One that was imported or converted applies as in MinIO.',
       minio: 'Applies only to anonymous clients',
     },
     {
@@ -249,8 +256,8 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     {
       subject:
         'A policy with `s3:LocationConstraint`, `aws:groups`, `ldap:*`, `BinaryEquals`, ' +
-        'or a Deny for service accounts only; a bucket policy with [a part that would have no effect]' +
-        '(policies.md#policy-language)',
+        'or a Deny whose `aws:PrincipalType` condition matches service accounts but not users; ' +
+        'a bucket policy with [a part that would have no effect](policies.md#policy-language)',
       dht: 'The policy is rejected',
       minio: 'Accepted',
       tolerances: [
@@ -301,7 +308,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: 'Deletes the objects too',
     },
     {
-      subject: 'A listing with user metadata and tags',
+      subject: "MinIO's listing with user metadata and tags (`metadata=true`)",
       dht: 'At most 200 entries per page',
       minio: 'At most 1,000',
     },
@@ -335,7 +342,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: 'A policy with an empty `Condition`, or a bucket policy with an action that fits none of its resources',
-      dht: 'May be accepted',
+      dht: 'Not always rejected',
       minio: 'Rejected',
       tolerances: [
         // IAM User Guide, "Grammar of the IAM JSON policy language"
@@ -354,7 +361,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
-      subject: 'A replication rule that filters by tags, or replicates delete markers or version deletes but not both',
+      subject: 'A replication rule that filters by tags, or replicates only one of delete markers and version deletes',
       dht: 'Rejected',
       minio: 'Supported',
     },
@@ -369,7 +376,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: '`ObjectCreated:*` and `ObjectRemoved:*`',
     },
     {
-      subject: '`*` within the prefix or suffix of a notification rule, other than in `a/*` or `*.jpg`',
+      subject: '`*` in a notification filter, except at the end of the prefix or the start of the suffix',
       dht: 'Rejected',
       minio: 'Matches any characters',
     },
