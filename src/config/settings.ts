@@ -100,8 +100,8 @@ export const settingsSchema = z.object({
   }),
   adminListen: setting(HOST, null, {
     help:
-      'Interface to bind for the admin port. If it is not loopback, changes through that port require credentials, ' +
-      'even without authentication.',
+      'Interface to bind for the admin port. If it is not loopback, changes through that port always require ' +
+      'credentials. In a cluster without access keys, pass --cluster-secret-file to the dht command.',
     defaultText: 'loopback',
   }),
   httpPort: setting(PORT, 8080, { help: 'Gateway port, which serves the S3 and /v1 object APIs.' }),
@@ -166,9 +166,10 @@ export const settingsSchema = z.object({
   }),
   minioFiles: setting(defineEnum('MODE', ['keep', 'delete', 'force-delete']), 'keep', {
     help:
-      'For "dht server" on a volume of MinIO: "delete" deletes the files of each key once it is converted, so that ' +
-      'a nearly full volume fits. There is then no way back to MinIO. "force-delete" does the same, but skips the ' +
-      'check that MinIO has shut down, so make sure yourself that it has. See docs/reference/minio-conversion.md.',
+      'For "dht server" on a volume of MinIO: "delete" deletes the original MinIO files of each key once it is ' +
+      'converted, so that a nearly full volume fits. There is then no way back to MinIO. "force-delete" does the ' +
+      'same, but skips the check that MinIO has shut down, so make sure yourself that it has. See ' +
+      'docs/reference/minio-conversion.md.',
     isEnvironmentOnly: true,
   }),
   replicas: setting(integer(1, MAX_REPLICATION_FACTOR), 3, {
@@ -181,9 +182,9 @@ export const settingsSchema = z.object({
       'Erasure code, in place of --replicas: K data shards and M parity shards, of which any M may be lost. At least ' +
       'K + M nodes must bootstrap the cluster. Applies only at bootstrap; change it later with "dht topology code".',
   }),
-  keyBits: setting(integer(MIN_KEY_BITS, MAX_KEY_BITS, 'M'), MAX_KEY_BITS, {
+  keyBits: setting(integer(MIN_KEY_BITS, MAX_KEY_BITS, 'BITS'), MAX_KEY_BITS, {
     help:
-      'Size of the hash space in bits (M); the hash ring has 2^M positions. You normally keep the default. Applies ' +
+      'Size of the hash space in bits; the hash ring has 2^BITS positions. You normally keep the default. Applies ' +
       'only at bootstrap.',
   }),
   tokens: setting(integer(1, 256), 16, {
@@ -221,9 +222,8 @@ export const settingsSchema = z.object({
   }),
   protocolMax: setting(integer(PROTOCOL_VERSIONS.min, PROTOCOL_VERSIONS.max, 'VERSION'), PROTOCOL_VERSIONS.max, {
     help:
-      'Highest version of the protocol between nodes that this node offers. Nodes agree on a version by ' +
-      'themselves, so you normally leave this unset. It does not keep a data directory readable by an older ' +
-      'release.',
+      'Highest version of the protocol between nodes that this node offers. Nodes agree on a version by themselves, ' +
+      'also during an upgrade, so leave this unset. It does not keep a data directory readable by an older release.',
   }),
   clusterSecret: setting(SECRET, null, {
     help: 'Cluster secret, which authenticates and encrypts traffic between nodes.',
@@ -243,8 +243,9 @@ export const settingsSchema = z.object({
   rootAccessKey: setting(ACCESS_KEY, null, {
     help:
       'Root access key, which has full access and is used to create other users and keys. Setting it enables ' +
-      'authentication, which a non-loopback address requires. Use the same value on all nodes: a new key revokes ' +
-      'the previous one, and with "dht node" it does so permanently.',
+      'authentication, which a non-loopback address requires. Use the same value on all nodes: starting one node ' +
+      'with a new access key or secret key revokes the previous pair on all nodes. With "dht node", a revoked pair ' +
+      'never works again, even if you set it again. See docs/operations/credentials.md.',
     isEnvironmentOnly: true,
   }),
   rootSecretKey: setting(SECRET_KEY, null, { help: 'Secret key for DHT_ROOT_ACCESS_KEY.', isEnvironmentOnly: true }),
@@ -345,16 +346,16 @@ export const settingsSchema = z.object({
   }),
   lifecycleDay: setting(seconds(1, 86_400), 86_400, {
     help:
-      'Length of a day in lifecycle rules. Lower it only on a test cluster: even on one node, a lower value deletes ' +
-      'real objects early, in every bucket that has an expiration rule.',
+      'Length of a day in lifecycle rules. Lower it only on a test cluster: even if set on only one node, a lower ' +
+      'value deletes real objects early, in every bucket that has an expiration rule.',
   }),
   allowedHosts: setting(HOST_PATTERNS, [], {
     help:
-      'Further host names of this node, and hosts whose web pages it trusts. To stop other websites from using the ' +
-      'browser of a visitor, a node without authentication rejects requests for unknown host names, and from pages ' +
-      'of other origins. IP addresses, names without a dot, --host, --advertise and the names in the TLS ' +
-      'certificate are always known. With authentication, the S3 API does not make this check, and CORS rules alone ' +
-      'decide which pages may use it.',
+      'Further host names of this node. The website port never serves a site under them. A node without ' +
+      'authentication also trusts web pages from these hosts. To stop other websites from using the browser of a ' +
+      'visitor, such a node rejects requests for unknown host names, and from pages of other origins. IP addresses, ' +
+      'names without a dot, --host, --advertise and the names in the TLS certificate are always known. With ' +
+      'authentication, the S3 API does not make this check, and CORS rules alone decide which pages may use it.',
   }),
   trustedProxies: setting(IP_RANGES, [], {
     help:
@@ -369,8 +370,8 @@ export const settingsSchema = z.object({
   tlsKeyFile: setting(FILE, null, { help: 'PEM private key for --tls-cert-file.' }),
   kubernetesNamespace: setting(KUBERNETES_NAME, null, {
     help:
-      'Namespace of this pod. Enables the Kubernetes integration, which reads the desired replica count and ' +
-      'shares the cluster secret and ID through a Secret.',
+      'Namespace of this pod. Enables the Kubernetes integration, which reads the desired number of pods and shares ' +
+      'the cluster secret and ID through a Secret.',
   }),
   kubernetesStatefulSet: setting(KUBERNETES_NAME, null, {
     help: 'StatefulSet of this pod. --host must then be the pod name, which ends with its ordinal.',
@@ -381,11 +382,11 @@ export const settingsSchema = z.object({
       'empty. An existing --cluster-secret-file takes precedence over "secret". A node with a root key of its own, ' +
       'or with --anonymous, does not use "rootKey".',
   }),
-  kubernetesSecretDir: setting(FILE, null, {
+  kubernetesSecretDir: setting({ ...FILE, placeholder: 'DIRECTORY' }, null, {
     help:
       'Directory at which --kubernetes-secret is mounted, so that a restart can read the root key without the ' +
-      'Kubernetes API. If it is /secret, for example, the node also reads a "rootKey" or "clusterId" of your own ' +
-      'from the directory /secret-supplied, where the chart mounts the Secret that you manage.',
+      'Kubernetes API. If you give the Helm chart a Secret of your own, the node reads it from the same path with ' +
+      '"-supplied" appended. See docs/reference/kubernetes.md.',
   }),
   kubernetesZone: setting(BOOLEAN, false, {
     help:
@@ -396,12 +397,12 @@ export const settingsSchema = z.object({
     help:
       'Whether the node leaves the cluster on a stop signal. "never" keeps its membership for a restart. "auto" ' +
       'leaves only if a StatefulSet scale-down removed its pod. "always" hands off its data and leaves at every ' +
-      'stop, unless too few other nodes are up.',
+      'stop. If the other nodes cannot take over its data, the node stops and remains a member.',
   }),
   reapAfter: setting(seconds(60, MONTH_SECONDS), 600, {
     help:
-      'Time after which a member is removed from the cluster if a StatefulSet scale-down deleted its pod before ' +
-      'it could leave.',
+      'Time after which a member is removed from the cluster if a StatefulSet scale-down deleted its pod before it ' +
+      'could leave. For members that are down for other reasons, see --out-after.',
   }),
   drainDelay: setting(seconds(0, 300), 0, {
     help:
@@ -414,7 +415,7 @@ export const settingsSchema = z.object({
       'Maximum concurrent gateway connections. At the limit, the client with the most idle connections loses ' +
       'one. The open file limit (ulimit -n) may reduce this value. With TLS, allow 250 KiB of memory per ' +
       'connection.',
-    defaultText: `${DEFAULT_HTTP_CONNECTIONS}, or ${DEFAULT_HTTPS_CONNECTIONS} with TLS (shared with --website-port)`,
+    defaultText: `${DEFAULT_HTTP_CONNECTIONS}, or ${DEFAULT_HTTPS_CONNECTIONS} with TLS (921 with TLS and websites)`,
   }),
   httpRequestsMax: setting(integer(1, 100_000), 1024, {
     help:
@@ -425,8 +426,9 @@ export const settingsSchema = z.object({
   hashThreads: setting(integer(0, 64), null, {
     help:
       'Maximum worker threads that hash and encrypt uploads above 128 KiB, and recompute missing shards. They start ' +
-      'under load and exit when idle. With 0, the main thread does that work.',
-    defaultText: 'for uploads, the cores per node on this host (rounded up) minus 1, and at most 2',
+      'under load and exit when idle. With 0, the main thread does that work. For uploads, the default first ' +
+      'divides the cores among the nodes on this host, rounding up.',
+    defaultText: 'the number of cores minus 1, and at most 2',
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
     help:
