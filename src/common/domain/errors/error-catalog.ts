@@ -73,8 +73,8 @@ export const ERRORS = {
     retryable: false,
     title: 'Cross-site request blocked',
     remedy:
-      'The error detail names the offending header. Add the host or origin to --allowed-hosts, or send a valid ' +
-      'bearer token.',
+      'The Host or Origin header names a site that the node does not trust, as when another website uses your ' +
+      "browser. If the site is yours, add it to the server's --allowed-hosts, or send a valid bearer token.",
   },
   DHT_ERR_NOT_FOUND: {
     status: 404,
@@ -161,7 +161,9 @@ export const ERRORS = {
     status: 501,
     retryable: false,
     title: 'The node has no secret for encrypting keys',
-    remedy: 'Start all nodes with the same --cluster-secret-file, or with the same root key.',
+    remedy:
+      'Access keys and encrypted objects need the cluster secret, which is missing or wrong on this node. Start all ' +
+      'nodes with the same --cluster-secret-file. If the secret is lost, see docs/operations/lost-secrets.md.',
   },
   DHT_ERR_NO_QUORUM: {
     status: 503,
@@ -207,8 +209,8 @@ export const ERRORS = {
   DHT_ERR_KEY_UNAVAILABLE: {
     status: 503,
     retryable: true,
-    title: 'Cannot use Vault',
-    remedy: 'Retry. No data is lost. "dht sse-key status" shows why the node cannot use Vault.',
+    title: 'The node cannot get the encryption key from Vault',
+    remedy: 'Retry. No data is lost. "dht sse-key status" shows the reason.',
   },
   DHT_ERR_PROVIDER_UNAVAILABLE: {
     status: 503,
@@ -271,9 +273,10 @@ export const ERRORS = {
     retryable: false,
     title: 'The data directory is older than the cluster remembers',
     remedy:
-      'If several volumes were restored or damaged, start every node with --restore and a restore ID that you ' +
-      'have not used before. If only this one was, start the other members; this node then rejoins empty, and is ' +
-      'refilled from them. See docs/operations/snapshot-restore.md.',
+      'The node has exited and changed nothing. If only this volume was restored or damaged, start the other ' +
+      'members, then restart this node. It checks that they can serve all data, sets its own data aside, and is ' +
+      'refilled from them. If several volumes were, start every node with --restore ID, where ID is a name that you ' +
+      'have not used for a restore before. See docs/operations/snapshot-restore.md.',
   },
   DHT_ERR_DATA_DIR_NEWER: {
     status: 500,
@@ -310,14 +313,19 @@ export const ERRORS = {
   DHT_ERR_PEER_ADDRESS: {
     status: 500,
     retryable: false,
-    title: 'A member has a new address that --join does not confirm',
-    remedy: 'If the node has moved, set --join to the current address of a member. See docs/operations/addresses.md.',
+    title: 'A member has an unexpected address',
+    remedy:
+      'It has either moved, or was started from a copy of a data directory. The message names that member and a ' +
+      "second node. If the member has moved, restart either of the two with the other's current address in --join. " +
+      'If it is a copy, the rejection is correct. See docs/reference/addresses.md.',
   },
   DHT_ERR_PEER_DUPLICATE: {
     status: 500,
     retryable: false,
     title: 'Two processes have the same node ID',
-    remedy: 'A data directory was copied. Stop the outdated copy. See docs/operations/addresses.md.',
+    remedy:
+      'A data directory was copied. Stop the process that has the outdated copy. To tell which one that is, see ' +
+      'docs/reference/addresses.md.',
   },
   DHT_ERR_PEER_UNAUTHENTICATED: {
     status: 500,
