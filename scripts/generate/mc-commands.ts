@@ -42,8 +42,9 @@ The \`dht\` command has nothing like \`mc alias\`. Instead,
 
 ## Commands that work
 
-The commands for buckets and objects work unchanged, such as \`mc cp\`, \`ls\`, \`mirror\`, \`ilm rule\` and \`event\`.
-So do the following [administrative commands](../guides/mc-admin.md), with
+The commands for buckets and objects work, such as \`mc cp\`, \`ls\`, \`mirror\`, \`ilm rule\` and \`event\`.
+A few of their [options are rejected](minio-differences.md#s3-differences).
+The following [administrative commands](../guides/mc-admin.md) work too, with
 [a few differences](minio-differences.md#mc-admin).
 
 | MinIO | Subcommands or scope | Also available as |
@@ -52,7 +53,7 @@ ${SUPPORTED.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}
 
 \`mc admin\` gives a policy file the meaning that it has in MinIO, whereas \`dht policy\` and \`dht key\` read it as AWS
 does. The same file [can therefore allow less](policies.md#policies-written-for-minio) if you store
-it with \`dht\`.
+it with \`dht policy\`.
 
 ## Commands that behave differently
 
@@ -73,6 +74,10 @@ Apart from the cases above, the following commands fail with status 501, and pri
 | MinIO | Instead |
 |---|---|
 ${rows.join('\n')}
+
+Before you run \`dht leave\`, read [how to remove a drive](../operations/capacity.md#remove-a-drive-or-a-pool). For
+\`dht drive\`, see [drives](../operations/drives.md). Removing an access key cuts off all clients that use it, not only
+its temporary credentials.
 `;
 }
 

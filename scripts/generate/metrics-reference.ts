@@ -53,11 +53,7 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
 const INTRODUCTIONS: Readonly<Record<string, string>> = {
   Gateway:
     "The gateway is the HTTP server that handles client requests, for S3 and for dht's own `/v1` API. A " +
-    '[quorum](../glossary.md#quorum) is a majority of the nodes that store an object. A node handles a limited ' +
-    'number of [concurrent requests](s3-limits.md#concurrent-requests), and aborts very slow ones to make room. In ' +
-    'the `dht_gateway_operation` metrics, `op` is the name of an S3 operation, such as `GetObject`.' +
-    ' In the retry metric, `update` is any write or delete, and `identity` stores an unchanged value again so ' +
-    'that a quorum has it. A `cross_site` rejection is a browser request from another web site.',
+    '[quorum](../glossary.md#quorum) is a majority of the nodes that store an object.',
   'Temporary credentials':
     'Temporary credentials come from STS. Their *parent* is what they were issued for: an access key ' +
     '(`key`), an OpenID token that acts as a dht user (`web_identity`), or a single sign-on user ' +
@@ -66,14 +62,9 @@ const INTRODUCTIONS: Readonly<Record<string, string>> = {
     'These describe the copies, or [replicas](../glossary.md#replica), within the cluster. Off-site bucket ' +
     'replication is under [background jobs](#background-jobs).',
   Repair:
-    'A node that has missed a write learns of it from a [hint](../glossary.md#hint) that another node has ' +
-    'kept, from a read, or from [anti-entropy](../glossary.md#anti-entropy), the periodic comparison of ' +
-    'replicas. The `dht_resync_` metrics describe its queue of data to fetch.' +
-    ' Their `cause` is a missed `write`, a `read` that found the node outdated, or missing or damaged object data' +
-    ' (`body`). A hint is dropped after an hour (`expired`), if 200,000 are queued (`full`), or if its recipient ' +
-    'has `left` the cluster. Every node also keeps a spare copy of the [system ' +
-    'records](../glossary.md#system-records) for disaster recovery, and refreshes it every few seconds. If ' +
-    '`dht_system_copy_age_seconds` is high, that copy may lack recent changes.',
+    'A node that has missed a write learns of it from a [hint](../glossary.md#hint) that another node has kept,' +
+    ' from a read, or from [anti-entropy](../glossary.md#anti-entropy), the periodic comparison of replicas. ' +
+    'The `dht_resync_` metrics describe its queue of data to fetch.',
   'Erasure coding':
     'With the [erasure code](../glossary.md#erasure-code) K+M, an object is stored as K data shards and M ' +
     'parity shards on different nodes.' +
@@ -92,11 +83,11 @@ const INTRODUCTIONS: Readonly<Record<string, string>> = {
     'the first replica, and *replicates* all ranges that it stores.' +
     ' A join attempt ends in `no_ring` if the contacted node is not in a cluster yet.',
   Node:
-    'dht compares the [clocks of its hosts](guarantees.md#clocks), so that one wrong clock cannot make lifecycle ' +
-    'rules or the end of a retention delete data early. The state `damaged` means that the node has stopped ' +
-    'because it has lost writes or its ID is in use twice.',
+    'dht compares the [clocks of its hosts](guarantees.md#clocks), so that one wrong clock cannot make ' +
+    'lifecycle rules or the end of a retention delete data early.',
   'Failure detection':
-    'Nodes ping each other with *probes*. A node that does not reply becomes *suspect*, and then *down*.',
+    'Nodes ping each other with *probes*. A `direct` probe goes straight to its target, and an `indirect` one ' +
+    'through a third node. A node that does not reply becomes *suspect*, and then *down*.',
   Gossip: 'Nodes tell each other which members are up or down. These messages are called gossip.',
   Peers:
     'A peer is another node of the cluster. A frame is one message between two nodes. In these ' +
@@ -108,8 +99,9 @@ const INTRODUCTIONS: Readonly<Record<string, string>> = {
     '[compaction](../glossary.md#compaction), [tombstones](../glossary.md#tombstone) and the ' +
     '[scrub](../glossary.md#scrub).',
   'Background jobs':
-    'Each node runs these jobs for its own share of the keys, its own ' +
-    '[token ranges](../glossary.md#token-range). The `kind` label names the job: `gc` deletes ' +
+    'Each node runs these jobs for its own share of the keys: the [token ranges](../glossary.md#token-range) of ' +
+    'which it is the first replica. ' +
+    'The `kind` label names the job: `gc` deletes ' +
     'the parts of deleted multipart objects, `recovery` finishes interrupted writes, `outbox` delivers ' +
     'notifications and off-site replication, `lifecycle` applies lifecycle rules, `orphans` deletes leftover ' +
     'data, and `usage` measures buckets. The last three share one periodic scan.',
@@ -124,12 +116,62 @@ const INTRODUCTIONS: Readonly<Record<string, string>> = {
     '[`dht fsck`](../operations/fsck.md) checks the stored objects. A version is `unverifiable` if the check ' +
     'cannot decrypt it, as with SSE-C or a disabled KMS key.',
   Kubernetes:
-    'A *surplus pod* is one that a [scale-down](kubernetes-disruptions.md#scaling-down) removes. It cannot hand off ' +
-    'its data if too few pods would remain for the replication factor (`consent`) or the erasure code (`code`), if ' +
-    'the data does not fit on them (`space`), or if some of them are down (`members`).' +
-    ' To consent to fewer replicas, set the Helm value `cluster.acceptFewerReplicas`. Drains are normally blocked' +
-    ' for a while during a restart or a rebalance, so only a lasting 1 in `dht_kubernetes_drains_blocked` needs ' +
-    'attention.',
+    'A *surplus pod* is one that a [scale-down](kubernetes-disruptions.md#scaling-down) removes. It first hands' +
+    ' off its data to the remaining pods.',
+};
+
+/** Follows a metric's help text, which has no room for links or for the meanings of label values. */
+const NOTES: Readonly<Record<string, string>> = {
+  dht_gateway_rejected_requests_total:
+    '`cross_site` is a browser request from another web site. `overload` means that the limit of [concurrent ' +
+    'requests](s3-limits.md#concurrent-requests) was reached.',
+  dht_gateway_replica_retries_total:
+    '`update` is any write or delete. `identity` is a write-back: a node that cannot tell whether a quorum has ' +
+    'the newest value stores that value again, unchanged. A retry delays a request, but is not a failure.',
+  dht_time_below_replication_factor_seconds_total: 'Nodes count the same outage, so aggregate with max.',
+  dht_hints_dropped_total:
+    'A hint is dropped after an hour (`expired`), if 200,000 are queued (`full`), or if its recipient has ' +
+    '`left` the cluster.',
+  dht_resync_attempts_total:
+    'The cause is a missed `write`, a `read` that found the node outdated, or missing or damaged object data ' +
+    '(`body`).',
+  dht_system_copy_age_seconds:
+    'Each node keeps this spare copy of the [system records](../glossary.md#system-records) for disaster ' +
+    'recovery, and normally refreshes it every few seconds.',
+  dht_coding_tolerated_losses: 'With an erasure code, it equals `dht_cluster_tolerated_losses{domain="drive"}`.',
+  dht_coding_tolerated_outages:
+    'With an erasure code, it equals `dht_cluster_tolerated_outages{domain="drive"}`, so alert only on that ' +
+    'metric.',
+  dht_ring_changes_total:
+    '`replace` means that a new node took the place of a member. `recover` counts runs of [`dht ' +
+    'recover`](../operations/recovery.md).',
+  dht_ring_expected_members: 'This is the number of pods.',
+  dht_ring_members:
+    'A `restarting` member has announced a planned stop. A member is `unknown` if this node has no state for it' +
+    ' yet.',
+  dht_ring_ranges: 'A `degraded` range serves requests, but one of its replicas is not running or has a damaged index.',
+  dht_ring_safe: 'Wait for 1 before you stop the next node for maintenance.',
+  dht_node_state:
+    '`damaged` means that the node has stopped because its data directory cannot be trusted. Its log gives the ' +
+    'reason; see the [runbook](../operations/runbooks/DhtNodeNotServing.md).',
+  dht_peer_connection_failures_total:
+    '`limit` means that this node had accepted too many connections. `stalled` means that a transfer stopped ' +
+    'making progress.',
+  dht_peer_dropped_frames_total:
+    '`expired` is a request whose timeout passed while it waited on this node. `late_reply` is a reply that ' +
+    'nobody awaits any more.',
+  dht_storage_registers: '*Register* is the internal name for the stored state of one key.',
+  dht_jobs_scan_prefetches_total: 'It only shows that a scan is active, and needs no alert.',
+  dht_declaration_state:
+    '`pending` means that the node has yet to apply the file. If that lasts, see the ' +
+    '[runbook](../operations/runbooks/DhtDeclarationNotApplied.md).',
+  dht_kubernetes_drains_blocked:
+    'The pods [block evictions](kubernetes-disruptions.md) through PodDisruptionBudgets. 1 is normal for as ' +
+    'long as a pod restarts or a rebalance runs. At other times, `dht status` gives the reason.',
+  dht_kubernetes_scale_down_deadline_timestamp_seconds:
+    'The reason is that too few pods would remain for the replication factor (`consent`) or the erasure code ' +
+    '(`code`), that the data does not fit on them (`space`), or that some of them are down (`members`). To ' +
+    'consent to fewer replicas, set the Helm value `cluster.acceptFewerReplicas`.',
 };
 
 /** Labels whose values depend on the deployment or the traffic, or are too many to list. */
@@ -145,7 +187,8 @@ const UNLISTED_FAMILY_LABELS = new Set([
 
 const PAGE_INTRODUCTION = `# Metrics
 
-Each dht [node](../glossary.md#node) serves these Prometheus metrics at \`/metrics\` on its admin port, 9464 by default.
+Each dht [node](../glossary.md#node) serves these Prometheus metrics at \`/metrics\` on its
+[admin port](../glossary.md#admin-port), 9464 by default.
 Use this page to write your own queries, or to look up a metric from a [runbook](../operations/alerts.md). To collect
 them, see [monitoring](../operations/observability.md).
 The page is generated by \`npm run generate -- metrics\`.
@@ -155,8 +198,7 @@ The page is generated by \`npm run generate -- metrics\`.
 - A metric's labels are shown in braces, and short, fixed lists of values follow the description. A host with
   several drives adds the label \`drive\`. No label contains an object key.
 - Most metrics describe one node. Those marked *cluster-wide* describe the whole cluster, and several nodes report the
-  same value, so aggregate them with \`max\`, not \`sum\`. Do the same for
-  \`dht_time_below_replication_factor_seconds_total\`.
+  same value, so aggregate them with \`max\`, not \`sum\`.
 - Nodes also export the standard \`process_\` and \`nodejs_\` metrics of Node.js.
 `;
 
@@ -199,7 +241,8 @@ function formatRow(family: Family): string {
   const series = labels === '' ? name : `${name}{${labels}}`;
   const typeNote = type === (name.endsWith('_total') ? 'counter' : 'gauge') ? '' : ` (${type})`;
   const description = formatHelpAsMarkdown(help).replaceAll('|', '\\|').replaceAll('\\n', ' ');
-  return `| \`${series}\`${typeNote} | ${[description, ...formatLabelValues(family)].join('<br>')} |`;
+  const lines = [description, NOTES[name] ?? [], formatLabelValues(family)].flat();
+  return `| \`${series}\`${typeNote} | ${lines.join('<br>')} |`;
 }
 
 if (process.argv[1] === import.meta.filename) {

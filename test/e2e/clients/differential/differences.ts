@@ -79,9 +79,11 @@ const equalIgnoring =
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   Access: [
     {
-      subject: 'Deleting a version, or using versions or tags as an anonymous client',
-      dht: 'Needs its own action, such as `s3:DeleteObjectVersion`, `s3:GetObjectVersion` or `s3:PutObjectTagging`',
-      minio: 'Needs only `s3:DeleteObject`, `s3:GetObject` or `s3:PutObject`',
+      subject: 'Any client deletes a version, or an anonymous client reads a version or uploads with tags',
+      dht:
+        'Needs `s3:DeleteObjectVersion` for the deletion, `s3:GetObjectVersion` for the read, and also ' +
+        '`s3:PutObjectTagging` for the upload',
+      minio: 'Needs only the action for the plain request, such as `s3:DeleteObject`',
       tolerances: [
         // S3 User Guide, "Required permissions for Amazon S3 API operations"
         { ...LOSS, operations: /^DeleteObject$/, when: (it) => hasPolicy(it) && hasVersionId(it) },
@@ -150,9 +152,13 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
-      subject: "A resource pattern such as `*-logs` in a user's, key's or session's policy",
-      dht: 'Also matches buckets, except in an Allow of a MinIO-style policy',
-      minio: 'Matches only objects',
+      subject:
+        "A resource that starts with a wildcard, such as `arn:aws:s3:::*-logs`, in a user's, key's or session's " +
+        'policy',
+      dht:
+        'Matches both the object `a/web-logs` and the bucket `web-logs`. In an Allow of a MinIO-style policy, it ' +
+        'matches only the object.',
+      minio: 'Matches only the object',
       // IAM User Guide, "Using wildcards in resource ARNs"
       tolerances: [
         { ...LOSS, when: (it) => isOnBucket(it) && hasInPolicy(it, /:::\*\w/) },
@@ -161,17 +167,20 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject:
-        'A condition on a key that the request lacks, such as `aws:Referer` without that header, or ' +
-        '`ForAnyValue` or `ForAllValues` with an operator such as `StringNotEquals`',
-      dht:
-        'An Allow is evaluated as on AWS, or as in MinIO if the policy is MinIO-style. ' +
-        'A Deny applies if it would on either.',
-      minio: 'Can treat the missing key as an empty string. Applies `Not` to the whole set of values, not to each.',
+        'A condition on a value that the request lacks, such as `StringLike` with `"aws:Referer": "*"` without that' +
+        ' header',
+      dht: 'The example is false, as on AWS. It is true in a Deny, and in an Allow of a MinIO-style policy.',
+      minio: 'The example is true, because the missing value counts as an empty string',
       // IAM User Guide, "IAM JSON policy elements: Condition operators"
       tolerances: [
         { ...LOSS, when: (it) => isWritten(it) && hasInPolicy(it, ODD_CONDITION) },
         { ...GAIN, when: (it) => isWritten(it) && hasInStatement(it, ODD_CONDITION) },
       ],
+    },
+    {
+      subject: '`ForAnyValue:StringNotEquals` with the value `a`, if the request has the values `a` and `b`',
+      dht: 'True, as on AWS, because `b` differs. False in an Allow of a MinIO-style policy.',
+      minio: 'False, because one value equals `a`',
     },
     {
       subject: '`s3:ExistingObjectTag` in a request that does not read the object or its tags',
@@ -215,7 +224,9 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: 'A bucket policy',
-      dht: 'Applies to users and anonymous clients. One that was imported or converted applies as in MinIO.',
+      dht:
+        'Applies to users and anonymous clients. **One that was imported or converted does not bind signed-in ' +
+        'users, not even with a Deny.**',
       minio: 'Applies only to anonymous clients',
     },
     {
@@ -223,7 +234,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       dht:
         'The ACL is ignored, because new buckets have `IgnorePublicAcls`. After ' +
         '`aws s3api delete-public-access-block`, or a `put-public-access-block` without that setting, ' +
-        'new uploads are public.',
+        'such an upload is public, unless the bucket has ACLs disabled, as in a converted cluster.',
       minio: 'The ACL is ignored',
     },
     {
@@ -271,7 +282,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
-      subject: '`s3:signatureAge` of a browser form, or of a URL that is presigned with Version 2',
+      subject: '`s3:signatureAge` of a browser form, or of a URL that is presigned with Signature Version 2',
       dht: '[Has a value](../guides/policies.md#differences-from-aws), so a limit on it applies',
       minio: 'Absent',
     },
@@ -341,8 +352,10 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
-      subject: 'A policy with an empty `Condition`, or a bucket policy with an action that fits none of its resources',
-      dht: 'Not always rejected',
+      subject:
+        'A session or bucket policy with `"Condition": {}`, or a bucket policy with `s3:*` or ' +
+        '`s3:ListBucketVersions` whose resources MinIO considers unsuitable',
+      dht: 'Accepted. The empty condition restricts nothing.',
       minio: 'Rejected',
       tolerances: [
         // IAM User Guide, "Grammar of the IAM JSON policy language"
@@ -479,9 +492,11 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
-      subject: 'Checksums, version IDs, delete markers and storage classes in responses',
-      dht: 'Where AWS returns them',
-      minio: 'Sometimes missing, or in additional places',
+      subject: 'Optional fields of responses',
+      dht:
+        'As on AWS. For example, listings name the checksum algorithm, and GetObjectTagging returns ' +
+        '`x-amz-version-id`.',
+      minio: 'Omits those two, among others, and adds some, such as the `Size` of a delete marker',
       tolerances: [
         // S3 API Reference, response syntax
         {
