@@ -182,9 +182,9 @@ export const settingsSchema = z.object({
       'Erasure code, in place of --replicas: K data shards and M parity shards, of which any M may be lost. At least ' +
       'K + M nodes must bootstrap the cluster. Applies only at bootstrap; change it later with "dht topology code".',
   }),
-  keyBits: setting(integer(MIN_KEY_BITS, MAX_KEY_BITS, 'BITS'), MAX_KEY_BITS, {
+  keyBits: setting(integer(MIN_KEY_BITS, MAX_KEY_BITS, 'M'), MAX_KEY_BITS, {
     help:
-      'Size of the hash space in bits; the hash ring has 2^BITS positions. You normally keep the default. Applies ' +
+      'Size of the hash space in bits (M); the hash ring has 2^M positions. You normally keep the default. Applies ' +
       'only at bootstrap.',
   }),
   tokens: setting(integer(1, 256), 16, {
@@ -415,7 +415,7 @@ export const settingsSchema = z.object({
       'Maximum concurrent gateway connections. At the limit, the client with the most idle connections loses ' +
       'one. The open file limit (ulimit -n) may reduce this value. With TLS, allow 250 KiB of memory per ' +
       'connection.',
-    defaultText: `${DEFAULT_HTTP_CONNECTIONS}, or ${DEFAULT_HTTPS_CONNECTIONS} with TLS (921 with TLS and websites)`,
+    defaultText: `${DEFAULT_HTTP_CONNECTIONS}, or ${DEFAULT_HTTPS_CONNECTIONS} with TLS (shared with --website-port)`,
   }),
   httpRequestsMax: setting(integer(1, 100_000), 1024, {
     help:
