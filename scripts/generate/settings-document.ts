@@ -33,12 +33,19 @@ const SECTIONS: readonly Section[] = [
     keys: /^(zone|machine|outAfter)$/,
     introduction:
       'dht spreads the copies of each object over [zones and hosts](../operations/failure-domains.md), so that one\n' +
-      'failure cannot take all of them.',
+      'failure cannot take all of them. With several `--data-dir` directories, `--machine` defaults to the host in\n' +
+      '`--advertise`, or else to `--host`, so the nodes of those directories count as one machine.\n\n' +
+      'For `--out-after`, at least as many members must be up as each object has replicas or shards.\n' +
+      '[Outages](../operations/failure-domains.md#outages) lists the other conditions for a removal.',
   },
   { title: 'Restore and conversion', keys: /^(restore|minio)/ },
   {
     title: 'Authentication and TLS',
     keys: /^(clusterSecret|insecureTransport|root|anonymous|oidc|sts|tls|allowedHosts|trustedProxies)/,
+    introduction:
+      'Set `--allowed-hosts` if a node without authentication rejects the host name that your clients use, with\n' +
+      '`Host "NAME" is not allowed`. **Web pages from a listed host can then read and delete all objects** through a\n' +
+      "visitor's browser, so list only hosts whose pages you control.",
   },
   {
     title: 'Vault',
@@ -50,9 +57,16 @@ const SECTIONS: readonly Section[] = [
   {
     title: 'Kubernetes',
     keys: /^(kubernetes|leavePolicy|reapAfter)/,
-    introduction: 'The Helm chart sets these for you.',
+    introduction:
+      'The Helm chart sets these for you. For the Secrets that they name, see [Secrets](kubernetes.md#secrets).',
   },
-  { title: 'Request limits and shutdown', keys: /^(http|drain|hashThreads)/ },
+  {
+    title: 'Request limits and shutdown',
+    keys: /^(http|drain|hashThreads)/,
+    introduction:
+      '`--hash-threads` has two defaults. With 8 cores and 4 drives on a host, each node has 2 cores, so it uses 1 thread\n' +
+      'for uploads. To recompute shards, it counts all 8 cores, and so uses the default maximum of 2 threads.',
+  },
   { title: 'Metrics and logs', keys: /^(metrics|log|audit)/ },
 ];
 
