@@ -103,8 +103,9 @@ const INTRODUCTIONS: Readonly<Record<string, string>> = {
     'which it is the first replica. ' +
     'The `kind` label names the job: `gc` deletes ' +
     'the parts of deleted multipart objects, `recovery` finishes interrupted writes, `outbox` delivers ' +
-    'notifications and off-site replication, `lifecycle` applies lifecycle rules, `orphans` deletes leftover ' +
-    'data, and `usage` measures buckets. The last three share one periodic scan.',
+    'notifications and off-site replication, `lifecycle` applies lifecycle rules, `orphans` cleans up, for ' +
+    'example the keys and uploads that remain of deleted buckets, and `usage` measures buckets. `lifecycle`, ' +
+    '`orphans` and `usage` share one periodic scan.',
   Buckets: '[`dht rewind`](rewind.md) returns a bucket to an earlier time. Its page explains each `result`.',
   Declarations:
     'A [declaration](../guides/declarations.md) is a file that lists the buckets, users and policies that the' +
@@ -140,17 +141,29 @@ const NOTES: Readonly<Record<string, string>> = {
     'recovery, and normally refreshes it every few seconds.',
   dht_coding_tolerated_losses: 'With an erasure code, it equals `dht_cluster_tolerated_losses{domain="drive"}`.',
   dht_coding_tolerated_outages:
-    'With an erasure code, it equals `dht_cluster_tolerated_outages{domain="drive"}`, so alert only on that ' +
-    'metric.',
+    'Despite the different wording, with an erasure code this is the same [number](../operations/health.md#tolerance)' +
+    ' as `dht_cluster_tolerated_outages{domain="drive"}`, so alert only on that metric.',
+  dht_shard_rebuilds_total:
+    '`linked` means that the node already had an identical shard, and reused it without a transfer.',
   dht_ring_changes_total:
     '`replace` means that a new node took the place of a member. `recover` counts runs of [`dht ' +
     'recover`](../operations/recovery.md).',
-  dht_ring_expected_members: 'This is the number of pods.',
   dht_ring_members:
     'A `restarting` member has announced a planned stop. A member is `unknown` if this node has no state for it' +
     ' yet.',
   dht_ring_ranges: 'A `degraded` range serves requests, but one of its replicas is not running or has a damaged index.',
   dht_ring_safe: 'Wait for 1 before you stop the next node for maintenance.',
+  dht_node_safe_to_remove:
+    '1 means that the node may start to [leave](../operations/capacity.md#remove-a-drive-or-a-pool): the other ' +
+    'members are up and enough for the erasure code, no rebalance is running, and no object lacks a replica. It ' +
+    'does not check free space, and **does not mean that the data has been handed off**. To stop a node only ' +
+    'temporarily, check `dht_ring_safe`.',
+  dht_failure_detector_detection_duration_seconds:
+    'The monitored members are those that this node pings regularly. One is unreachable as soon as it misses ' +
+    'its pings, or is suspect or down. Announced stops are not measured.',
+  dht_jobs_bucket_replication_total:
+    'The off-site copy of a [skipped object](replication.md#skipped-objects) may be missing or differ.',
+  dht_jobs_freed_bytes_total: "A part list is dht's record of the parts that make up a multipart object.",
   dht_node_state:
     '`damaged` means that the node has stopped because its data directory cannot be trusted. Its log gives the ' +
     'reason; see the [runbook](../operations/runbooks/DhtNodeNotServing.md).',
@@ -171,7 +184,7 @@ const NOTES: Readonly<Record<string, string>> = {
   dht_kubernetes_scale_down_deadline_timestamp_seconds:
     'The reason is that too few pods would remain for the replication factor (`consent`) or the erasure code ' +
     '(`code`), that the data does not fit on them (`space`), or that some of them are down (`members`). To ' +
-    'consent to fewer replicas, set the Helm value `cluster.acceptFewerReplicas`.',
+    'consent to fewer replicas, set the Helm value `cluster.acceptFewerReplicas` to `true`.',
 };
 
 /** Labels whose values depend on the deployment or the traffic, or are too many to list. */
