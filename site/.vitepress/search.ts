@@ -10,8 +10,11 @@ export const SEARCH_OPTIONS: DefaultTheme.LocalSearchOptions = {
     },
     searchOptions: {
       combineWith: 'AND',
-      // Most readers want a guide or the reference.
-      boostDocument: (id) => (/\/(?:internals|src|test|scripts)\/|CHANGELOG/.test(String(id)) ? 0.3 : 1),
+      // Most readers want a guide, and few want the pages for maintainers.
+      boostDocument: (id: string) => {
+        if (/\/(?:internals|src|test|scripts)\/|CHANGELOG/.test(id)) return 0.2;
+        return id.includes('/reference/') ? 0.5 : 1;
+      },
     },
   },
 };
