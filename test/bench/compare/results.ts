@@ -100,6 +100,6 @@ export function formatValue(value: number): string {
 }
 
 export function describeRun({ rounds, seconds, machine, date, s3Profile }: Results): string {
-  const profile = s3Profile === undefined ? 'before S3 profiles' : `S3 profile ${s3Profile}`;
+  const profile = s3Profile === undefined ? 'release 0.6.0, which had no S3 profiles' : `S3 profile ${s3Profile}`;
   return `${rounds} ${rounds === 1 ? 'round' : 'rounds'} of ${seconds} s per row on ${machine}, ${date}, ${profile}`;
 }

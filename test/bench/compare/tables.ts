@@ -15,8 +15,8 @@ export function renderTables(results: Results): string {
   return [
     `${describeRun(results)}.`,
     renderRatios(results),
-    "Each cell has the median operations per second (or MiB) and the largest deviation. Below are the servers' CPU " +
-      'time per operation in ms / the cores that they used.',
+    'The first line of each cell has the median operations per second (for memory: MiB), and the largest deviation ' +
+      "of a round. The second has the servers' CPU time per operation in ms, a slash, and the cores that they used.",
     renderColumns(results, [clients, ...listSystemColumns(results, formatSummary)]),
     renderSystems(results.systems),
     `Distinct reads: ${reads.join(', ')}.`,

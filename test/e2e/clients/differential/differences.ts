@@ -169,7 +169,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       subject:
         'A condition on a value that the request lacks, such as `StringLike` with `"aws:Referer": "*"` without that' +
         ' header',
-      dht: 'The example is false, as on AWS. It is true in a Deny, and in an Allow of a MinIO-style policy.',
+      dht: 'The example is false, as on AWS, except in the policies that are described below the tables',
       minio: 'The example is true, because the missing value counts as an empty string',
       // IAM User Guide, "IAM JSON policy elements: Condition operators"
       tolerances: [
