@@ -1,5 +1,5 @@
 /** `npm run test:release -- mutation`: checks that the tests fail for every mutant in `*.mutants.ts`. See README.md. */
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -73,14 +73,25 @@ function isKilled(mutant: Mutant): boolean {
   return false;
 }
 
+/** Returns the paths, relative to the root, of the files that differ between a commit and the working tree. */
+function listChangedFiles(commit: string): Set<string> {
+  const paths = execFileSync('git', ['diff', '--name-only', commit, '--'], { cwd: ROOT, encoding: 'utf8' });
+  return new Set(paths.split('\n'));
+}
+
 async function main(): Promise<boolean> {
   const pattern = { type: 'string', default: '' } as const;
-  const { values } = parseArgs({ options: { only: pattern, tests: pattern, check: { type: 'boolean' } } });
+  const { values } = parseArgs({
+    options: { only: pattern, tests: pattern, since: { type: 'string' }, check: { type: 'boolean' } },
+  });
+  const changedFiles = values.since === undefined ? null : listChangedFiles(values.since);
   const selected = (await loadMutants()).filter(
-    ({ name, tests }) =>
-      new RegExp(values.only).test(name) && tests.some((file) => new RegExp(values.tests).test(file)),
+    ({ name, file, tests }) =>
+      new RegExp(values.only).test(name) &&
+      tests.some((test) => new RegExp(values.tests).test(test)) &&
+      (changedFiles?.has(file) ?? true),
   );
-  if (selected.length === 0) throw new Error('No mutant matches --only and --tests.');
+  if (selected.length === 0) throw new Error('No mutant matches --only, --tests and --since.');
   const mutants = selected.filter(matchesSource);
   if (values.check === true || mutants.length === 0) {
     console.log(`${mutants.length} of ${selected.length} mutants match the source; no tests were run`);
