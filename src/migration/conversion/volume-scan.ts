@@ -9,6 +9,8 @@ export interface VolumeScan {
   readonly fingerprint: Fingerprint;
   /** The disk space of the objects' files. */
   readonly minioBytes: number;
+  /** Includes the keys of the checkpoints. `bytes` omits unreadable versions. */
+  readonly total: { readonly versions: number; readonly bytes: number };
   readonly buckets: readonly ScannedBucket[];
   readonly identities: MinioIdentities;
 }
@@ -60,6 +62,7 @@ export async function scanVolume(
   const summaries: BucketFingerprint[] = [];
   const starts = new Map(checkpoints.map((checkpoint) => [checkpoint.bucket, checkpoint]));
   let minioBytes = 0;
+  const total = { versions: 0, bytes: 0 };
   const identities = await volume.readIdentities(kmsKey);
   for (const bucket of (await volume.listBuckets()).buckets) {
     let tally: Tally = starts.get(bucket.name) ?? EMPTY_TALLY;
@@ -69,7 +72,9 @@ export async function scanVolume(
       tally = addToTally(tally, entry);
       await visit(entry, bucket.name);
     }
-    const { keys, hasVersionIds, hasLocks, hasBacklog } = tally;
+    const { keys, versions, bytes, hasVersionIds, hasLocks, hasBacklog } = tally;
+    total.versions += versions;
+    total.bytes += bytes;
     const remoteTargets = decodeRemoteTargets(bucket, kmsKey);
     buckets.push({ ...bucket, hasVersionIds, hasLocks, hasBacklog, remoteTargets });
     summaries.push({ name: bucket.name, settings: digestSettings(bucket), keys });
@@ -79,7 +84,7 @@ export async function scanVolume(
     buckets: summaries,
     ...(volume.format === 'fs' && { format: volume.format }),
   };
-  return { fingerprint, minioBytes, buckets, identities };
+  return { fingerprint, minioBytes, total, buckets, identities };
 }
 
 /** Returns the item that a key adds to the sum of its bucket. */

@@ -1,12 +1,11 @@
 /** Reads all that MinIO's metadata says about a conversion. Writes nothing. */
 import type { MinioKey, MinioVolume } from '../../sources/minio-volume/minio-volume.ts';
 import type { Checkpoint, ConversionState } from '../conversion-state.ts';
-import { sumCheckpoints } from '../copy-tracker.ts';
 import { findNestedVolume } from '../deletion/nested-volume.ts';
 import type { MinioHost } from '../minio-host.ts';
 import { DELETE_COMMAND } from '../state-files.ts';
 import type { UncarriedEntry } from '../uncarried-list.ts';
-import { sumReadableBytes, type VolumeScan } from '../volume-scan.ts';
+import type { VolumeScan } from '../volume-scan.ts';
 import { Demand } from './capacity-check.ts';
 import { checkKey } from './key-check.ts';
 import { getInitialCode, measureDrives, type SpaceNeeds } from './preflight.ts';
@@ -16,7 +15,6 @@ import { SpacePlan } from './space-plan.ts';
 const MAX_KEPT_ENTRIES = 20_000;
 
 export interface Survey extends VolumeScan, SpaceNeeds {
-  readonly total: { readonly versions: number; readonly bytes: number };
   /** What cannot be carried, apart from objects and what the import finds. */
   readonly findings: readonly UncarriedEntry[];
   /** What differs in dht without blocking, apart from what the import finds. */
@@ -49,7 +47,6 @@ export async function surveyVolume(
     });
   const plan = deletes ? new SpacePlan(getInitialCode(setup), await measureDrives(setup)) : null;
   const demand = new Demand(getInitialCode(setup));
-  const total = sumCheckpoints(checkpoints);
   const kept: UncarriedEntry[] = [];
   for (const detail of volume.warnings) log.warn("MinIO's volume is incomplete", { detail });
   progress.begin('scanning');
@@ -67,8 +64,6 @@ export async function surveyVolume(
     if (deletes) nestedVolume ??= await findNestedVolume(files, bucket, entry);
     const readable = versions.filter(({ problem }) => problem === null);
     demand.addKey(readable.map(({ parts }) => parts.map(({ size }) => size)));
-    total.versions += versions.length;
-    total.bytes += sumReadableBytes(entry);
     await check(bucket, entry);
     onKey?.(entry, bucket);
     progress.add(versions.length, 0);
@@ -86,7 +81,6 @@ export async function surveyVolume(
     volume,
     demand,
     plan,
-    total,
     rootUser,
     nestedVolume,
     listFailedVersions,
