@@ -27,6 +27,7 @@ import { UNKNOWN_DIGEST } from '../../common/domain/registers/stored-object.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { checksum, getRunningChecksums } from '../../common/encoding/checksum.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { BodyDirectories, DirectorySync } from './body-directories.ts';
 import {
@@ -99,7 +100,7 @@ export class BodyFileWriter implements BodyWriter {
   #length = 0;
   /** File offset covered by completed or in-flight fsyncs. */
   #syncedOffset = 0;
-  #lastWrite: Promise<unknown> = Promise.resolve();
+  readonly #writes = new SerialQueue();
   /** The batch that is still accepting chunks. */
   #nextBatch: WriteBatch | null = null;
   #lastSync: Promise<void> = Promise.resolve();
@@ -198,12 +199,12 @@ export class BodyFileWriter implements BodyWriter {
 
   #scheduleBatch(position: number): WriteBatch {
     const chunks: Buffer[] = [];
-    const done = this.#lastWrite.then(() => {
+    const done = this.#writes.run(() => {
       this.#nextBatch = null;
       if (!this.#writesDurably) return this.#file.write(position, chunks);
       return this.#awaitSync(this.#file.writeDurably(position, chunks));
     });
-    this.#lastWrite = done.catch((error: unknown) => void this.#recordFailure(error));
+    done.catch((error: unknown) => void this.#recordFailure(error));
     return { chunks, done };
   }
 
@@ -218,7 +219,7 @@ export class BodyFileWriter implements BodyWriter {
     try {
       const content = this.#verify(expected);
       if (content !== null && this.#failure === null) void this.#writeTrailer(content);
-      await this.#lastWrite;
+      await this.#writes.drain();
       await this.#lastSync;
       this.#throwIfFailed();
       if (content === null) {
@@ -253,7 +254,7 @@ export class BodyFileWriter implements BodyWriter {
     if (this.#finishPromise !== null) return void (await this.#finishPromise.catch(() => undefined));
     if (this.#isReleased) return;
     this.#failure ??= new DhtError('DHT_ERR_CONFLICT', 'the body write was aborted');
-    await this.#lastWrite;
+    await this.#writes.drain();
     await this.#lastSync.catch(() => undefined);
     if (mode === 'keep') await this.#saveProgress().catch(() => undefined);
     await this.#closeAndCleanUp(mode);

@@ -7,6 +7,7 @@
  */
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
+import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -64,8 +65,7 @@ export class Checkpointer {
   readonly #deps: CheckpointerDeps;
   readonly #options: CheckpointerOptions;
   #newest: Checkpoint;
-  /** Settles after the last queued checkpoint, and never rejects. */
-  #queue: Promise<void> = Promise.resolve();
+  readonly #queue = new SerialQueue();
   #queuedCount = 0;
   /** After a failure, none is due before the log has reached this position. */
   #retryPosition = 0;
@@ -130,7 +130,8 @@ export class Checkpointer {
 
   /** Returns what a writer must wait for after its change, or null. Never rejects. */
   getBackpressure(): Promise<void> | null {
-    return this.#queuedCount > 0 && this.#isMemtableFull ? this.#queue : this.#deps.state.index.tables.whenCaughtUp();
+    if (this.#queuedCount > 0 && this.#isMemtableFull) return this.#queue.drain();
+    return this.#deps.state.index.tables.whenCaughtUp();
   }
 
   /** Writes a checkpoint in the background. One that has not started yet serves any number of requests. */
@@ -141,13 +142,16 @@ export class Checkpointer {
   /** Writes a checkpoint, and then deletes the obsolete segments. Resolves to false if the log has failed. */
   write(collection?: Collection): Promise<boolean> {
     this.#queuedCount++;
-    const done = this.#queue.then(() => this.#writeNow(collection));
-    const dequeue = (): void => void this.#queuedCount--;
-    this.#queue = done.then(dequeue, (error: unknown) => {
-      this.#obstacle = isOutOfSpace(error) ? 'space' : 'resources';
-      dequeue();
+    return this.#queue.run(async () => {
+      try {
+        return await this.#writeNow(collection);
+      } catch (error) {
+        this.#obstacle = isOutOfSpace(error) ? 'space' : 'resources';
+        throw error;
+      } finally {
+        this.#queuedCount--;
+      }
     });
-    return done;
   }
 
   /** Deletes the segments that the loaded checkpoint has given up. Another one may not fit on a full volume. */
@@ -158,7 +162,7 @@ export class Checkpointer {
       await this.#deps.state.index.tables.whenDurable();
       await this.#deleteSegments([]);
     };
-    this.#queue = this.#queue.then(run).catch((error: unknown) => this.handleError(error));
+    void this.#queue.run(() => run().catch((error: unknown) => this.handleError(error)));
   }
 
   /** A failed write is fatal, unless space or descriptors ran out. Damage to the index only keeps the segments. */
@@ -178,7 +182,7 @@ export class Checkpointer {
   /** Writes a final checkpoint if that clearly speeds up the next start. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await this.#queue;
+    await this.#queue.drain();
     if (this.growthBytes >= this.#options.checkpointBytes * MIN_GROWTH_FRACTION)
       await this.write().catch((error: unknown) => this.handleError(error));
   }
