@@ -71,10 +71,11 @@ export class BackupService implements BackupCoordinator {
     const { clock, random } = this.#deps;
     const beganAtMs = Math.floor(clock.wallNow());
     const id = `${new Date(beganAtMs).toISOString().replaceAll(/[-:]|\.\d+/g, '')}-${random.hex(3)}`;
+    const current = await this.#send({ action: 'query' });
     // A member that was unreachable at the end of the last backup is still running it.
-    for (const endedId of listEndedIds(await this.#send({ action: 'query' })))
-      await this.#send({ action: 'cancel', id: endedId });
-    rejectIfBusy(await this.#send({ action: 'query' }), id);
+    const endedIds = listEndedIds(current);
+    for (const endedId of endedIds) await this.#send({ action: 'cancel', id: endedId });
+    rejectIfBusy(endedIds.size === 0 ? current : await this.#send({ action: 'query' }), id);
     const prepared = await this.#send({ action: 'begin', id, beganAtMs, isManual, durationMs: STEP_MS });
     try {
       rejectIfBusy(prepared, id);
