@@ -119,9 +119,13 @@ test("the backup guide restores the quick start's object after it was deleted", 
     expect(stdout).toContain('removed');
   });
   const verify = `${exports}dht get s3://demo/hello.txt -\ndht fsck --deep`;
+  const readDriveInode = (): number => fs.statSync(path.join(cwd, 'store')).ino;
+  const driveInode = readDriveInode();
   await runBlocks([restore, verify], 'Serving clients', (stdout) => {
     expect(stdout).toMatch(/^Hello, world\n/);
   });
+  // A real drive is a mount point, which cannot be moved or replaced.
+  expect(readDriveInode()).toBe(driveInode);
 });
 
 test('the development cluster serves an object through another node', () =>
