@@ -57,7 +57,7 @@ it with \`dht policy\`.
 
 ## Commands that behave differently
 
-- \`mc admin info\` lists every node with the same version and uptime: those of the node that answered.
+- \`mc admin info\` lists every node with the same version and uptime: those of the node that responded.
   Ignore its erasure sets, because dht has none.
 - \`mc admin service restart\` succeeds **without restarting**. With \`--json\`, it says so with \`"dryRun": true\`.
   Restart the process yourself, for example with \`systemctl restart dht\`.
