@@ -77,7 +77,8 @@ ${rows.join('\n')}
 
 Before you run \`dht leave\`, read [how to remove a drive](../operations/capacity.md#remove-a-drive-or-a-pool). For
 \`dht drive\`, see [drives](../operations/drives.md). For \`dht sse-key\`, see [Vault](vault.md).
-[\`dht config import\`](replication.md#the-configuration-file) only creates what the cluster lacks, and never overwrites.
+[\`dht config import\`](replication.md#the-configuration-file) only creates what the cluster lacks, and never
+overwrites.
 
 If you remove an access key to revoke its temporary credentials, you also cut off all clients that use the key itself.
 `;

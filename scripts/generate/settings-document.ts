@@ -44,8 +44,8 @@ const SECTIONS: readonly Section[] = [
     keys: /^(clusterSecret|insecureTransport|root|anonymous|oidc|sts|tls|allowedHosts|trustedProxies)/,
     introduction:
       'Set `--allowed-hosts` if a node without authentication rejects the host name that your clients use, with\n' +
-      '`Host "NAME" is not allowed`. **Web pages from a listed host can then read and delete all objects** through a\n' +
-      "visitor's browser, so list only hosts whose pages you control.",
+      '`Host "NAME" is not allowed`. **Web pages from a listed host can then read and delete all objects** through\n' +
+      "a visitor's browser, so list only hosts whose pages you control.",
   },
   {
     title: 'Vault',
@@ -64,8 +64,8 @@ const SECTIONS: readonly Section[] = [
     title: 'Request limits and shutdown',
     keys: /^(http|drain|hashThreads)/,
     introduction:
-      '`--hash-threads` has two defaults. With 8 cores and 4 drives on a host, each node has 2 cores, so it uses 1 thread\n' +
-      'for uploads. To recompute shards, it counts all 8 cores, and so uses the default maximum of 2 threads.',
+      '`--hash-threads` has two defaults. With 8 cores and 4 drives on a host, each node has 2 cores, so it uses\n' +
+      '1 thread for uploads. To recompute shards, it counts all 8 cores, and so uses the default maximum of 2 threads.',
   },
   { title: 'Metrics and logs', keys: /^(metrics|log|audit)/ },
 ];
