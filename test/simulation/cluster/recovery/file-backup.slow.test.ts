@@ -143,6 +143,14 @@ describe('a file copy', () => {
       await expectRefusal(backup, await takeBackup(backup), undefined, /is a copy from backup .* with --restore/);
     }));
 
+  test('is refused with the ID of an earlier restore', () =>
+    runOn('one node', async (backup) => {
+      await restore(backup, takeSnapshots(backup));
+      await backup.getService().finishRestore();
+      const used = { id: 'backup-1', without: [] };
+      await expectRefusal(backup, await takeBackup(backup), used, /is a copy from backup .* and a new ID/);
+    }));
+
   test.each([
     ['log', (path: string) => path.endsWith(SEGMENT_SUFFIX)],
     ['index', (path: string) => path.includes('/index')],
