@@ -39,7 +39,7 @@ import { assessRecovery, drawRecoveryEpoch } from '../../../cluster/layout/recov
 import { findMember } from '../../../cluster/ring/placement.ts';
 import { SnapshotMerge } from '../../../kv/repair/snapshot-merge.ts';
 import type { RestoreStatus } from '../../../rpc/protocol/message.ts';
-import { findPendingRestore } from './pending-restore.ts';
+import { findPendingRestore, findUnfinishedRestore } from './pending-restore.ts';
 import { createRestorePeers, type RestorePeers, type RestorePeersDeps } from './restore-peers.ts';
 
 export interface SnapshotRestoreContext extends RestorePeersDeps {
@@ -60,12 +60,24 @@ const SCAN_BATCH_SIZE = 10_000;
  */
 export async function restoreFromSnapshots(context: SnapshotRestoreContext): Promise<void> {
   const id = findPendingRestore(context.store, context.options);
-  if (id === null) return;
+  if (id === null) return warnIfRestoreIsSkipped(context);
   const saved = context.store.node.restoreProgress;
   const isResumed = saved?.id === id && findRestore(context.store.node.layout(), id) !== null;
   // An interrupted merge has copied later writes, so the time of the snapshot can no longer be measured.
   const lastWriteMs = saved?.lastWriteMs ?? (await findLastWriteMs(context));
   await new SnapshotRestore(context, isResumed ? saved : { id, stage: 'gathering', lastWriteMs }).run();
+}
+
+/** A node cannot tell a complete copy from its original, so only the operator knows whether a restore was intended. */
+function warnIfRestoreIsSkipped({ store, options, deps }: SnapshotRestoreContext): void {
+  const id = options.restore?.id;
+  if (id === undefined || findRestore(store.node.layout(), id) === null || findUnfinishedRestore(store) !== null)
+    return;
+  deps.log.warn(
+    'Skipping the restore, because its ID has been used before. To restore a copy, stop all nodes, put the copy in ' +
+      'place again, and use a new ID. Otherwise, remove the setting',
+    { restoreId: id },
+  );
 }
 
 class SnapshotRestore {

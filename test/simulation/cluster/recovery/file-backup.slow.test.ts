@@ -208,6 +208,17 @@ describe('a file copy', () => {
     }));
 });
 
+test('a node warns that it ignores a restore ID, but only once that restore has finished', () =>
+  runOn('one node', async (backup) => {
+    const warning = /Skipping the restore, because its ID has been used before/;
+    await restore(backup, takeSnapshots(backup));
+    await backup.scenario.restartAll([getNode(backup)]);
+    expect(backup.hasLogged(warning)).toBe(false);
+    await backup.getService().finishRestore();
+    await backup.scenario.restartAll([getNode(backup)]);
+    expect(backup.hasLogged(warning)).toBe(true);
+  }));
+
 describe('a crash during a backup', () => {
   test.each(['one node', 'replicated'] as const)(
     'rolls nothing back, ends the backup, and frees its space: %s',
