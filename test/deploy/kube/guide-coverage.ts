@@ -8,7 +8,7 @@ export const TESTED_SECTIONS = {
   'Watch it in Grafana': 1,
   'Load it with k6': 1,
   'Kill a pod': 2,
-  'Give an application a bucket and credentials': 2,
+  'Give an application a bucket and credentials': 3,
   'Drain a host': 2,
   'If the drain waits': 2,
   'Replace a volume': 1,

@@ -183,6 +183,7 @@ const TESTS: Record<Section, (next: NextBlock) => Promise<void>> = {
       expect(output.split('\n')).toEqual(expect.arrayContaining(['photos OK', 'data AccessDenied']));
     });
     await client.deletePod('app', 0);
+    expect(await run(next(), { DHT_URL: await client.getServiceUrl(RELEASE) })).toMatch(/ greeting$/m);
   },
 
   async 'Drain a host'(next) {
