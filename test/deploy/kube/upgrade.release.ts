@@ -192,9 +192,12 @@ describe('from release 0.6.0', () => {
   test('the chart refuses an upgrade from 0.5.0 before anything changes', async () => {
     const setChartLabel = (label: string): Promise<string> =>
       kubectl('label', 'statefulset', RELEASE, '--overwrite', `helm.sh/chart=dht-${label}`);
+    const owners = await kubectl('get', 'statefulset', RELEASE, '--output=jsonpath={.metadata.managedFields}');
     await setChartLabel('0.5.0');
     const message = await upgrade().catch(String);
     await setChartLabel('0.6.0');
+    // kubectl now owns the label, so Helm's server-side apply could not change it.
+    await kubectl('patch', 'statefulset', RELEASE, '--type=merge', `--patch={"metadata":{"managedFields":${owners}}}`);
     expect(message).toContain('Upgrade to release 0.6.0 first');
     expect(await helm('history', RELEASE, '--output', 'json')).not.toContain('"revision":2');
   });
