@@ -37,11 +37,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a write does not confirm its bucket', 'if (commit !== null) await this.#confirmBucket(commit);', ''],
     ['a re-created bucket inherits versions', "if (state === 'deleted') return 'purge';", "return 'proceed';"],
     ['a retry does not confirm its bucket', 'change === null || change.current.kind', 'change?.current.kind'],
-    ['a retry finds its attempt in a deleted bucket', 'bucket.id + opId', 'opId'],
     ['a rejected retry does not look for its earlier attempt', 'if (this.#request.identity?.opId) {', 'if (false) {'],
     ['a rejected write keeps its staged body', 'body !== null && !this.#mayUseBody', 'false'],
   ]),
   ...createMutants('src/model/transaction/transaction.ts', RACE_TESTS, [
+    ['a retry finds its attempt in a deleted bucket', 'bucket.id + opId', 'opId'],
     ['rows are read while the key has no head', 'found === null && needsReads(this.#plan(head))', 'false'],
     [
       'a result that changes nothing is not revalidated',

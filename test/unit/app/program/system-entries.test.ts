@@ -52,10 +52,12 @@ test('a conversion that starts over keeps system entries, but no node', async ()
 
 test('the removal of .minio.sys keeps system entries', async () => {
   createFiles('.minio.sys/format.json', '.minio.sys/tmp/.trash/a', '.minio.sys/config/@eaDir/index');
+  // Any other file in this directory is taken for MinIO's.
+  createFiles('.minio.sys/tmp/@eaDir/thumbnail');
   const deps = { files: new NodeReadOnlyFiles(), remover: new NodeFileRemover(), drives: [directory] };
   await removeSystemFiles(
     { ...deps, saveState: (state) => Promise.resolve(state) },
     createState({ phase: 'converted' }),
   );
-  expect(listFileNames()).toEqual(['index']);
+  expect(listFileNames()).toEqual(['index', 'thumbnail']);
 });
