@@ -168,11 +168,17 @@ function mayShareMachine({ host, port }: ListenAddress): boolean {
 }
 
 /** As in MinIO, the variable takes precedence. */
-function findDriveArguments({ directories }: ServerArguments, { environment, warnings }: Inputs): readonly string[] {
+function findDriveArguments(args: ServerArguments, { environment, warnings }: Inputs): readonly string[] {
+  const { directories, nodeFlags } = args;
   const listed = environment.take('MINIO_VOLUMES', 'MINIO_ARGS', 'MINIO_ENDPOINTS')?.trim().split(/\s+/);
-  if (listed !== undefined && directories.length > 0 && listed.join(' ') !== directories.join(' '))
+  if (listed === undefined) return directories;
+  if (directories.length > 0 && listed.join(' ') !== directories.join(' ')) {
+    // A rehearsal on a copy, with the original server's variables, would restore the live drives.
+    if (nodeFlags['DHT_RESTORE'] !== undefined)
+      rejectSetting('--restore is ambiguous, because MINIO_VOLUMES and the command line name different drives');
     warnings.push('the drives on the command line have no effect, because MINIO_VOLUMES is set');
-  return listed ?? directories;
+  }
+  return listed;
 }
 
 async function requireRootKey({ environment, files, warnings }: Inputs): Promise<Credential | null> {

@@ -81,6 +81,20 @@ describe('the command line', () => {
     expect(settings).toMatchObject({ httpPort: 9100, consolePort: 9101, port: 29_100, adminPort: 0 });
   });
 
+  test('MINIO_VOLUMES overrides the drives on the command line, but never redirects --restore', async () => {
+    const live = { MINIO_VOLUMES: '/live' };
+    expect(await plan('/copy', live)).toMatchObject({
+      settings: { dataDir: '/live/.dht' },
+      warnings: [expect.stringContaining('the drives on the command line have no effect')],
+    });
+    await expect(plan('--restore trial /copy', live)).rejects.toThrow(/--restore .* MINIO_VOLUMES/);
+    const restored = { dataDir: '/live/.dht', restore: 'trial' };
+    expect((await plan('--restore trial /live', live)).settings).toMatchObject(restored);
+    expect((await plan('--restore trial', live)).settings).toMatchObject(restored);
+    // The image's default command names /data.
+    expect((await plan('/data', { ...live, DHT_RESTORE: 'trial' })).settings).toMatchObject(restored);
+  });
+
   test('the peer port differs from an S3 port in its own range', async () => {
     expect((await plan('/data --address :29000')).settings).toMatchObject({ httpPort: 29_000, port: 19_000 });
   });
