@@ -574,7 +574,7 @@ function warnIfInsecure(settings: NodeSettings, log: Log, hasTls: boolean): void
   if (isLoopback(getBindInterfaces(settings).httpListen)) return;
   if (settings.anonymous && !hasRootKey)
     log.warn('Gateway allows anonymous reads and writes', { reason: '--anonymous' });
-  else if (!hasTls) log.warn('Gateway traffic is not encrypted', { reason: '--tls-cert-file is not set' });
+  else if (!hasTls) log.warn('Gateway traffic is not encrypted', { reason: 'no TLS certificate is configured' });
 }
 
 /** Returns false if the scope stops first. */
