@@ -16,6 +16,12 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/node/lifecycle/monitoring/clock-monitor.ts', UNIT, [
     ['a single node trusts a jump', 'now - previous.at < JUMP_HOLD_MS', 'false'],
     ['a second jump inherits the hold of the first', ' || !isNear(previous.offset)', ''],
+    ['a restarted node trusts a jump that its host holds back', 'agreements.length === 0', 'true'],
+    [
+      'a held jump is reported as agreed',
+      'this.#deps.clock.monotonicNow() + single.trustedOffset',
+      'this.getEstimate()',
+    ],
     ['a confirmation never expires', 'now - this.#confirmed.at > CONFIRMATION_TTL_MS', 'false'],
     ['split clocks date a write early', 'b.low > a.low', 'false'],
   ]),

@@ -4,7 +4,13 @@
  * the only wrong one at its time. Source: protocol#time.
  */
 import { SOLE_MEMBER_TICK_MS } from '../../../cluster/membership/membership-options.ts';
-import { getSkewMs, judgeClocks, selectWitnesses, type ClockOffset } from '../../../cluster/ring/clock-quorum.ts';
+import {
+  getSkewMs,
+  judgeClocks,
+  selectWitnesses,
+  type ClockOffset,
+  type ClockVerdict,
+} from '../../../cluster/ring/clock-quorum.ts';
 import type { ClusterView, ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { ConfirmedMs, WallMs } from '../../../common/domain/instant.ts';
@@ -155,8 +161,7 @@ export class ClockMonitor implements ClusterTime {
   /** Serves a peer's round. */
   buildReply(): TimeReply {
     const wallMs = Math.max(0, Math.floor(this.#deps.clock.wallNow()));
-    const agreedMs = this.#agreed === null ? 0 : Math.max(0, Math.floor(this.getEstimate()));
-    return { kind: 'time-reply', wallMs, agreedMs };
+    return { kind: 'time-reply', wallMs, agreedMs: Math.max(0, Math.floor(this.#getAgreedTime())) };
   }
 
   /**
@@ -177,6 +182,13 @@ export class ClockMonitor implements ClusterTime {
     const isSkewed = Math.abs(skewMs) >= MIN_WARNING_SKEW_MS;
     if (isSkewed && !this.#isSkewed) this.#deps.log.warn('Clock skew detected; check time synchronization', { skewMs });
     this.#isSkewed = isSkewed;
+  }
+
+  /** Returns 0 if no agreement is known. While a jump is held back, the agreement from before it still applies. */
+  #getAgreedTime(): number {
+    const single = this.#singleClock;
+    if (single.kind === 'jumped') return this.#deps.clock.monotonicNow() + single.trustedOffset;
+    return this.#agreed === null ? 0 : this.getEstimate();
   }
 
   #correct(reference: ClockOffset): WallMs {
@@ -243,15 +255,17 @@ export class ClockMonitor implements ClusterTime {
   async #sample(round: Round, view: ClusterView, release: () => void): Promise<void> {
     const witnesses = selectWitnesses(view, this.#roundCount++);
     const offsets: ClockOffset[] = [];
+    const agreements: ClockOffset[] = [];
     const local = this.#readLocal();
     const listPeers = (): ClockOffset[] => offsets.filter((offset) => offset !== local);
     const pending = new Set(witnesses.filter(({ nodeId }) => nodeId !== view.self && !view.unreachable.has(nodeId)));
     const record = ({ offset, agreed }: Reading): void => {
       offsets.push(offset);
+      if (agreed !== null) agreements.push(agreed);
       if (offset !== local) this.#peers = listPeers();
       // After a restart, only a peer knows which of two clocks has left the agreement.
       if (agreed !== null && offsets.some((other) => getSkewMs(other, agreed) === 0)) this.#agreed ??= agreed;
-      this.#isAgreed = this.#applyVerdict(view, offsets, witnesses.length);
+      this.#isAgreed = this.#applyVerdict(view, judgeClocks(offsets, witnesses.length), agreements);
     };
     this.#isAgreed = false;
     await Promise.all(
@@ -271,15 +285,20 @@ export class ClockMonitor implements ClusterTime {
     round.phase = 'finished';
   }
 
-  /** Returns whether a majority agrees. */
-  #applyVerdict({ layout: { members } }: ClusterView, offsets: readonly ClockOffset[], witnessCount: number): boolean {
-    const verdict = judgeClocks(offsets, witnessCount);
+  /**
+   * Returns whether a majority agrees.
+   *
+   * @param agreements - The last agreements that the round's witnesses know.
+   */
+  #applyVerdict(view: ClusterView, verdict: ClockVerdict | null, agreements: readonly ClockOffset[]): boolean {
+    const { members } = view.layout;
     if (verdict === null) return false;
     const at = this.#deps.clock.monotonicNow();
     const isAlone = members.length === 1;
     const hasOneClock = isAlone || members.every(({ machine }) => machine !== '' && machine === members[0]?.machine);
     const { earliest } = verdict;
-    const single: SingleClock = hasOneClock ? observeSingleClock(this.#singleClock, earliest, at) : { kind: 'unused' };
+    const previous = this.#singleClock.kind === 'unused' ? inheritSingleClock(agreements) : this.#singleClock;
+    const single: SingleClock = hasOneClock ? observeSingleClock(previous, earliest, at) : { kind: 'unused' };
     this.#singleClock = single;
     // During a jump, the earlier time is the safer one.
     this.#confirmed = { at, offset: single.kind === 'jumped' ? Math.min(earliest, single.trustedOffset) : earliest };
@@ -299,6 +318,12 @@ export class ClockMonitor implements ClusterTime {
     const toOffset = (ms: number): ClockOffset => ({ low: ms - clock.monotonicNow(), high: ms - sentAt });
     return { offset: toOffset(reply.wallMs), agreed: reply.agreedMs === 0 ? null : toOffset(reply.agreedMs) };
   }
+}
+
+/** A node that restarts alone must not accept a jump that the other nodes of its host are holding back. */
+function inheritSingleClock(agreements: readonly ClockOffset[]): SingleClock {
+  if (agreements.length === 0) return { kind: 'unused' };
+  return { kind: 'trusted', trustedOffset: Math.min(...agreements.map(({ low }) => low)) };
 }
 
 /** No other host can contradict a single clock, but the monotonic clock reveals a jump. */

@@ -16,22 +16,29 @@ import { RecordingLog } from '../../../../support/recording-log.ts';
 
 const HOUR_MS = 3_600_000;
 
-/**
- * @param skews - In hours by node, starting with the one under test. Null for a peer that does not reply.
- * @param hanging - Peers that are known to be down, and whose calls never end.
- */
-function startMonitor(skews: (number | null)[], hanging: readonly string[] = []) {
+interface MonitorOptions {
+  /** Peers that are known to be down, and whose calls never end. */
+  readonly hanging?: readonly string[];
+  /** The label of all members. */
+  readonly machine?: string;
+  /** How far the agreement that the peers report is behind their clocks. By default, they know none. */
+  readonly agreementLagMs?: number;
+}
+
+/** @param skews - In hours by node, starting with the one under test. Null for a peer that does not reply. */
+function startMonitor(skews: (number | null)[], { hanging = [], machine = '', agreementLagMs }: MonitorOptions = {}) {
   const events = new EventQueue();
   const clock = new SimClock(events);
   const read = (node: number): WallMs => (clock.wallNow() + (skews[node] ?? 0) * HOUR_MS) as WallMs;
-  const members = skews.map((_, i) => ({ nodeId: `${i}`, name: `host${i}:1`, zone: '', machine: '' }));
+  const members = skews.map((_, i) => ({ nodeId: `${i}`, name: `host${i}:1`, zone: '', machine }));
   const layout = { epoch: 1, members } as unknown as Layout;
   const view = { self: '0' as NodeId, layout, unreachable: new Set(hanging as NodeId[]), overload: NO_OVERLOAD };
   const calls: string[] = [];
   const call = ({ nodeId }: PeerTarget): Promise<unknown> => {
     calls.push(String(nodeId));
     if (hanging.includes(String(nodeId))) return new Promise(() => {});
-    const reply = { kind: 'time-reply', wallMs: read(Number(nodeId)), agreedMs: 0 };
+    const wallMs = read(Number(nodeId));
+    const reply = { kind: 'time-reply', wallMs, agreedMs: agreementLagMs === undefined ? 0 : wallMs - agreementLagMs };
     return Promise.resolve(skews[Number(nodeId)] === null ? { kind: 'no-reply' } : { kind: 'reply', reply });
   };
   const log = new RecordingLog();
@@ -108,6 +115,22 @@ test('a single node confirms a forward jump only once it has lasted', async () =
   expect(await advance(20_000)).toMatchObject({ confirmed: 5, skew: 0 });
 });
 
+test.each([
+  ['before they have noticed it', 0, { confirmed: 0, skew: 5 }],
+  ['while they hold it back', 60_000, { confirmed: 0, skew: 5 }],
+  ['after they have accepted it', JUMP_HOLD_MS + 60_000, { confirmed: 5, skew: 0 }],
+])("a node that restarts after a jump follows its host's other nodes %s", async (_, delayMs, expected) => {
+  const skews = [0, 0, 0];
+  const peer = startMonitor(skews, { machine: 'host' });
+  await peer.advance(3_000);
+  skews.fill(5);
+  await peer.advance(delayMs);
+  const { wallMs, agreedMs } = peer.monitor.buildReply();
+  const { advance } = startMonitor(skews, { machine: 'host', agreementLagMs: wallMs - agreedMs });
+  expect(await advance(3_000)).toMatchObject({ ...expected, timestamp: 5 });
+  expect(await advance(JUMP_HOLD_MS + 20_000)).toMatchObject({ confirmed: 5, skew: 0 });
+});
+
 test('a second jump of a single clock restarts the hold', async () => {
   const skews = [0];
   const { advance } = startMonitor(skews);
@@ -130,7 +153,7 @@ test('a single node reports a backward jump, and then holds back a jump to its e
 });
 
 test('writes do not wait for a peer that is down while the other one does not report its time', async () => {
-  const { monitor } = startMonitor([0, null, 0], ['2']);
+  const { monitor } = startMonitor([0, null, 0], { hanging: ['2'] });
   await new Promise(setImmediate);
   await expect(Promise.race([monitor.waitForSample(), Promise.resolve('waits')])).resolves.not.toBe('waits');
 });
