@@ -175,7 +175,7 @@ function findDriveArguments(args: ServerArguments, { environment, warnings }: In
   if (directories.length > 0 && listed.join(' ') !== directories.join(' ')) {
     // A rehearsal on a copy, with the original server's variables, would restore the live drives.
     if (nodeFlags['DHT_RESTORE'] !== undefined)
-      rejectSetting('--restore is ambiguous, because MINIO_VOLUMES and the command line name different drives');
+      rejectSetting('MINIO_VOLUMES and the command line list different drives. With --restore, use only one of them');
     warnings.push('the drives on the command line have no effect, because MINIO_VOLUMES is set');
   }
   return listed;

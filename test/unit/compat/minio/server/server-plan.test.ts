@@ -87,7 +87,7 @@ describe('the command line', () => {
       settings: { dataDir: '/live/.dht' },
       warnings: [expect.stringContaining('the drives on the command line have no effect')],
     });
-    await expect(plan('--restore trial /copy', live)).rejects.toThrow(/--restore .* MINIO_VOLUMES/);
+    await expect(plan('--restore trial /copy', live)).rejects.toThrow(/MINIO_VOLUMES .* With --restore/);
     const restored = { dataDir: '/live/.dht', restore: 'trial' };
     expect((await plan('--restore trial /live', live)).settings).toMatchObject(restored);
     expect((await plan('--restore trial', live)).settings).toMatchObject(restored);
