@@ -3,6 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const SIMULATION = 'test/simulation/cluster/replication/body-sweeper.slow.test.ts';
 const FULL_VOLUME = ['test/unit/storage/space/full-volume.slow.test.ts'];
+const LEDGER = ['test/unit/storage/space/space-ledger.test.ts'];
 const SHRINK = 'test/unit/storage/maintenance/shrink.test.ts';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -98,8 +99,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/maintenance/store-usage.ts', FULL_VOLUME, [
     ['no space is kept for tombstones', 'TOMBSTONE_GROWTH_FACTOR = 3 / 2', 'TOMBSTONE_GROWTH_FACTOR = 0'],
   ]),
+  ...createMutants('src/storage/space/floors.ts', LEDGER, [
+    ['deletes with priority take the whole ballast', "PRIORITY_FRACTION * computeFloor('delete', inputs)", '0'],
+  ]),
   ...createMutants('src/storage/space/floors.ts', FULL_VOLUME, [
-    ['deletes that free nothing take the ballast', "PRIORITY_FRACTION * computeFloor('delete', inputs)", '0'],
     ['a merge takes the space of a checkpoint', ' + inputs.checkpointBytes', ''],
   ]),
   ...createMutants('src/storage/bodies/body-files.ts', FULL_VOLUME, [
