@@ -22,6 +22,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${SERVER}/server-plan.ts`, PLAN_TESTS, [
     ['starts without credentials', 'rootKey === null && !hasOwnKey', 'false'],
     ['starts empty under another name', 'node !== null && (', 'false && ('],
+    ['restores the drives in MINIO_VOLUMES instead of a copy', "nodeFlags['DHT_RESTORE'] !== undefined", 'false'],
   ]),
   ...createMutants(`${SERVER}/certs-directory.ts`, PLAN_TESTS, [
     ['falls back to HTTP', 'defaultPair === null && names.length > 0', 'false'],
