@@ -2,24 +2,27 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import loadWabt from 'wabt';
+import { renderMd5Kernel } from './md5-kernel.ts';
 
-const KERNELS = ['crc', 'reed-solomon'] as const;
+const KERNELS = ['crc', 'reed-solomon', 'md5'] as const;
 type KernelName = (typeof KERNELS)[number];
 
 export function getKernelPath(name: KernelName, extension: 'wat' | 'ts'): string {
-  return fileURLToPath(new URL(`../../src/common/encoding/${name}-kernel.${extension}`, import.meta.url));
+  const folder = name === 'md5' ? 'seal' : 'encoding';
+  return fileURLToPath(new URL(`../../src/common/${folder}/${name}-kernel.${extension}`, import.meta.url));
 }
 
 export async function renderKernelModule(name: KernelName): Promise<string> {
-  const sourcePath = getKernelPath(name, 'wat');
-  const module = (await loadWabt()).parseWat(sourcePath, readFileSync(sourcePath, 'utf8'), { simd: true });
-  module.resolveNames();
-  module.validate();
-  const hex = Buffer.from(module.toBinary({}).buffer).toString('hex');
-  const lines = (hex.match(/.{1,96}/g) ?? []).map((line) => `  '${line}'`);
+  const [source, text] =
+    name === 'md5'
+      ? ['scripts/generate/md5-kernel.ts', renderMd5Kernel()]
+      : [`${name}-kernel.wat`, readFileSync(getKernelPath(name, 'wat'), 'utf8')];
+  const module = (await loadWabt()).parseWat(source, text, { simd: true, relaxed_simd: true, threads: true });
+  const base64 = Buffer.from(module.toBinary({}).buffer).toString('base64');
+  const lines = (base64.match(/.{1,112}/g) ?? []).map((line) => `  '${line}'`);
   return (
-    `/** Generated from ${name}-kernel.wat by \`npm run generate -- kernel\`. Do not edit. */\n` +
-    `export const KERNEL_HEX =\n${lines.join(' +\n')};\n`
+    `/** Generated from ${source} by \`npm run generate -- kernel\`. Do not edit. */\n` +
+    `export const KERNEL_BASE64 =\n${lines.join(' +\n')};\n`
   );
 }
 

@@ -28,7 +28,7 @@ Runs the given generators, or all except screenshots.
   links         the chart's and the alerts' links to "repository" in package.json
   chart         the values table in the chart's README
   k8s           k8s/base; requires Helm
-  kernel        the WebAssembly bytes of the CRC and Reed-Solomon kernels
+  kernel        the WebAssembly bytes of the CRC, MD5 and Reed-Solomon kernels
   screenshots   the console screenshots; requires Chromium and a build`;
 
 const { positionals } = parseToolArguments(USAGE, { allowPositionals: true, options: {} });

@@ -1,8 +1,9 @@
-/** Mutants for the two algorithms of a body's digest, and for the streams of the hash threads. */
+/** Mutants for the two algorithms of a body's digest, for sealing and for the hash threads. */
 import { createMutants, type Mutant } from './mutant.ts';
 
 const SIMULATION = ['test/simulation/cluster/replication/body-digests.slow.test.ts'];
-const POOL_TESTS = ['test/unit/platform/runtime/digests/digest-worker-pool.test.ts'];
+const POOL_TESTS = ['test/unit/platform/runtime/sealing/hash-threads.test.ts'];
+const SEAL_TESTS = ['body-sealer', 'md5-lanes', 'sealed-source'].map((name) => `test/unit/common/seal/${name}.test.ts`);
 const UPLOAD_TESTS = ['test/integration/s3/s3-hash-threads.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -20,18 +21,28 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/cli/commands/objects/transfers.test.ts'],
     [['a download ignores a BLAKE3', '(sha-256|blake3)', '(sha-256)']],
   ),
-  ...createMutants('src/api/s3/aws-chunked.ts', UPLOAD_TESTS, [
-    ['a body completes before its signatures are verified', '(await this.#verifier?.finish()) === false', 'false'],
+  ...createMutants('src/common/seal/body-sealer.ts', SEAL_TESTS, [
+    ['a body may end before its final chunk', 'this.#decoder?.end();', ''],
+    ['a short body is accepted', 'this.#plan.size, true);', 'this.#plan.size, false);'],
+    ['a stream reuses its nonce', 'this.#encryptedChunkCount++', 'this.#encryptedChunkCount'],
+    ['the last stripe is not padded with zeros', 'cell.fill(0,', 'cell.fill(1,'],
+    ['an aborted upload keeps its MD5 lane', 'this.#md5?.abort();', ''],
   ]),
-  ...createMutants('src/api/s3/upload-body.ts', UPLOAD_TESTS, [
-    ['an aborted upload keeps its verifier', 'this.#verifierStream?.close();', ''],
+  ...createMutants('src/common/seal/md5-lanes.ts', SEAL_TESTS, [
+    ['a chunk is reused before it is hashed', 'retainChunk(bytes)', 'bytes.subarray()'],
+    ['copied bytes overtake queued chunks', 'this.#lanes.drain(this);', ''],
+    ['stalled uploads take the whole pool', ' || this.#chunkCount > MAX_TOTAL_CHUNKS', ''],
+    ['a faulty kernel is used', 'loaded?.isCorrect() === true ? loaded : null', 'loaded'],
   ]),
-  ...createMutants('src/model/encryption/chunked-gcm.ts', UPLOAD_TESTS, [
-    ['an aborted upload keeps its encryptor', 'this.#encryptor.close()', 'void 0'],
+  ...createMutants('src/model/transaction/body-pipeline.ts', UPLOAD_TESTS, [
+    ['an aborted upload keeps its sealer', 'sealed.close();', ''],
   ]),
-  ...createMutants('src/platform/runtime/digests/digest-thread.ts', POOL_TESTS, [
-    ['a wrong signature is reported only at the end', '!stream.hasMismatch', 'true'],
-    ['a split write repeats its signature', 'length === bytes.length ? write.signature : undefined', 'write.signature'],
-    ['the ciphertext of a stalled upload is unlimited', '> MAX_ENCRYPTING_BYTES', '> Infinity'],
+  ...createMutants('src/platform/runtime/sealing/thread-sealers.ts', POOL_TESTS, [
+    ['the input in flight is unlimited', 'this.#inputsInFlight < getLimit()', 'true'],
+    [
+      'the cells of an aborted upload stay allocated',
+      'if (sealer === undefined) stripes.flat().forEach(freeBody);',
+      'if (sealer === undefined) return;',
+    ],
   ]),
 ];

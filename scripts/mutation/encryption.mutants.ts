@@ -10,10 +10,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['tags are not verified', 'decipher.final();', ''],
     ['an empty body is not verified', 'range.length === 0 && size > 0', 'range.length === 0'],
   ]),
-  ...createMutants('src/common/encoding/chunk-encryptor.ts', CHUNK_TESTS, [
+  ...createMutants('src/common/encoding/chunk-cipher.ts', CHUNK_TESTS, [
     ['chunks can be reordered', 'nonce.writeUIntBE(index,', 'nonce.writeUIntBE(0,'],
     ['a body can be truncated', 'Number(isFinal)', '0'],
-    ['a stream reuses its nonce', 'this.#index++', 'this.#index'],
   ]),
   ...createMutants('src/model/encryption/ciphers.ts', CIPHER_TESTS, [
     ['parts share a key', "this.#objectKey, salt, 'body'", "this.#objectKey, '', 'body'"],

@@ -32,7 +32,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/kv/bodies/inline-body.ts',
     ['test/unit/kv/bodies/inline-body.test.ts'],
-    [['a body stays in the pool', ' && only.buffer !== poolMemory?.buffer', '']],
+    [['a body stays in the pool', ' && !isPooled(only)', '']],
   ),
   ...createMutants('src/kv/bodies/small-shards.ts', SHARDS, []),
   ...createMutants('src/kv/replication/body-stager.ts', SHARDS, [

@@ -430,7 +430,7 @@ export const settingsSchema = z.object({
   }),
   hashThreads: setting(integer(0, 64), null, {
     help:
-      'Maximum worker threads that hash and encrypt uploads above 128 KiB, and recompute missing shards. They start ' +
+      'Maximum worker threads that hash and encrypt uploads from 512 KiB, and recompute missing shards. They start ' +
       'under load and exit when idle. With 0, the main thread does that work. For uploads, the default first ' +
       'divides the cores among the nodes on this host, rounding up.',
     defaultText: 'the number of cores minus 1, and at most 2',

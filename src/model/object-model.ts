@@ -2,7 +2,7 @@
 import type { Registers } from '../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../common/pacing/task-scope.ts';
 import type { Clock } from '../common/ports/clock.ts';
-import type { DigestWorkers } from '../common/ports/digest-workers.ts';
+import type { Sealers } from '../common/ports/sealers.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { replaceWallTime, type ClusterTime } from '../common/ports/cluster-time.ts';
@@ -36,7 +36,7 @@ export interface ObjectModelDeps
   readonly random: Random;
   readonly log: Log;
   /** If absent, all uploads are hashed, verified and encrypted in place. */
-  readonly digestWorkers?: DigestWorkers;
+  readonly sealers?: Sealers;
   /** Whether this is the only node in the cluster. Defaults to true. */
   readonly isSingleNode?: () => boolean;
   /** See `BucketsDeps`. Defaults to 0. */
@@ -53,7 +53,6 @@ export class ObjectModel {
   readonly getS3Defaults: () => S3Defaults;
   readonly documents: Documents;
   readonly ciphers: Ciphers;
-  readonly digestWorkers: DigestWorkers | undefined;
   readonly buckets: Buckets;
   readonly keyNames: KeyNames;
   readonly quotas: Quotas;
@@ -101,7 +100,6 @@ export class ObjectModel {
     this.scope = deps.scope;
     this.documents = documents;
     this.ciphers = deps.ciphers;
-    this.digestWorkers = deps.digestWorkers;
     this.buckets = buckets;
     this.keyNames = keyNames;
     this.quotas = quotas;

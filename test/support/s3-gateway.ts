@@ -34,7 +34,7 @@ import { NodeHttpClient } from '../../src/platform/runtime/http/node-http-client
 import { NodeRandom } from '../../src/platform/runtime/secrets/node-random.ts';
 import { ObjectModel } from '../../src/model/object-model.ts';
 import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
-import type { DigestWorkers } from '../../src/common/ports/digest-workers.ts';
+import type { Sealers } from '../../src/common/ports/sealers.ts';
 import type { HttpClient } from '../../src/common/ports/http-client.ts';
 import type { WallMs } from '../../src/common/domain/instant.ts';
 import type { Notifications } from '../../src/services/notifications/notifications.ts';
@@ -128,14 +128,14 @@ export class S3Gateway {
    * @param secret - The cluster secret. By default, the keyring is that of `createTestEncryption`.
    * @param onAudit - Receives each line of the audit log. By default, auditing is off.
    * @param isMinioServer - Treats keys and response overrides as `dht server` does.
-   * @param digestWorkers - By default, uploads are hashed in place.
+   * @param sealers - By default, uploads are hashed in place.
    */
   static async start(
     http: Pick<HttpClient, 'send'> = new NodeHttpClient({ bytesMax: MAX_RANGE_BYTES }),
     secret?: string,
     onAudit?: (line: string) => void,
     isMinioServer = false,
-    digestWorkers?: DigestWorkers,
+    sealers?: Sealers,
   ): Promise<S3Gateway> {
     const [registers, clock, random, log] = [new MemoryObjects(), new NodeClock(), new NodeRandom(), silentLog];
     const documents = new Documents(registers);
@@ -157,7 +157,7 @@ export class S3Gateway {
         meter: new RecordingMeter(),
         localReplica: new MemoryReplica(registers),
         ciphers,
-        ...(digestWorkers && { digestWorkers }),
+        ...(sealers && { sealers }),
         ...(isMinioServer && { getS3Defaults: () => MINIO_LIKE_DEFAULTS, migratesLeadingSlash: true }),
       },
       createJobsOptions(),

@@ -19,6 +19,7 @@ const MODULES = {
   operations: 'src/common/operations',
   ports: 'src/common/ports',
   pacing: 'src/common/pacing',
+  seal: 'src/common/seal',
   s3Client: 'src/common/s3-client',
   protocol: 'src/rpc/protocol',
   peer: 'src/rpc/peer',
@@ -84,7 +85,7 @@ const RANKS: readonly (readonly Module[])[] = [
   ['domain'],
   ['encoding', 'operations'],
   ['ring', 'register', 'liveness', 'protocol', 'ports', 'access'],
-  ['layout', 'pacing', 's3Client'],
+  ['layout', 'pacing', 'seal', 's3Client'],
   ['membership', 'storage', 'peer', 'copy'],
   ['bodies', 'driver', 's3Source', 'minioFiles', 'directoryUpgrade'],
   ['replication', 'repair', 'profileUpgrade', 'peerUpgrade', 'offline'],
@@ -110,7 +111,7 @@ const RANKS: readonly (readonly Module[])[] = [
 
 const upToRank = (rank: number): readonly Module[] => RANKS.slice(0, rank + 1).flat();
 
-const COMMON = ['domain', 'encoding', 'ports', 'pacing'] as const;
+const COMMON = ['domain', 'encoding', 'ports', 'pacing', 'seal'] as const;
 const MODEL_BASE = [...COMMON, 'access', 'documents', 'encryption', 'records'] as const;
 const MODEL_WRITES = [...MODEL_BASE, 'buckets', 'transaction', 'uploads'] as const;
 const KV_DEPENDENCIES = [...COMMON, 'protocol', 'ring', 'layout', 'register', 'storage', 'peer'] as const;
@@ -127,6 +128,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   access: ['domain'],
   layout: ['domain', 'ring'],
   pacing: ['domain', 'ports'],
+  seal: ['domain', 'encoding', 'ports'],
   s3Client: ['domain', 'ports'],
   membership: ['domain', 'ports', 'protocol', 'liveness', 'layout', 'ring'],
   storage: ['domain', 'encoding', 'ports', 'pacing'],
@@ -180,7 +182,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   ],
   kubernetes: ['domain', 'ports', 'pacing', 'status'],
   metrics: ['domain', 'ports'],
-  runtime: ['domain', 'encoding', 'ports', 'pacing'],
+  runtime: COMMON,
   config: ['domain', 'ports', 'access'],
   commands: ['domain', 'encoding', 'operations', 'ports', 'access', 's3Client', 'copy', 's3Source', 'minioFiles'],
   minio: [...upToRank(17), 'api', 'config'],

@@ -2,11 +2,12 @@
  * Request bodies, both object data and XML or JSON documents: decodes aws-chunked, and verifies the length, payload
  * hash, Content-MD5 and checksum against the digests that the model computes. A body that fails has no effect.
  */
+import { freeBuffer } from '../../common/domain/bodies/body-memory.ts';
+import type { SealRequest } from '../../common/domain/bodies/seal-plan.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
-import type { BodySource } from '../../common/domain/registers/object-operation.ts';
-import { ChunkVerifier } from '../../common/encoding/chunk-verifier.ts';
-import type { DigestWorkers, VerifierStream } from '../../common/ports/digest-workers.ts';
+import { AwsChunkedDecoder } from '../../common/seal/aws-chunked.ts';
+import { checkBodyLength } from '../../common/seal/body-length.ts';
 import { digestBytes, type BodyDigests, type BodyInput } from '../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
 import { getContentLength, collectBody, hasRequestBody } from '../http/bodies/body-collector.ts';
@@ -15,7 +16,6 @@ import type { RequestContext, RequestIdentity } from '../http/request/request-co
 import { RequestBody } from '../http/bodies/request-body.ts';
 import { estimateDocumentBytes } from '../http/admission/request-memory.ts';
 import { declaresAwsChunked, getDeclaredSha256 } from '../http/bodies/signed-body.ts';
-import { AwsChunkedDecoder } from './aws-chunked.ts';
 import { toChecksumHeaderName, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
 import { parseXmlInSlices, type XmlElement } from './xml.ts';
@@ -24,10 +24,6 @@ interface BodyRequest extends HeaderSource {
   readonly context: RequestContext;
   readonly req: RequestContext['req'];
   readonly identity: RequestIdentity;
-}
-
-interface UploadRequest extends BodyRequest {
-  readonly store: { readonly digestWorkers: DigestWorkers | undefined };
 }
 
 /**
@@ -39,12 +35,12 @@ interface UploadRequest extends BodyRequest {
  * @throws S3Error MissingContentLength, EntityTooLarge, IncompleteBody or a verification error; any error of `write`.
  */
 export async function withUploadBody<T>(
-  request: UploadRequest,
+  request: BodyRequest,
   maxBytes: number,
   expected: ExpectedChecksum | null,
   write: (body: BodyInput) => Promise<T>,
 ): Promise<T | null> {
-  const body = new UploadBody(request, maxBytes, expected, request.store.digestWorkers);
+  const body = new UploadBody(request, maxBytes, expected);
   if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
     throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
   const checksumAlgorithm = expected?.algorithm ?? null;
@@ -57,25 +53,25 @@ export async function withUploadBody<T>(
     return null;
   }
   try {
-    return await write({ data: body, checksumAlgorithm, needsSha256, verify });
+    const { size, rawBody, awsChunked } = body;
+    const data = { size, next: () => rawBody.next(), free: freeBuffer };
+    const encoding = { awsChunked, pace: (length: number) => request.context.waitToParse(length) };
+    return await write({ data, encoding, checksumAlgorithm, needsSha256, verify });
   } catch (error) {
     throw body.toTruncationError(error);
   } finally {
-    body.release();
+    body.rawBody.detach();
   }
 }
 
-class UploadBody implements BodySource {
+/** A body in memory is decoded here, and a streamed one by its sealer. */
+class UploadBody {
   readonly #request: BodyRequest;
-  readonly #rawBody: RequestBody;
-  readonly #verifierStream: VerifierStream | null;
-  readonly #decoder: AwsChunkedDecoder | null;
   readonly #expectedMd5: string | null;
   readonly #expectedChecksum: ExpectedChecksum | null;
-  readonly #chunks: Buffer[] = [];
-  /** Maps each chunk that the consumer holds to its backing buffer and that buffer's reference count. */
-  readonly #backingBuffers = new Map<Buffer, { readonly raw: Buffer; count: number }>();
-  #byteCount = 0;
+  readonly #decoder: AwsChunkedDecoder | null;
+  readonly rawBody: RequestBody;
+  readonly awsChunked: SealRequest['awsChunked'];
   /** Decoded length in bytes, or null if the request does not declare it. */
   readonly size: number | null;
   /** Hex, or null if the request does not declare it. */
@@ -84,10 +80,9 @@ class UploadBody implements BodySource {
   /**
    * @param maxBytes - Limit on the decoded length.
    * @param expected - The checksum to compute and verify.
-   * @param workers - May verify the chunk signatures of a body that is too large to be inline. Call `release` then.
    * @throws S3Error EntityTooLarge, InvalidDigest, InvalidRequest
    */
-  constructor(request: BodyRequest, maxBytes: number, expected: ExpectedChecksum | null, workers?: DigestWorkers) {
+  constructor(request: BodyRequest, maxBytes: number, expected: ExpectedChecksum | null) {
     this.#request = request;
     const { context, identity, req } = request;
     const isChunked = isAwsChunked(request);
@@ -101,23 +96,20 @@ class UploadBody implements BodySource {
     this.expectedSha256 = getDeclaredSha256(req);
     this.#expectedMd5 = parseContentMd5(request);
     this.#expectedChecksum = expected;
-    this.#rawBody = new RequestBody(req, context.res, {
+    this.rawBody = new RequestBody(req, context.res, {
       // Allows for aws-chunked framing.
       maxBytes: 2 * maxBytes,
       onBytes: (bytes) => context.recordReceived(bytes.length),
       clock: context.clock,
     });
-    // The stream is opened last, because nothing would close it if the constructor threw.
-    const chain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
-    const isLarge = this.size !== null && this.size > MAX_INLINE_BODY_BYTES;
-    this.#verifierStream = chain !== null && isLarge ? (workers?.openVerifier(chain, this.size) ?? null) : null;
-    const verifier = this.#verifierStream ?? (chain && new ChunkVerifier(chain));
-    this.#decoder = isChunked ? new AwsChunkedDecoder(verifier) : null;
+    const signing = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
+    this.awsChunked = isChunked ? { signing } : null;
+    this.#decoder = isChunked ? new AwsChunkedDecoder(signing) : null;
   }
 
   /** Returns IncompleteBody if the client aborted or overran the request, and otherwise `error`. */
   toTruncationError(error: unknown): unknown {
-    const { failure } = this.#rawBody;
+    const { failure } = this.rawBody;
     const isTruncated = (failure === 'aborted' || failure === 'too-large') && error instanceof DhtError;
     return isTruncated ? new S3Error('IncompleteBody', 'The request body was truncated.') : error;
   }
@@ -125,7 +117,7 @@ class UploadBody implements BodySource {
   /**
    * Buffers a body that is small enough to be stored inline with its metadata. Returns null if the client disconnected.
    *
-   * @throws S3Error IncompleteBody or SignatureDoesNotMatch.
+   * @throws S3Error or ModelError IncompleteBody; ModelError SignatureDoesNotMatch.
    */
   async readInlineBody(): Promise<Buffer | null> {
     const { req, context } = this.#request;
@@ -133,87 +125,42 @@ class UploadBody implements BodySource {
     if (body.kind === 'aborted') return null;
     if (body.kind === 'too-large') throw new S3Error('IncompleteBody', 'The body is longer than its declared length.');
     context.recordReceived(body.bytes.length);
-    const chunks = this.#decoder === null ? [body.bytes] : await this.#decode(this.#decoder, body.bytes);
-    const bytes = chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks);
-    this.#count(bytes);
-    if (bytes.length !== this.size)
-      throw new S3Error('IncompleteBody', 'The body length does not match the declared length.');
+    const bytes = await this.decode(body.bytes);
+    this.checkEnd(bytes.length);
     return bytes;
   }
 
-  async next(): Promise<Buffer | null> {
-    for (;;) {
-      const chunk = this.#chunks.shift();
-      if (chunk !== undefined) return chunk;
-      const raw = await this.#rawBody.next();
-      if (raw === null) {
-        this.#checkComplete();
-        return null;
-      }
-      const chunks = this.#decoder === null ? [raw] : await this.#decode(this.#decoder, raw);
-      // If the buffer is mostly chunk framing, copy the data out. Otherwise a small chunk would pin a much larger
-      // buffer.
-      const isMostlyFraming = 2 * chunks.reduce((sum, { length }) => sum + length, 0) < raw.length;
-      const backing = { raw, count: chunks.length };
-      for (const decoded of chunks) {
-        this.#count(decoded);
-        if (!isMostlyFraming) this.#backingBuffers.set(decoded, backing);
-        this.#chunks.push(isMostlyFraming ? compactBuffer(decoded) : decoded);
-      }
-      if (isMostlyFraming) this.#rawBody.free(raw);
-    }
-  }
-
-  async #decode(decoder: AwsChunkedDecoder, raw: Buffer): Promise<Buffer[]> {
+  /** Returns the data in the next bytes of the body. */
+  async decode(raw: Buffer): Promise<Buffer> {
+    const decoder = this.#decoder;
+    if (decoder === null) return raw;
     const decoded = new ChunkQueue();
-    for (let rest = await decoder.push(raw, decoded); rest.length > 0; rest = await decoder.push(rest, decoded))
-      await this.#request.context.waitToParse(rest.length);
-    return decoded.drain();
+    const onData = (data: Buffer): void => decoded.push(data);
+    for (let offset = 0; (offset += decoder.push(raw.subarray(offset), onData)) < raw.length;)
+      await this.#request.context.waitToParse(raw.length - offset);
+    const chunks = decoded.drain();
+    return chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks);
   }
 
-  free(chunk: Buffer): void {
-    const backing = this.#backingBuffers.get(chunk);
-    if (backing === undefined) return;
-    this.#backingBuffers.delete(chunk);
-    if (--backing.count === 0) this.#rawBody.free(backing.raw);
+  /** Follows the last `decode`. @throws ModelError IncompleteBody */
+  checkEnd(byteCount: number): void {
+    this.#decoder?.end();
+    checkBodyLength(byteCount, this.size, true);
   }
 
-  release(): void {
-    this.#rawBody.detach();
-    this.#verifierStream?.close();
-  }
-
-  /** Call it after the last byte has been read. @throws S3Error if the body is incomplete or has the wrong digests. */
+  /** Call it after the last byte has been read. @throws S3Error if the body has the wrong digests or trailers. */
   readonly verify = (digests: BodyDigests): void => {
-    this.#checkComplete();
     verifySha256(this.expectedSha256, digests.sha256);
     verifyContentMd5(this.#expectedMd5, digests);
     const expected = this.#expectedChecksum;
     const declaredTrailer = expected?.isTrailing === true ? toChecksumHeaderName(expected.algorithm) : null;
-    const trailers = this.#decoder?.trailers ?? new Map<string, string>();
+    const trailers = digests.trailers ?? this.#decoder?.trailers ?? new Map<string, string>();
     if ([...trailers.keys()].some((name) => name !== declaredTrailer))
       throw new S3Error('MalformedTrailerError', 'The body has a trailer that x-amz-trailer does not declare.');
     if (declaredTrailer !== null && !trailers.has(declaredTrailer))
       throw new S3Error('MalformedTrailerError', `The declared trailer ${declaredTrailer} is missing.`);
     for (const value of [expected?.value ?? null, ...trailers.values()]) verifyChecksum(value, digests);
   };
-
-  #count(bytes: Buffer): void {
-    this.#byteCount += bytes.length;
-    // Fail early, because space was reserved only for the declared length.
-    if (this.size !== null && this.#byteCount > this.size)
-      throw new S3Error('IncompleteBody', 'The body is longer than its declared length.');
-  }
-
-  #checkComplete(): void {
-    if (this.#decoder?.isComplete === false)
-      throw new S3Error('IncompleteBody', 'The body ended before the final chunk.');
-    if (this.size !== null && this.#byteCount !== this.size)
-      throw new S3Error(
-        'IncompleteBody',
-        `The body has ${this.#byteCount} bytes, but its declared length is ${this.size}.`,
-      );
-  }
 }
 
 /** @param expected - Hex, or null to accept any digest. @throws S3Error XAmzContentSHA256Mismatch. */
@@ -260,18 +207,21 @@ export async function readDocument(
   const chunks: Buffer[] = [];
   let length = 0;
   try {
-    for (let chunk = await body.next(); chunk !== null && length <= maxBytes; chunk = await body.next()) {
-      chunks.push(chunk);
-      length += chunk.length;
+    for (let raw; length <= maxBytes && (raw = await body.rawBody.next()) !== null;) {
+      const chunk = await body.decode(raw);
+      // A chunk must not pin a buffer that is mostly framing.
+      if (chunk.length > 0) chunks.push(compactBuffer(chunk));
+      checkBodyLength((length += chunk.length), body.size, false);
     }
   } catch (error) {
     throw error instanceof DhtError && error.code === 'DHT_ERR_TOO_LARGE'
       ? createTooLongError()
       : body.toTruncationError(error);
   } finally {
-    body.release();
+    body.rawBody.detach();
   }
   if (length > maxBytes) throw createTooLongError();
+  body.checkEnd(length);
   await request.context.waitToParse(length);
   const bytes = Buffer.concat(chunks);
   body.verify(digestBytes(bytes, expected?.algorithm ?? null));

@@ -39,7 +39,7 @@ import { SsoSessions } from '../../iam/oidc/sso-sessions.ts';
 import { Sessions } from '../../iam/sts/sessions.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { type Clock } from '../../common/ports/clock.ts';
-import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
+import type { DecoderWorkers } from '../../common/ports/sealers.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { KeyServiceSetting } from '../../common/ports/key-service.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -54,7 +54,7 @@ import { NO_CONFIRMED_TIME, replaceWallTime, type ClusterTime } from '../../comm
 import type { Standby } from '../../common/ports/standby.ts';
 import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/secrets/cluster-secret.ts';
-import { DigestWorkerPool, getDefaultThreadCount } from '../../platform/runtime/digests/digest-worker-pool.ts';
+import { HashThreads, getDefaultThreadCount } from '../../platform/runtime/sealing/hash-threads.ts';
 import { createBrokerPublisher } from '../../platform/runtime/brokers/create-publisher.ts';
 import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
 import { DependencyMonitor, type DependencyCheck } from '../../node/lifecycle/monitoring/dependency-monitor.ts';
@@ -279,7 +279,7 @@ function createObjectServices(
   const { settings, deps, clusterTime, clock, node, startedNode, registers, localReplica, isSingleNode } = context;
   const { scope, random, log, meter, audit, s3Options = DEFAULT_SERVER_OPTIONS } = deps;
   const maxScanIntervalMs = s3Options.staleUploads.intervalMs ?? getStaleUploadSetting(settings, s3Options);
-  const digestWorkers = new DigestWorkerPool(log, {
+  const sealers = new HashThreads(log, {
     // A rebuild saturates only its own node's main thread.
     getThreadsMax: (isRebuild) =>
       settings.hashThreads ?? getDefaultThreadCount(isRebuild ? 1 : countNodesOnHost(startedNode())),
@@ -303,7 +303,7 @@ function createObjectServices(
       getS3Defaults: () => getNodeS3Defaults(settings, s3Options, startedNode(), !authMode.isOpen),
       migratesLeadingSlash: s3Options.command === 'server',
       ciphers,
-      digestWorkers,
+      sealers,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
     {
@@ -311,7 +311,7 @@ function createObjectServices(
       maxBacklogEvents: settings.eventBacklogLimit,
     },
   );
-  return { store, decoderWorkers: digestWorkers };
+  return { store, decoderWorkers: sealers };
 }
 
 function createIdentityServices(

@@ -45,6 +45,12 @@ export function getRunningChecksums(bytes: Uint8Array): readonly number[] {
   return sums;
 }
 
+/** Caches the result of `getRunningChecksums` on another thread. Returns `bytes`. */
+export function rememberChecksums(bytes: Buffer, sums: readonly number[]): Buffer {
+  if (bytes.length >= MIN_CACHED_BYTES) cache.set(bytes, sums);
+  return bytes;
+}
+
 /** Returns the CRC32 of `head` followed by the parts of `body`. */
 export function combineChecksum(head: Uint8Array, body: readonly Uint8Array[]): number {
   let sum = crc32(head);

@@ -3,7 +3,7 @@
  * checksums of parts can be combined into the checksum of the whole object.
  * Source: [CRC catalogue] "CRC-32/ISCSI", "CRC-64/NVME".
  */
-import { KERNEL_HEX } from './crc-kernel.ts';
+import { KERNEL_BASE64 } from './crc-kernel.ts';
 import { crc32, nativeCrc32c } from './crc32.ts';
 
 export type CrcAlgorithm = 'CRC32' | 'CRC32C' | 'CRC64NVME';
@@ -125,7 +125,7 @@ function createTables(polynomial: bigint): Tables {
 
 function loadKernel(entries: BigUint64Array): Kernel | null {
   try {
-    const module = new WebAssembly.Module(Buffer.from(KERNEL_HEX, 'hex'));
+    const module = new WebAssembly.Module(Buffer.from(KERNEL_BASE64, 'base64'));
     const { update, memory } = new WebAssembly.Instance(module).exports;
     const view = new DataView(memory.buffer);
     for (const [i, entry] of entries.entries()) view.setBigUint64(8 * i, entry, true);

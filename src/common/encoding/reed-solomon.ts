@@ -6,8 +6,10 @@
  */
 import { hash } from 'node:crypto';
 import { assert } from '../domain/errors/assert.ts';
-import { POOL_SCRATCH_OFFSET, poolMemory } from '../domain/bodies/body-memory.ts';
-import { KERNEL_HEX } from './reed-solomon-kernel.ts';
+import { CODEC_SCRATCH_ADDRESS } from '../domain/bodies/body-memory.ts';
+import { MAX_CODE_WIDTH } from '../domain/bodies/erasure-code.ts';
+import { loadPoolKernel, type PoolKernel } from './kernel-loader.ts';
+import { KERNEL_BASE64 } from './reed-solomon-kernel.ts';
 
 /** One shard's part of a stripe, or the same byte range of it. */
 export interface Cell {
@@ -16,14 +18,8 @@ export interface Cell {
   readonly bytes: Buffer;
 }
 
-/** Computes `target ^= c * source` at addresses in the pool. See reed-solomon-kernel.wat. */
-type MultiplyAdd = (target: number, source: number, length: number, table: number) => void;
-
-interface Kernel {
-  readonly multiplyAdd: MultiplyAdd;
-  /** The whole pool. */
-  readonly memory: Buffer;
-}
+/** See reed-solomon-kernel.wat. */
+type Kernel = PoolKernel<{ combine(target: number, length: number, terms: number, termCount: number): void }>;
 
 interface Codec {
   /** For each coefficient, its products with the 16 low nibbles and then with the 16 high nibbles. */
@@ -32,22 +28,17 @@ interface Codec {
   kernel: Kernel | null;
 }
 
-/** TypeScript declares WebAssembly only in its DOM library. */
-declare const WebAssembly: {
-  readonly Module: new (bytes: Uint8Array) => object;
-  readonly Instance: new (module: object, imports: object) => { readonly exports: Pick<Kernel, 'multiplyAdd'> };
-};
-
 const POLYNOMIAL = 0x11d;
 const VECTOR_BYTES = 16;
 const TABLE_BYTES = 2 * VECTOR_BYTES;
-/** Small enough that an output block stays in the processor's first-level cache while the sources are added to it. */
+/** The kernel computes this many bytes in each iteration. */
+const STEP_BYTES = 4 * VECTOR_BYTES;
+/** Buffers outside the pool are copied through the scratch area in blocks of this size. */
 const BLOCK_BYTES = 16 * 1024;
-const SOURCE_ADDRESS = POOL_SCRATCH_OFFSET;
-const OUTPUT_ADDRESS = SOURCE_ADDRESS + BLOCK_BYTES;
+const SOURCES_ADDRESS = CODEC_SCRATCH_ADDRESS;
+const OUTPUT_ADDRESS = SOURCES_ADDRESS + MAX_CODE_WIDTH * BLOCK_BYTES;
 const TABLES_ADDRESS = OUTPUT_ADDRESS + BLOCK_BYTES;
-/** Shorter cells are computed faster than they are copied to the scratch area. */
-const MIN_KERNEL_BYTES = 64;
+const TERMS_ADDRESS = TABLES_ADDRESS + 256 * TABLE_BYTES;
 const MAX_CACHED_SOLUTIONS = 4096;
 /** The SHA-256 of shard 5 of the stripe in `matchesKnownVector`. */
 const KNOWN_DIGEST = 'eb818c9a443409ecf7d0f49f29669c2acc84c72fb1d3a13c1b8d7854cbb9c28c';
@@ -109,22 +100,14 @@ function loadCodec(): Codec {
   const tables = new Uint8Array(256 * TABLE_BYTES).map((_, at) =>
     multiply(Math.floor(at / TABLE_BYTES), (at % VECTOR_BYTES) << (at & VECTOR_BYTES ? 4 : 0)),
   );
-  if (poolMemory === null) return { tables, kernel: null };
-  const memory = Buffer.from(poolMemory.buffer);
-  memory.set(tables, TABLES_ADDRESS);
-  try {
-    const module = new WebAssembly.Module(Buffer.from(KERNEL_HEX, 'hex'));
-    const { multiplyAdd } = new WebAssembly.Instance(module, { pool: { memory: poolMemory } }).exports;
-    return { tables, kernel: { multiplyAdd, memory } };
-  } catch {
-    // The processor lacks SIMD instructions.
-    return { tables, kernel: null };
-  }
+  const kernel: Kernel | null = loadPoolKernel(KERNEL_BASE64);
+  kernel?.memory.set(tables, TABLES_ADDRESS);
+  return { tables, kernel };
 }
 
-/** Computes the bytes before `end`, a multiple of `VECTOR_BYTES`. Buffers outside the pool use its scratch area. */
+/** Computes the bytes before `end`, a multiple of `STEP_BYTES`. */
 function combineVectors(
-  { multiplyAdd, memory }: Kernel,
+  { exports, memory }: Kernel,
   sources: readonly Cell[],
   coefficients: readonly number[],
   output: Buffer,
@@ -133,13 +116,14 @@ function combineVectors(
   const pool = memory.buffer;
   for (let at = 0; at < end; at += BLOCK_BYTES) {
     const length = Math.min(BLOCK_BYTES, end - at);
-    const target = output.buffer === pool ? output.byteOffset + at : OUTPUT_ADDRESS;
-    memory.fill(0, target, target + length);
     for (const [i, { bytes }] of sources.entries()) {
-      const source = bytes.buffer === pool ? bytes.byteOffset + at : SOURCE_ADDRESS;
-      if (source === SOURCE_ADDRESS) bytes.copy(memory, source, at, at + length);
-      multiplyAdd(target, source, length, TABLES_ADDRESS + TABLE_BYTES * (coefficients[i] as number));
+      const source = bytes.buffer === pool ? bytes.byteOffset + at : SOURCES_ADDRESS + i * BLOCK_BYTES;
+      if (bytes.buffer !== pool) bytes.copy(memory, source, at, at + length);
+      memory.writeUInt32LE(source, TERMS_ADDRESS + 8 * i);
+      memory.writeUInt32LE(TABLES_ADDRESS + TABLE_BYTES * (coefficients[i] as number), TERMS_ADDRESS + 8 * i + 4);
     }
+    const target = output.buffer === pool ? output.byteOffset + at : OUTPUT_ADDRESS;
+    exports.combine(target, length, TERMS_ADDRESS, sources.length);
     if (target === OUTPUT_ADDRESS) memory.copy(output, at, target, target + length);
   }
 }
@@ -181,8 +165,9 @@ export function combineCells(sources: readonly Cell[], coefficients: readonly nu
     sources.every(({ bytes }) => bytes.length === length),
     'the cells of a stripe must have equal lengths',
   );
+  assert(sources.length <= MAX_CODE_WIDTH, 'a stripe must fit in the scratch area');
   const { tables, kernel } = (codec ??= loadCodec());
-  const vectorEnd = kernel === null || length < MIN_KERNEL_BYTES ? 0 : length - (length % VECTOR_BYTES);
+  const vectorEnd = kernel === null ? 0 : length - (length % STEP_BYTES);
   if (kernel !== null) combineVectors(kernel, sources, coefficients, output, vectorEnd);
   combineBytes(tables, sources, coefficients, output, vectorEnd);
   return output;

@@ -2,7 +2,7 @@
  * Result of buffering the start of an object body. A small body fits within the limit for inline storage in the log. A
  * large body is returned as a source that replays the buffered chunks first, so nothing is copied or read twice.
  */
-import { poolMemory } from '../../common/domain/bodies/body-memory.ts';
+import { isPooled } from '../../common/domain/bodies/body-memory.ts';
 import type { BodySource } from '../../common/domain/registers/object-operation.ts';
 
 export type CollectedBody =
@@ -20,7 +20,7 @@ export async function readInline(source: BodySource, inlineBytesMax: number): Pr
     if (chunk === null) {
       const only = chunks.length === 1 ? chunks[0] : undefined;
       // Slices of the body can outlive it in a socket or disk queue, and the pool would reuse their memory.
-      if (only !== undefined && only.buffer !== poolMemory?.buffer) return { kind: 'small', bytes: only };
+      if (only !== undefined && !isPooled(only)) return { kind: 'small', bytes: only };
       const bytes = Buffer.concat(chunks);
       for (const copied of chunks) source.free?.(copied);
       return { kind: 'small', bytes };

@@ -1,6 +1,6 @@
 /**
- * Uploads a large body from the coordinator to all replicas, before the Paxos round that commits it. Splits the source
- * into stripes, hashes it unless the source does, and passes each replica's cell to its sender, including this node's.
+ * Uploads a large body from the coordinator to all replicas, before the Paxos round that commits it. Takes stripes
+ * from the body's sealer, and passes each replica's cell to its sender, including this node's.
  * Full copies are the case k = 1, in which every replica gets the same cell.
  *
  * Flow control: the source is read only while a quorum of replicas each have fewer than `windowBytes` unacknowledged.
@@ -18,23 +18,23 @@
  * The replica set is fixed at the start. A replica that is added later downloads the body when it receives the ACCEPT
  * (R6). Source: protocol#large-bodies, R4; docs/internals/erasure-coding/writes.md#writes.
  */
-import { assert, assertDefined } from '../../common/domain/errors/assert.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { FailureDomain } from '../../common/domain/cluster/domain-survival.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { allocateChunk, freeBody } from '../../common/domain/bodies/body-memory.ts';
 import type { BodyAlgorithm } from '../../common/domain/bodies/digests.ts';
+import type { SealedStripe } from '../../common/domain/bodies/seal-plan.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import type { BodySource } from '../../common/domain/registers/object-operation.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
-import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
+import { SealedSource } from '../../common/seal/sealed-source.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { createShardQuorum } from '../register/shard-count.ts';
 import { findMember, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { UploadSender, type UploadSenderDeps, type UploadSenderOptions } from './upload-sender.ts';
-import { StripeSplitter } from './stripe-splitter.ts';
 import { buildOutOfSpaceRejection, type WriteRejection } from './rejection.ts';
 
 export interface UploadFanOutDeps extends Omit<UploadSenderDeps, 'onChange'> {
@@ -152,31 +152,35 @@ export class UploadFanOut {
 
   /** Stages the body on a quorum. Never rejects. See `Registers.stage` for `algorithm`. */
   async run(source: BodySource, algorithm: BodyAlgorithm = 'SHA256'): Promise<FanOutResult> {
-    const { bodyId, dataShards } = this.#task;
-    const splitter = new StripeSplitter(this.#options.chunkBytes, dataShards);
-    const hasher = source.getDigest === undefined ? BodyHasher.start(algorithm) : null;
-    let size = 0;
-    for (const { nodeId, sender } of this.#replicas) if (this.#task.omitted.includes(nodeId)) sender.drop();
-    for (;;) {
-      const buffer = await source.next().catch(() => 'aborted' as const);
-      if (buffer === 'aborted')
-        return this.#reject({ code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' });
-      if (buffer === null) break;
-      hasher?.update(buffer);
-      size += buffer.length;
-      for (const stripe of splitter.split(buffer)) {
-        if (!this.#push(stripe)) return this.#reject(PARITY_MISMATCH);
-        // The last stripe travels with the end.
-        if (this.#pushedBytes * dataShards === source.size) continue;
-        for (const { sender } of this.#replicas) sender.sendFullBatches();
-        if (!(await this.#waitForWindow())) return this.#rejectWithoutQuorum();
-      }
-      source.free?.(buffer);
+    const storedAlgorithm = source.getDigest === undefined ? algorithm : null;
+    const sealed = source instanceof SealedSource ? source : new SealedSource(source, { storedAlgorithm });
+    try {
+      return await this.#send(sealed);
+    } finally {
+      sealed.close();
     }
-    const lastStripe = splitter.flush();
-    if (lastStripe !== null && !this.#push(lastStripe)) return this.#reject(PARITY_MISMATCH);
-    const digest = source.getDigest?.() ?? hasher?.digest();
-    assert(digest !== undefined, 'the body was not hashed');
+  }
+
+  async #send(sealed: SealedSource): Promise<FanOutResult> {
+    const { bodyId, dataShards } = this.#task;
+    for (const { nodeId, sender } of this.#replicas) if (this.#task.omitted.includes(nodeId)) sender.drop();
+    const parityIndexes = this.#shards.flatMap((shard) =>
+      shard.index >= dataShards && isSending(shard) ? shard.index : [],
+    );
+    const indexes = [...Array(dataShards).keys(), ...parityIndexes];
+    sealed.open({ dataShards, parityIndexes, cellBytes: this.#options.chunkBytes, needsChecksums: true });
+    for (;;) {
+      const stripe = await sealed.nextStripe().catch(() => 'aborted' as const);
+      if (stripe === 'aborted')
+        return this.#reject({ code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' });
+      if (stripe === null) break;
+      if (!this.#push(stripe, indexes)) return this.#reject(PARITY_MISMATCH);
+      // The last stripe travels with the end.
+      if (sealed.isDrained || this.#pushedBytes * dataShards === sealed.size) continue;
+      for (const { sender } of this.#replicas) sender.sendFullBatches();
+      if (!(await this.#waitForWindow())) return this.#rejectWithoutQuorum();
+    }
+    const [{ size }, digest] = [sealed.stored, sealed.getDigest()];
     for (const { sender } of this.#replicas) sender.end(size, digest);
     if (!(await this.#waitForQuorum(isStored))) return this.#rejectWithoutQuorum();
     return {
@@ -192,17 +196,25 @@ export class UploadFanOut {
     for (const { sender } of this.#replicas) sender.abort();
   }
 
-  /** Queues each shard's cell of a stripe. Returns false if a recode's parity does not decode to the data. */
-  #push(stripe: readonly Buffer[]): boolean {
-    const data = stripe.map((bytes, index) => ({ index, bytes }));
-    const cellBytes = (stripe[0] as Buffer).length;
-    this.#pushedBytes += cellBytes;
-    for (const { index, senders, cells } of this.#shards) {
-      if (senders.every(({ state }) => state !== 'sending')) continue;
-      const bytes = stripe[index] ?? computeCell(data, index, allocateChunk(cellBytes));
-      if (this.#task.isRecode && index >= data.length && !isParityValid(data, { index, bytes })) return false;
-      for (const sender of senders) sender.push(bytes);
-      if (!senders.some(({ hasFailed }) => hasFailed)) cells.push({ bytes, endBytes: this.#pushedBytes });
+  /**
+   * Queues each shard's cell of a stripe. Returns false if a recode's parity does not decode to the data.
+   *
+   * @param indexes - The shard number of each cell.
+   */
+  #push(stripe: SealedStripe, indexes: readonly number[]): boolean {
+    const { dataShards, isRecode } = this.#task;
+    const cells = stripe.map((bytes, i) => ({ index: indexes[i] as number, bytes }));
+    if (isRecode && !cells.slice(dataShards).every((parity) => isParityValid(cells.slice(0, dataShards), parity)))
+      return false;
+    this.#pushedBytes += (stripe[0] as Buffer).length;
+    for (const { index, bytes } of cells) {
+      const shard = this.#shards.find((candidate) => candidate.index === index);
+      if (shard === undefined || !isSending(shard)) {
+        freeBody(bytes);
+        continue;
+      }
+      for (const sender of shard.senders) sender.push(bytes);
+      if (!shard.senders.some(({ hasFailed }) => hasFailed)) shard.cells.push({ bytes, endBytes: this.#pushedBytes });
     }
     return true;
   }
@@ -318,6 +330,10 @@ export class UploadFanOut {
     this.#wake = null;
     wake?.();
   }
+}
+
+function isSending({ senders }: Shard): boolean {
+  return senders.some(({ state }) => state === 'sending');
 }
 
 function isStored({ state }: UploadSender): boolean {

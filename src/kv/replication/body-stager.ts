@@ -142,6 +142,7 @@ export class BodyStager {
     if (Buffer.isBuffer(data)) return await this.#stageFile(name, data, algorithm);
     const shardCount = this.#countStripeShards(name, data.size ?? 0);
     if (shardCount > 0) return await this.#stageStripe(name, data, shardCount, algorithm);
+    if ((data.size ?? 0) > inlineBytesMax) return await this.#stageFile(name, data, algorithm);
     const collected = await readInline(data, inlineBytesMax);
     if (collected.kind === 'aborted') return CLIENT_ABORTED;
     if (collected.kind === 'large') return await this.#stageFile(name, collected.source, algorithm);

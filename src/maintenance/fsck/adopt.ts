@@ -16,6 +16,7 @@ import {
 } from '../../common/domain/registers/register-update.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { BodyHasher, getDigestAlgorithm, getDigestHex, matchesDigest } from '../../common/encoding/body-digest.ts';
+import { SealedSource } from '../../common/seal/sealed-source.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import type { Ciphers, ObjectCipher } from '../../model/encryption/object-cipher.ts';
 import { isLostVersion } from '../../model/records/lost-versions.ts';
@@ -145,7 +146,8 @@ class Adoption {
     const { body } = health.found.record;
     if (expected !== null && body.bodyId !== expected.bodyId) throw createChangedError();
     // The same key and salt reproduce the stored ciphertext.
-    const stored = new ByteReader(this.#cipher?.encryptSource(plaintext, salt) ?? plaintext);
+    const key = this.#cipher?.deriveNewBodyKey(salt);
+    const stored = new ByteReader(key === undefined ? plaintext : new SealedSource(plaintext, { key }));
     const verified =
       body.where === 'inline'
         ? await readInline(stored, body)
@@ -258,7 +260,8 @@ class VerifiedSource implements BodySource {
 /** Reads exact byte counts from a source whose chunks have any size. */
 class ByteReader {
   readonly #source: BodySource;
-  #rest: Buffer = Buffer.alloc(0);
+  #chunk: Buffer | null = null;
+  #offset = 0;
 
   constructor(source: BodySource) {
     this.#source = source;
@@ -267,11 +270,14 @@ class ByteReader {
   async read(length: number): Promise<Buffer> {
     const bytes = Buffer.alloc(length);
     for (let filled = 0; filled < length;) {
-      const chunk = this.#rest.length > 0 ? this.#rest : await this.#source.next();
+      const chunk = (this.#chunk ??= await this.#source.next());
       if (chunk === null) throw createMismatchError('it is too short');
-      const count = chunk.copy(bytes, filled);
-      this.#rest = chunk.subarray(count);
+      const count = chunk.copy(bytes, filled, this.#offset);
       filled += count;
+      if ((this.#offset += count) < chunk.length) continue;
+      this.#source.free?.(chunk);
+      this.#chunk = null;
+      this.#offset = 0;
     }
     return bytes;
   }

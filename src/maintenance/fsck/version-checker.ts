@@ -11,7 +11,7 @@ import type { BodyReader, ByteRange } from '../../common/domain/registers/object
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import { sleep, type Clock } from '../../common/ports/clock.ts';
 import type { ReplicaChecker } from '../../common/ports/replica-checker.ts';
-import { getCiphertextSize } from '../../model/encryption/chunked-gcm.ts';
+import { getCiphertextSize } from '../../common/encoding/chunk-cipher.ts';
 import { isLegacySalt } from '../../model/encryption/legacy/legacy-ctr.ts';
 import type { Ciphers } from '../../model/encryption/object-cipher.ts';
 import { verifyContent } from '../../model/records/content-mac.ts';

@@ -8,27 +8,19 @@
  */
 import { createDecipheriv } from 'node:crypto';
 import { freeBuffer } from '../../common/domain/bodies/body-memory.ts';
-import type { DigestAlgorithm, Digests } from '../../common/domain/bodies/digests.ts';
-import { assert } from '../../common/domain/errors/assert.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
 import {
   CIPHER_ALGORITHM,
-  ChunkEncryptor,
+  countChunks,
   createNonce,
   encryptChunk,
+  getCiphertextSize,
   PLAINTEXT_CHUNK_BYTES,
   TAG_BYTES,
-} from '../../common/encoding/chunk-encryptor.ts';
-import type { DigestWorkers, EncryptorStream } from '../../common/ports/digest-workers.ts';
-import type { EncryptedSource } from './object-cipher.ts';
+} from '../../common/encoding/chunk-cipher.ts';
 
 const CIPHERTEXT_CHUNK_BYTES = PLAINTEXT_CHUNK_BYTES + TAG_BYTES;
-
-/** Returns the stored length in bytes of a plaintext of `size` bytes. */
-export function getCiphertextSize(size: number): number {
-  return size + countChunks(size, PLAINTEXT_CHUNK_BYTES) * TAG_BYTES;
-}
 
 /** The inverse of `getCiphertextSize`. */
 export function getPlaintextSize(size: number): number {
@@ -41,70 +33,7 @@ export function encryptBytes(key: Buffer, plaintext: Buffer): Buffer {
 
 /** @throws DhtError DHT_ERR_DATA_DAMAGED */
 export function decryptBytes(key: Buffer, ciphertext: Buffer): Buffer {
-  return mapChunks(ciphertext, CIPHERTEXT_CHUNK_BYTES, (chunk, nonce) => decryptChunk(key, nonce, chunk));
-}
-
-/**
- * Encrypts a body as it is read: in a worker thread if one is available, or else in place.
- *
- * @param algorithms - The digests to compute of the ciphertext.
- */
-export function encryptSource(
-  key: Buffer,
-  plaintext: BodySource,
-  algorithms: readonly DigestAlgorithm[] = [],
-  workers?: DigestWorkers,
-): EncryptedSource {
-  const size = plaintext.size ?? null;
-  const stream = size === null ? null : workers?.openEncryptor(key, algorithms, size);
-  return new EncryptingSource(plaintext, stream ?? new ChunkEncryptor(key, algorithms));
-}
-
-/** Holds the ciphertext of one chunk of the source, and with a worker up to 1 MiB more. */
-class EncryptingSource implements EncryptedSource {
-  readonly size: number | null;
-  readonly free = freeBuffer;
-  error: Error | null = null;
-  readonly #plaintext: BodySource;
-  readonly #encryptor: EncryptorStream | ChunkEncryptor;
-  #chunks: Buffer[] = [];
-  #digests: Digests | null = null;
-
-  constructor(plaintext: BodySource, encryptor: EncryptorStream | ChunkEncryptor) {
-    const size = plaintext.size ?? null;
-    this.size = size === null ? null : getCiphertextSize(size);
-    this.#plaintext = plaintext;
-    this.#encryptor = encryptor;
-  }
-
-  get digests(): Digests {
-    assert(this.#digests !== null, 'the body has not been read to its end');
-    return this.#digests;
-  }
-
-  async next(): Promise<Buffer | null> {
-    try {
-      while (this.#chunks.length === 0 && this.#digests === null) await this.#encryptNext();
-      return this.#chunks.shift() ?? null;
-    } catch (error) {
-      this.error = error as Error;
-      throw error;
-    }
-  }
-
-  close(): void {
-    if (!(this.#encryptor instanceof ChunkEncryptor)) this.#encryptor.close();
-  }
-
-  async #encryptNext(): Promise<void> {
-    const bytes = await this.#plaintext.next();
-    if (bytes === null) {
-      ({ chunks: this.#chunks, digests: this.#digests } = await this.#encryptor.finish());
-      return;
-    }
-    this.#chunks = await this.#encryptor.update(bytes);
-    this.#plaintext.free?.(bytes);
-  }
+  return mapChunks(ciphertext, CIPHERTEXT_CHUNK_BYTES, (chunk, nonce) => [decryptChunk(key, nonce, chunk)]);
 }
 
 /**
@@ -241,16 +170,12 @@ class BufferedSource {
   }
 }
 
-function countChunks(size: number, chunkBytes: number): number {
-  return Math.max(Math.ceil(size / chunkBytes), 1);
-}
-
-function mapChunks(bytes: Buffer, chunkBytes: number, convert: (chunk: Buffer, nonce: Buffer) => Buffer): Buffer {
+function mapChunks(bytes: Buffer, chunkBytes: number, convert: (chunk: Buffer, nonce: Buffer) => Buffer[]): Buffer {
   const count = countChunks(bytes.length, chunkBytes);
-  if (count === 1) return convert(bytes, createNonce(0, true));
   const chunks = Array.from({ length: count }, (_, i) =>
     convert(bytes.subarray(i * chunkBytes, (i + 1) * chunkBytes), createNonce(i, i === count - 1)),
-  );
+  ).flat();
+  if (chunks.length === 1) return chunks[0] as Buffer;
   const result = Buffer.concat(chunks);
   chunks.forEach(freeBuffer);
   return result;

@@ -17,11 +17,11 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
+import type { Sealers } from '../../common/ports/sealers.ts';
 import { deriveKey, unwrap, wrap } from '../../iam/identity/key-wrapping.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
 import { appendKeyId, FIRST_KEY_ID, splitKeyId } from '../../iam/identity/stored-keyring.ts';
-import { decryptBytes, decryptRange, encryptBytes, encryptSource } from './chunked-gcm.ts';
+import { decryptBytes, decryptRange, encryptBytes } from './chunked-gcm.ts';
 import type { ExternalKey } from './external-key.ts';
 import { findExposure, type DriveExposure } from './key-protection.ts';
 import { DEFAULT_KMS_KEY_ID, isCoveredBy, isSameKey, type KmsKeys } from './kms-keys.ts';
@@ -39,7 +39,6 @@ import {
   CIPHER_SALT_BYTES,
   type Ciphers,
   type CustomerKey,
-  type EncryptedSource,
   type Encryption,
   type EncryptionRequest,
   type ExternalKeyId,
@@ -246,16 +245,12 @@ class DataKeyCipher implements ObjectCipher {
   }
 
   encryptBytes(plaintext: Buffer, salt: string): Buffer {
-    return encryptBytes(this.#deriveNewBodyKey(salt), plaintext);
+    return encryptBytes(this.deriveNewBodyKey(salt), plaintext);
   }
 
-  encryptSource(
-    plaintext: BodySource,
-    salt: string,
-    algorithms?: readonly DigestAlgorithm[],
-    workers?: DigestWorkers,
-  ): EncryptedSource {
-    return encryptSource(this.#deriveNewBodyKey(salt), plaintext, algorithms, workers);
+  deriveNewBodyKey(salt: string): Buffer {
+    if (isLegacySalt(salt)) throw new Error(`A salt must have at least ${CIPHER_SALT_BYTES} random bytes in hex.`);
+    return this.#deriveBodyKey(salt);
   }
 
   decryptBytes(ciphertext: Buffer, salt: string): Buffer {
@@ -304,11 +299,6 @@ class DataKeyCipher implements ObjectCipher {
     const { encryption } = this;
     if (encryption.algorithm !== 'aes-256-ctr' || !isLegacySalt(salt)) return null;
     return createCtrDecipher(this.#keys.dataKey, encryption.iv, salt, offset);
-  }
-
-  #deriveNewBodyKey(salt: string): Buffer {
-    if (isLegacySalt(salt)) throw new Error(`A salt must have at least ${CIPHER_SALT_BYTES} random bytes in hex.`);
-    return this.#deriveBodyKey(salt);
   }
 
   #deriveBodyKey(salt: string): Buffer {

@@ -1,8 +1,6 @@
 /** The interface of server-side encryption. Source: [S3] "Protecting data with server-side encryption". */
-import type { DigestAlgorithm, Digests } from '../../common/domain/bodies/digests.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
-import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
-import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
 
 /** The length of data keys and of SSE-C keys. */
 export const CIPHER_KEY_BYTES = 32;
@@ -68,17 +66,6 @@ export function hasStoredKey(encryption: Encryption | null): boolean {
   return encryption !== null && encryption.kind !== 'sse-c' && encryption.externalKey === undefined;
 }
 
-/** The ciphertext of a streamed body. */
-export interface EncryptedSource extends BodySource {
-  readonly size: number | null;
-  /** Digests of the ciphertext. Available once `next` has returned null. */
-  readonly digests: Digests;
-  /** The error with which `next` rejected, if any. */
-  readonly error: Error | null;
-  /** Must be called if workers were given. */
-  close(): void;
-}
-
 /**
  * The key of one object version or multipart upload. A `salt` is unique to each body or part, and contains
  * CIPHER_SALT_BYTES random bytes in hex. AES-CTR data has shorter ones (`isLegacySalt`).
@@ -88,13 +75,8 @@ export interface ObjectCipher {
   /** Whether a new version could reuse this ciphertext, because it has the requested key and the current algorithm. */
   satisfies(request: EncryptionRequest): Promise<boolean>;
   encryptBytes(plaintext: Buffer, salt: string): Buffer;
-  /** @param algorithms - The digests to compute of the ciphertext. */
-  encryptSource(
-    plaintext: BodySource,
-    salt: string,
-    algorithms?: readonly DigestAlgorithm[],
-    workers?: DigestWorkers,
-  ): EncryptedSource;
+  /** Returns the key with which a sealer encrypts a streamed body. */
+  deriveNewBodyKey(salt: string): Buffer;
   /** @throws DhtError DHT_ERR_DATA_DAMAGED if the ciphertext was modified. */
   decryptBytes(ciphertext: Buffer, salt: string): Buffer;
   /**

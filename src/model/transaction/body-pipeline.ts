@@ -1,19 +1,20 @@
 /** The one path by which client data reaches the replicas: quota, digests, encryption and staging. */
 import { assert } from '../../common/domain/errors/assert.ts';
 import type { BodyAlgorithm, DigestAlgorithm, Digests } from '../../common/domain/bodies/digests.ts';
+import type { PlaintextSummary } from '../../common/domain/bodies/seal-plan.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodySource } from '../../common/domain/registers/object-operation.ts';
 import type { Registers, StagedBody } from '../../common/domain/registers/register-update.ts';
 import { isBlake3Accelerated } from '../../common/encoding/blake3.ts';
-import { formatDigest, getDigestHex } from '../../common/encoding/body-digest.ts';
+import { getDigestHex } from '../../common/encoding/body-digest.ts';
 import { computeDigests } from '../../common/encoding/digest-set.ts';
-import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { Sealers } from '../../common/ports/sealers.ts';
+import { SealedSource, type SealOptions } from '../../common/seal/sealed-source.ts';
 import type { QuotaReservation } from '../buckets/quotas.ts';
 import { NO_STORAGE } from '../buckets/usage.ts';
-import { CIPHER_SALT_BYTES, type EncryptedSource, type ObjectCipher } from '../encryption/object-cipher.ts';
+import { CIPHER_SALT_BYTES, type ObjectCipher } from '../encryption/object-cipher.ts';
 import type { Checksum, ChecksumAlgorithm } from '../records/checksums.ts';
-import { HashedSource } from './hashed-source.ts';
 
 /** Below this size, the call into the native module costs more than BLAKE3 saves. */
 const MIN_BLAKE3_BYTES = 8 * 1024;
@@ -21,8 +22,8 @@ const MIN_BLAKE3_BYTES = 8 * 1024;
 export interface BodyPipelineDeps {
   readonly registers: Registers;
   readonly random: Random;
-  /** If absent, all bodies are hashed and encrypted in place. */
-  readonly digestWorkers?: DigestWorkers;
+  /** If absent, all bodies are sealed in place. */
+  readonly sealers?: Sealers;
 }
 
 export interface BodyDigests {
@@ -35,11 +36,15 @@ export interface BodyDigests {
   readonly blake3?: string | undefined;
   /** Null if no algorithm was requested. */
   readonly checksum: Checksum | null;
+  /** Present if the input set `encoding`. */
+  readonly trailers?: ReadonlyMap<string, string> | undefined;
 }
 
 export interface BodyInput {
   /** An error thrown by a source ends the write and reaches the caller unchanged. */
   readonly data: Buffer | BodySource;
+  /** Set if a source is aws-chunked. Its `size` is then that of the decoded body. */
+  readonly encoding?: Pick<SealOptions, 'awsChunked' | 'pace'> | undefined;
   readonly checksumAlgorithm: ChecksumAlgorithm | null;
   /** Whether the caller needs the SHA-256, which costs several times as much as BLAKE3. */
   readonly needsSha256?: boolean;
@@ -64,11 +69,10 @@ interface Encryption {
 
 interface HashedBody {
   readonly staged: StagedBody;
-  /** Length of the plaintext in bytes. */
-  readonly size: number;
-  /** Digests of the plaintext. */
-  readonly sums: Digests;
+  readonly plaintext: Plaintext | Promise<Plaintext>;
 }
+
+type Plaintext = Pick<PlaintextSummary, 'size' | 'digests'> & Partial<PlaintextSummary>;
 
 /** Returns the length in bytes that the client declared, or null. */
 export function getDeclaredSize({ data }: BodyInput): number | null {
@@ -96,15 +100,13 @@ export async function stageBody(
   // A SHA-256 that is needed anyway also serves as the stored digest, unless that is of the ciphertext.
   const hasSha256 = cipher === null && algorithms.includes('SHA256');
   const storedAlgorithm = hasSha256 ? 'SHA256' : chooseAlgorithm(getDeclaredSize(input));
-  const { staged, size, sums } = Buffer.isBuffer(data)
+  const { staged, plaintext } = Buffer.isBuffer(data)
     ? await stageBytes(deps, name, data, algorithms, storedAlgorithm, encryption)
-    : await stageStream(deps, name, data, algorithms, storedAlgorithm, encryption, reservation);
-  const digests = toBodyDigests(size, sums, input.checksumAlgorithm);
+    : await stageStream(deps, name, data, { ...input.encoding, algorithms }, storedAlgorithm, encryption, reservation);
+  let digests: BodyDigests;
   try {
-    const declaredSize = getDeclaredSize(input) ?? digests.size;
+    digests = toBodyDigests(await plaintext, input.checksumAlgorithm);
     await input.verify?.(digests);
-    if (declaredSize !== digests.size)
-      throw new DhtError('DHT_ERR_REQUEST_INVALID', `expected ${declaredSize} bytes but received ${digests.size}`);
   } catch (error) {
     deps.registers.discardBody(staged);
     throw error;
@@ -117,7 +119,7 @@ export async function stageBody(
 /** Computes the digests of a body that is not stored, such as an XML document. */
 export function digestBytes(bytes: Buffer, algorithm: ChecksumAlgorithm | null): BodyDigests {
   const algorithms = listAlgorithms({ data: bytes, checksumAlgorithm: algorithm, needsSha256: true });
-  return toBodyDigests(bytes.length, computeDigests(bytes, algorithms), algorithm);
+  return toBodyDigests({ size: bytes.length, digests: computeDigests(bytes, algorithms) }, algorithm);
 }
 
 /** Returns an ETag and a checksum in their stored form. */
@@ -150,49 +152,33 @@ async function stageBytes(
   );
   if (outcome.kind !== 'staged') throw new DhtError(outcome.code, outcome.detail);
   const staged = outcome.body;
-  return {
-    staged,
-    size: bytes.length,
-    sums: encryption ? sums : { ...sums, [storedAlgorithm]: getDigestHex(staged.descriptor.digest) },
-  };
+  const digests = encryption ? sums : { ...sums, [storedAlgorithm]: getDigestHex(staged.descriptor.digest) };
+  return { staged, plaintext: { size: bytes.length, digests } };
 }
 
 async function stageStream(
-  { registers, digestWorkers }: BodyPipelineDeps,
+  { registers, sealers }: BodyPipelineDeps,
   name: string,
   source: BodySource,
-  algorithms: readonly DigestAlgorithm[],
+  options: SealOptions,
   storedAlgorithm: BodyAlgorithm,
   encryption: Encryption | null,
   reservation: QuotaReservation | null,
 ): Promise<HashedBody> {
-  const reserve = async ({ length }: Buffer): Promise<void> => {
-    if ((source.size ?? null) === null) await reservation?.extend({ ...NO_STORAGE, bytes: length });
+  const reserve = async (bytes: number): Promise<void> => {
+    if ((source.size ?? null) === null) await reservation?.extend({ ...NO_STORAGE, bytes });
     // Even adding nothing fails once the part's upload is aborted.
     else reservation?.add(NO_STORAGE);
   };
-  const plaintext = new HashedSource(
-    source,
-    encryption ? algorithms : [...algorithms, storedAlgorithm],
-    digestWorkers,
-    reservation === null ? undefined : reserve,
-  );
-  let stored: HashedSource | EncryptedSource = plaintext;
+  const key = encryption && encryption.cipher.deriveNewBodyKey(encryption.salt);
+  const onPlaintext = reservation === null ? undefined : reserve;
+  const sealed = new SealedSource(source, { ...options, storedAlgorithm, key, sealers, onPlaintext });
   try {
-    if (encryption !== null)
-      stored = encryption.cipher.encryptSource(plaintext, encryption.salt, [storedAlgorithm], digestWorkers);
-    const data: BodySource = {
-      next: () => stored.next(),
-      free: (chunk) => stored.free?.(chunk),
-      size: stored.size,
-      getDigest: () => formatDigest(storedAlgorithm, getDigest(stored.digests, storedAlgorithm)),
-    };
-    const outcome = await registers.stage(name, data, storedAlgorithm);
-    if (outcome.kind !== 'staged') throw stored.error ?? new DhtError(outcome.code, outcome.detail);
-    return { staged: outcome.body, size: plaintext.byteCount, sums: plaintext.digests };
+    const outcome = await registers.stage(name, sealed, storedAlgorithm);
+    if (outcome.kind !== 'staged') throw sealed.error ?? new DhtError(outcome.code, outcome.detail);
+    return { staged: outcome.body, plaintext: sealed.plaintext };
   } finally {
-    plaintext.close();
-    stored.close();
+    sealed.close();
   }
 }
 
@@ -210,13 +196,13 @@ function getDigest(sums: Digests, algorithm: DigestAlgorithm): string {
   return digest;
 }
 
-function toBodyDigests(size: number, sums: Digests, algorithm: ChecksumAlgorithm | null): BodyDigests {
+function toBodyDigests({ size, digests: sums, trailers }: Plaintext, algorithm: ChecksumAlgorithm | null): BodyDigests {
   const checksum: Checksum | null = algorithm && {
     algorithm,
     type: 'FULL_OBJECT',
     value: Buffer.from(getDigest(sums, algorithm), 'hex').toString('base64'),
   };
-  return { size, md5: getDigest(sums, 'MD5'), sha256: sums.SHA256 ?? null, blake3: sums.BLAKE3, checksum };
+  return { size, md5: getDigest(sums, 'MD5'), sha256: sums.SHA256 ?? null, blake3: sums.BLAKE3, checksum, trailers };
 }
 
 /** Returns the fastest algorithm for `size` bytes (null if unknown). Source: protocol#body-digests. */

@@ -3,11 +3,12 @@ import { hash, randomBytes } from 'node:crypto';
 import { request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
+import { HashThread } from '../../../src/platform/runtime/sealing/hash-thread.ts';
 import {
-  DigestWorkerPool,
+  HashThreads,
   THREAD_START_BYTES,
-  type DigestWorkerPoolOptions,
-} from '../../../src/platform/runtime/digests/digest-worker-pool.ts';
+  type HashThreadsOptions,
+} from '../../../src/platform/runtime/sealing/hash-threads.ts';
 import { RecordingLog } from '../../support/recording-log.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
 import { buildSignedHeaders } from '../../support/sign-request.ts';
@@ -27,22 +28,24 @@ const SSE = { 'x-amz-server-side-encryption': 'AES256' };
 const PATH = '/data/key';
 
 let gateway: S3Gateway;
-let pool: DigestWorkerPool;
+let pool: HashThreads;
 let log: RecordingLog;
 
 afterEach(async () => {
+  jest.restoreAllMocks();
   await gateway.stop();
   await pool.stop();
 });
 
 /** Unless threads are disabled, every streamed upload starts one, which exits as soon as it has no stream. */
-async function start(options: Partial<DigestWorkerPoolOptions> = {}): Promise<void> {
+async function start(options: Partial<HashThreadsOptions> = {}): Promise<void> {
   log = new RecordingLog();
-  pool = new DigestWorkerPool(log, { getThreadsMax: () => 1, idleTimeoutMs: 1, ...options });
+  pool = new HashThreads(log, { getThreadsMax: () => 1, idleTimeoutMs: 1, ...options });
   gateway = await S3Gateway.start(undefined, undefined, undefined, false, {
-    open: (algorithms) => pool.open(algorithms, THREAD_START_BYTES),
-    openVerifier: (context) => pool.openVerifier(context, THREAD_START_BYTES),
-    openEncryptor: (key, algorithms) => pool.openEncryptor(key, algorithms, THREAD_START_BYTES),
+    open(plan) {
+      pool.open({ ...plan, size: THREAD_START_BYTES }).abort();
+      return pool.open(plan);
+    },
   });
   await gateway.send('PUT', '/data');
 }
@@ -96,14 +99,15 @@ describe.each([
 ])('a %s upload in signed chunks', (_kind, headers) => {
   test('is stored intact beside concurrent ones', async () => {
     await start({ getThreadsMax: () => 2 });
-    const [openVerifier, openEncryptor] = [jest.spyOn(pool, 'openVerifier'), jest.spyOn(pool, 'openEncryptor')];
+    const openSealer = jest.spyOn(HashThread.prototype, 'openSealer');
     const bodies = [BODY, BODY.subarray(1, 2 ** 20 + 1), BODY.subarray(2, 200_000)];
     const paths = bodies.map((_, i) => `${PATH}-${i}`);
     const etags = await Promise.all(paths.map((path, i) => put(signUpload(headers, bodies[i], path), path)));
     expect(etags).toEqual(bodies.map(formatEtag));
     expect(await Promise.all(paths.map(download))).toEqual(etags);
-    const streams = [...openVerifier.mock.results, ...openEncryptor.mock.results].filter(({ value }) => value !== null);
-    expect(streams).toHaveLength(headers === SSE ? 6 : 3);
+    // The smallest body stays on the main thread.
+    const sizes = openSealer.mock.calls.map(([{ size }]) => size).filter((size) => size !== THREAD_START_BYTES);
+    expect(new Set(sizes)).toEqual(new Set([BODY.length, 2 ** 20]));
     await expectThreadsToExit();
   });
 
@@ -121,7 +125,7 @@ describe.each([
     expect(log.lines).toEqual([]);
   });
 
-  test('releases its streams if the client disconnects', async () => {
+  test('releases its sealer if the client disconnects', async () => {
     await start();
     const open = jest.spyOn(pool, 'open');
     const upload = signUpload(headers);
@@ -135,15 +139,15 @@ describe.each([
     await expectNothingStored();
   });
 
-  test('releases its streams if it is rejected before its body is read', async () => {
+  test('releases its sealer if it is rejected before its body is read', async () => {
     await start();
     gateway.registers.isFull = true;
-    expect(await put(signUpload(headers, BODY.subarray(0, 200_000)))).toMatch(/Full|Storage/);
+    expect(await put(signUpload(headers, BODY.subarray(0, 600_000)))).toMatch(/Full|Storage/);
     await expectThreadsToExit();
   });
 
   test('fails if its thread crashes, and the retry is processed in place', async () => {
-    await start({ workerUrl: new URL('../../support/faulty-digest-worker.ts', import.meta.url) });
+    await start({ workerUrl: new URL('../../support/faulty-hash-worker.ts', import.meta.url) });
     expect(await put(signUpload(headers))).toBe('InternalError');
     await expectNothingStored();
     expect(await put(signUpload(headers))).toBe(formatEtag(BODY));

@@ -8,12 +8,15 @@
  * A run ends when its main routine returns. It fails on an invariant violation, an exception in an event, a deadlock,
  * an exceeded time or event limit, or a failed assertion, even if that is caught.
  */
+import { poisonFreedChunks } from '../../../src/common/domain/bodies/body-memory.ts';
 import { observeAssertions } from './assertion-observer.ts';
 import { EventQueue } from './event-queue.ts';
 import { SimClock } from './sim-clock.ts';
 import { SimRandom } from './sim-random.ts';
 import type { TranscriptOptions } from './transcript.ts';
 import { Transcript } from './transcript.ts';
+
+poisonFreedChunks();
 
 /** Events per tick of Node's event loop. */
 const EVENT_BATCH_SIZE = 64;

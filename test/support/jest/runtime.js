@@ -7,6 +7,7 @@
  */
 import { createRequire, registerHooks } from 'node:module';
 import { pathToFileURL } from 'node:url';
+import { poisonFreedChunks } from '../../../src/common/domain/bodies/body-memory.ts';
 import { bindGlobals } from './globals.js';
 
 const require = createRequire(import.meta.url);
@@ -19,6 +20,8 @@ const FILE_STATE_SYMBOLS = ['EVENT_HANDLERS', 'JEST_STATE_SYMBOL', 'TEST_TIMEOUT
 registerHooks({
   resolve: (specifier, context, next) => next(specifier === '@jest/globals' ? GLOBALS_URL : specifier, context),
 });
+
+poisonFreedChunks();
 
 class Runtime extends JestRuntime {
   /** Loads jest-circus, which expects a new instance for each test file. */

@@ -7,7 +7,7 @@
  * literal. Malformed headers are an error. Source: [RFC 7578] "Multipart/Form-Data"; [HTML] "Multipart form data".
  */
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
-import { trimHeaderValue } from '../request/header-values.ts';
+import { trimHeaderValue } from '../../../common/domain/http/header-text.ts';
 
 const MAX_HEADER_BYTES = 16 * 1024;
 /** busboy creates a stream for each part, and one read of the socket can hold thousands of empty parts. */

@@ -1,19 +1,10 @@
 /** Header names and values. As in node:http, each character of a value is one byte (Latin-1). */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import { trimHeaderValue } from '../../../common/domain/http/header-text.ts';
 import { S3Error } from '../errors/s3-error.ts';
 
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 export const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
-
-/** Removes surrounding spaces and tabs. String.trim would also remove 0xA0, the last byte of "à" in UTF-8. */
-export function trimHeaderValue(value: string): string {
-  const isBlank = (at: number): boolean => value[at] === ' ' || value[at] === '\t';
-  let start = 0;
-  let end = value.length;
-  while (start < end && isBlank(start)) start++;
-  while (end > start && isBlank(end - 1)) end--;
-  return value.slice(start, end);
-}
 
 /**
  * Converts query parameters or form fields to headers, encoding the values as UTF-8.

@@ -2,70 +2,146 @@
  * Buffer pool for the chunks of large bodies. Chunks are freed explicitly, because V8 counts them against its small
  * heap and would otherwise collect garbage dozens of times per second.
  *
- * The pool is one page-aligned block, as required for direct I/O. If it is exhausted or unavailable, ordinary buffers
- * are used.
+ * Each thread has one pool: a page-aligned block of shared memory, which suits direct I/O, the WebAssembly kernels and
+ * other threads. If it is exhausted or unavailable, ordinary buffers are used.
+ *
+ * Each Buffer that this module returns is one reference to its chunk, and belongs to one owner. The chunk is reused
+ * once every reference has been freed or garbage collected. Code that holds a slice must therefore also hold the Buffer.
  *
  * Ownership:
- * - Upload, coordinator: bodies/upload-fan-out.ts frees a chunk once all replicas have written it, and a socket buffer
- *   once it is split into chunks.
+ * - Upload, coordinator: seal/body-sealer.ts allocates the cells; bodies/upload-fan-out.ts frees one once all replicas
+ *   have written it. seal/md5-lanes.ts has its own reference.
  * - Upload, replica: protocol/frame.ts allocates the chunk; peer/server-connection.ts frees it after the reply.
  * - Download: api/http/bodies/response-body.ts frees a chunk after the socket write, bodies/download.ts after the disk
  *   write.
  * - Download, replica: peer/frame-stream.ts frees the body of a fetch reply after the socket write.
  * - Aborted download: response-body.ts frees the chunk being sent, and bodies/body-reader.ts the undelivered ones.
- * - Other failures: a chunk returns to the pool when its Buffer is garbage collected. Code that holds a slice must
- *   therefore also hold the Buffer.
  */
+import { assertDefined } from '../errors/assert.ts';
 import { CHUNK_BYTES } from '../limits.ts';
 
 /** TypeScript declares WebAssembly only in its DOM library. */
 declare const WebAssembly: {
-  readonly Memory: new (pages: { readonly initial: number; readonly maximum: number }) => WasmMemory;
+  readonly Memory: new (pages: { initial: number; maximum: number; shared: true }) => WasmMemory;
 };
 
 interface WasmMemory {
-  readonly buffer: ArrayBuffer;
+  readonly buffer: SharedArrayBuffer;
 }
+
+/** One reference to a chunk. */
+interface Reference {
+  /** The reference count of each chunk in the pool. Only the pool's own thread raises one from zero. */
+  readonly counts: Int32Array<SharedArrayBuffer>;
+  readonly slot: number;
+}
+
+/** A chunk on its way to another thread: a reference into the sender's pool, or the bytes themselves. */
+export type ExportedChunk = { readonly slot: number; readonly length: number } | Uint8Array;
 
 /** Bodies of at least this size never share their backing buffer, so they can be freed explicitly. */
 export const MIN_UNSHARED_BUFFER_BYTES = 32 * 1024;
 /** Alignment of addresses, offsets and lengths for direct I/O. */
 export const PAGE_BYTES = 4096;
-/** 32 MiB, shared by coordinated uploads and chunks received as a replica. */
-const POOL_CHUNKS = 128;
+/** 48 MiB: 16 for the chunks that wait for MD5, and 32 for those on their way to a socket or a file. */
+const POOL_CHUNKS = 192;
 /** Limit on freed buffers kept for reuse. Each is at most `MAX_SPARE_BYTES`. */
 const MAX_SPARES = 16;
 const MAX_SPARE_BYTES = 4 * CHUNK_BYTES + PAGE_BYTES;
 const WASM_PAGE_BYTES = 65_536;
-/** The start of the WebAssembly page behind the chunks, which belongs to encoding/reed-solomon.ts. */
-export const POOL_SCRATCH_OFFSET = POOL_CHUNKS * CHUNK_BYTES;
+const POISON_BYTE = 0xdb;
+
+/** The chunks are followed by their reference counts, and by the scratch areas of the kernels. */
+const COUNTS_ADDRESS = POOL_CHUNKS * CHUNK_BYTES;
+/** 64 KiB. */
+export const MD5_SCRATCH_ADDRESS = COUNTS_ADDRESS + WASM_PAGE_BYTES;
+/** 320 KiB. */
+export const CODEC_SCRATCH_ADDRESS = MD5_SCRATCH_ADDRESS + WASM_PAGE_BYTES;
+const POOL_PAGES = CODEC_SCRATCH_ADDRESS / WASM_PAGE_BYTES + 5;
 
 /** WebAssembly memory is the only way to get a page-aligned address in Node. Null if the allocation failed. */
 export const poolMemory = allocatePool();
-const pool = poolMemory?.buffer ?? null;
-const freeChunks = Array.from({ length: pool === null ? 0 : POOL_CHUNKS }, (_, i) => i);
-const chunkIndexes = new WeakMap<Uint8Array, number>();
-const finalizer = new FinalizationRegistry<number>((chunk) => freeChunks.push(chunk));
+const ownCounts = poolMemory === null ? null : getCounts(poolMemory.buffer);
+const references = new WeakMap<Uint8Array, Reference>();
+const finalizer = new FinalizationRegistry<Reference>(release);
 /** Freed buffers, oldest first. Held weakly, so that a full garbage collection releases them. */
 let spares = new WeakRef<ArrayBuffer[]>([]);
+let isPoisoning = false;
 
 function allocatePool(): WasmMemory | null {
-  const pages = POOL_SCRATCH_OFFSET / WASM_PAGE_BYTES + 1;
   try {
-    return new WebAssembly.Memory({ initial: pages, maximum: pages });
+    return new WebAssembly.Memory({ initial: POOL_PAGES, maximum: POOL_PAGES, shared: true });
   } catch {
     return null;
   }
 }
 
-/** Allocates an uninitialized chunk. Release it with `freeBody`. */
+function getCounts(pool: SharedArrayBuffer): Reference['counts'] {
+  return new Int32Array(pool, COUNTS_ADDRESS, POOL_CHUNKS);
+}
+
+/** Returns the Buffer that owns a reference which has already been counted. */
+function createView(reference: Reference, length: number): Buffer {
+  const view = Buffer.from(reference.counts.buffer, reference.slot * CHUNK_BYTES, length);
+  references.set(view, reference);
+  finalizer.register(view, reference, view);
+  return view;
+}
+
+/** Takes the reference away from its Buffer, which must no longer be used. */
+function takeReference(chunk: Uint8Array): Reference | undefined {
+  const reference = references.get(chunk);
+  if (references.delete(chunk)) finalizer.unregister(chunk);
+  return reference;
+}
+
+function release({ counts, slot }: Reference): void {
+  Atomics.sub(counts, slot, 1);
+}
+
+/** Allocates an uninitialized chunk, in the pool if it is a whole one. Release it with `freeBody`. */
 export function allocateChunk(bytes: number): Buffer {
-  const chunk = bytes === CHUNK_BYTES ? freeChunks.pop() : undefined;
-  if (chunk === undefined || pool === null) return Buffer.allocUnsafeSlow(bytes);
-  const memory = Buffer.from(pool, chunk * CHUNK_BYTES, CHUNK_BYTES);
-  chunkIndexes.set(memory, chunk);
-  finalizer.register(memory, chunk, memory);
-  return memory;
+  return bytes === CHUNK_BYTES ? allocateCell(bytes) : Buffer.allocUnsafeSlow(bytes);
+}
+
+/** Like `allocateChunk`, but uses the pool for any length up to a chunk. */
+export function allocateCell(bytes: number): Buffer {
+  const slot = ownCounts?.indexOf(0) ?? -1;
+  if (ownCounts === null || slot < 0 || bytes > CHUNK_BYTES) return Buffer.allocUnsafeSlow(bytes);
+  Atomics.add(ownCounts, slot, 1);
+  return createView({ counts: ownCounts, slot }, bytes);
+}
+
+/** Returns the start of a chunk, which replaces the chunk. */
+export function truncateChunk(chunk: Buffer, length: number): Buffer {
+  if (length === chunk.length) return chunk;
+  const reference = takeReference(chunk);
+  return reference === undefined ? chunk.subarray(0, length) : createView(reference, length);
+}
+
+/** Returns another reference to a chunk, or null if it is not in this thread's pool. */
+export function retainChunk(chunk: Uint8Array): Buffer | null {
+  const reference = references.get(chunk);
+  if (reference === undefined || reference.counts !== ownCounts) return null;
+  Atomics.add(reference.counts, reference.slot, 1);
+  return createView(reference, chunk.length);
+}
+
+/** Gives up a chunk that this thread has allocated. Another thread must pass the result to `importChunk`, once. */
+export function exportChunk(chunk: Buffer): ExportedChunk {
+  const reference = takeReference(chunk);
+  return reference === undefined ? chunk : { slot: reference.slot, length: chunk.length };
+}
+
+/** @param pool - The memory of the thread that exported the chunk. */
+export function importChunk(pool: SharedArrayBuffer | null, chunk: ExportedChunk): Buffer {
+  if (chunk instanceof Uint8Array) return Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
+  return createView({ counts: getCounts(assertDefined(pool, 'the pool')), slot: chunk.slot }, chunk.length);
+}
+
+/** For tests: overwrites each chunk when its last reference is freed, so that any later use shows. */
+export function poisonFreedChunks(): void {
+  isPoisoning = true;
 }
 
 /**
@@ -83,11 +159,16 @@ export function allocateBuffer(bytes: number): Buffer {
 }
 
 export function countAllocatedChunks(): number {
-  return POOL_CHUNKS - freeChunks.length;
+  return ownCounts?.filter((count) => count > 0).length ?? 0;
+}
+
+/** Whether the bytes are in the pool of any thread. */
+export function isPooled(bytes: Uint8Array): boolean {
+  return bytes.buffer instanceof SharedArrayBuffer;
 }
 
 export function isPageAligned(bytes: Uint8Array): boolean {
-  return bytes.buffer === pool && bytes.byteOffset % PAGE_BYTES === 0 && bytes.length % PAGE_BYTES === 0;
+  return isPooled(bytes) && bytes.byteOffset % PAGE_BYTES === 0 && bytes.length % PAGE_BYTES === 0;
 }
 
 /**
@@ -95,11 +176,10 @@ export function isPageAligned(bytes: Uint8Array): boolean {
  * Small bodies may share a backing buffer and are left to the garbage collector.
  */
 export function freeBody(body: Uint8Array): void {
-  const chunk = chunkIndexes.get(body);
-  if (chunk !== undefined) {
-    chunkIndexes.delete(body);
-    finalizer.unregister(body);
-    freeChunks.push(chunk);
+  const reference = takeReference(body);
+  if (reference !== undefined) {
+    if (isPoisoning && reference.counts[reference.slot] === 1) body.fill(POISON_BYTE);
+    release(reference);
   } else if (body.length >= MIN_UNSHARED_BUFFER_BYTES) {
     detach(body);
   }
@@ -111,7 +191,7 @@ export function freeBuffer(bytes: Uint8Array): void {
 }
 
 function detach({ buffer }: Uint8Array): void {
-  if (buffer === pool || !(buffer instanceof ArrayBuffer)) return;
+  if (!(buffer instanceof ArrayBuffer)) return;
   // Either transfer empties every view of the buffer, so a stale slice never sees the next owner's data.
   if (isSpareSize(buffer.byteLength)) keepSpare(buffer.transfer());
   else buffer.transfer(0);

@@ -18,9 +18,3 @@ export interface ChunkSigningContext {
   readonly scope: string;
   readonly signature: string;
 }
-
-/** The client's signature of one chunk, or of the trailer. `value` is hex if it is well-formed. */
-export interface ChunkSignature {
-  readonly kind: 'PAYLOAD' | 'TRAILER';
-  readonly value: string;
-}

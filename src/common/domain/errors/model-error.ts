@@ -11,6 +11,7 @@ export type ModelErrorCode =
   | 'BucketAlreadyOwnedByYou'
   | 'BucketNotEmpty'
   | 'EntityTooSmall'
+  | 'IncompleteBody'
   | 'InvalidArgument'
   | 'InvalidBucketName'
   | 'InvalidPart'
@@ -24,6 +25,7 @@ export type ModelErrorCode =
   | 'OperationAborted'
   | 'PreconditionFailed'
   | 'QuotaExceeded'
+  | 'SignatureDoesNotMatch'
   /** The source of a copy within a key changed after the caller read it. The caller should start over. */
   | 'SourceChanged';
 

@@ -15,3 +15,13 @@ export function decodeHeaderText(value: string): string {
     return value;
   }
 }
+
+/** Removes surrounding spaces and tabs. String.trim would also remove 0xA0, the last byte of "à" in UTF-8. */
+export function trimHeaderValue(value: string): string {
+  const isBlank = (at: number): boolean => value[at] === ' ' || value[at] === '\t';
+  let start = 0;
+  let end = value.length;
+  while (start < end && isBlank(start)) start++;
+  while (end > start && isBlank(end - 1)) end--;
+  return value.slice(start, end);
+}

@@ -132,7 +132,7 @@ describe('the scalar fallback', () => {
         throw new Error('SIMD is not supported');
       },
     ],
-    ['computes wrong bytes', () => ({ exports: { multiplyAdd: () => undefined } })],
+    ['computes wrong bytes', () => ({ exports: { combine: () => undefined } })],
   ])('takes over if the kernel %s', async (fault, instantiate) => {
     jest.spyOn(WebAssembly, 'Instance').mockImplementation(instantiate);
     // The query selects a new instance of the module, which has not chosen its codec yet.

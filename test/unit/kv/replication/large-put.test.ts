@@ -437,6 +437,8 @@ describe('a layout change during an upload', () => {
 });
 
 describe('the chunk buffers of a large put', () => {
+  beforeEach(reclaimLeakedChunks);
+
   /** Returns the number of pooled chunks still in use after all replicas have stored the object. */
   const countChunksInUse = async (cluster: ReplicaCluster, replicas: number): Promise<number> => {
     const before = countAllocatedChunks();

@@ -1,13 +1,16 @@
 import { createDecipheriv, randomBytes } from 'node:crypto';
 import { expect, jest, test } from '@jest/globals';
 import type { BodyReader } from '../../../../src/common/domain/registers/object-operation.ts';
-import { PLAINTEXT_CHUNK_BYTES as CHUNK, TAG_BYTES } from '../../../../src/common/encoding/chunk-encryptor.ts';
+import {
+  getCiphertextSize,
+  PLAINTEXT_CHUNK_BYTES as CHUNK,
+  TAG_BYTES,
+} from '../../../../src/common/encoding/chunk-cipher.ts';
+import { SealedSource } from '../../../../src/common/seal/sealed-source.ts';
 import {
   decryptBytes,
   decryptRange,
   encryptBytes,
-  encryptSource,
-  getCiphertextSize,
   getPlaintextSize,
 } from '../../../../src/model/encryption/chunked-gcm.ts';
 import { fc } from '../../../support/property-testing.ts';
@@ -34,7 +37,7 @@ test.each([0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 2 * CHUNK, PLAINTEXT.length])('rou
   expect(getPlaintextSize(ciphertext.length)).toBe(size);
   expect(decryptBytes(KEY, ciphertext).equals(plaintext)).toBe(true);
   for (const chunkBytes of [1000, CHUNK, 4 * CHUNK]) {
-    const source = encryptSource(KEY, { ...createReader(plaintext, chunkBytes), size });
+    const source = new SealedSource({ ...createReader(plaintext, chunkBytes), size }, { key: KEY });
     expect(source.size).toBe(ciphertext.length);
     expect((await readAll(source)).equals(ciphertext)).toBe(true);
     const reader = decryptRange(KEY, createOpener(ciphertext, chunkBytes), size, { offset: 0, length: size });
@@ -92,16 +95,6 @@ test.each<readonly [string, Buffer, number, number]>([
 test('a range read fails if its chunk is modified outside the range', async () => {
   const reader = decryptRange(KEY, createOpener(flipBit(5000)), PLAINTEXT.length, { offset: 0, length: 10 });
   await expect(reader.next()).rejects.toMatchObject(DAMAGED);
-});
-
-test('reads ahead by at most one chunk of the source, and frees each once', async () => {
-  const source = createReader(PLAINTEXT, CHUNK);
-  const [next, free] = [jest.fn(() => source.next()), jest.fn()];
-  const encrypted = encryptSource(KEY, { next, free });
-  await encrypted.next();
-  expect([next.mock.calls.length, free.mock.calls.length]).toEqual([2, 2]);
-  await readAll(encrypted);
-  expect(free).toHaveBeenCalledTimes(4);
 });
 
 test('a decrypted chunk is released when it is freed', async () => {

@@ -1,12 +1,12 @@
 import { hash } from 'node:crypto';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { DigestAlgorithm } from '../../../../src/common/domain/bodies/digests.ts';
+import type { SealPlan } from '../../../../src/common/domain/bodies/seal-plan.ts';
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { computeBodyDigest } from '../../../../src/common/encoding/body-digest.ts';
-import { ChunkEncryptor } from '../../../../src/common/encoding/chunk-encryptor.ts';
-import { DigestSet } from '../../../../src/common/encoding/digest-set.ts';
-import type { DigestWorkers } from '../../../../src/common/ports/digest-workers.ts';
+import type { Sealers } from '../../../../src/common/ports/sealers.ts';
+import { BodySealer } from '../../../../src/common/seal/body-sealer.ts';
 import { stageBody, type BodyInput, type WrittenBody } from '../../../../src/model/transaction/body-pipeline.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
 import { createLargeBodyCluster, generateBytes, TestSource } from '../../../support/large-bodies.ts';
@@ -18,27 +18,22 @@ import { createTestEncryption } from '../../../support/test-encryption.ts';
 const BODY = generateBytes(200_000);
 
 let registers: MemoryObjects;
-let streams: { readonly algorithms: readonly DigestAlgorithm[]; isClosed: boolean }[];
+let streams: { readonly plan: SealPlan; isAborted: boolean }[];
 let workerError: DhtError | null;
 
-/** Runs `processor` in place, behind the interface of a worker's stream. */
-function openStream<Output, Result>(
-  algorithms: readonly DigestAlgorithm[],
-  processor: { update(bytes: Uint8Array): Output; finish(): Result },
-): { update(bytes: Uint8Array): Promise<Output>; finish(): Promise<Result>; close(): void } {
-  const stream = { algorithms: [...new Set(algorithms)], isClosed: false };
-  streams.push(stream);
-  return {
-    update: (bytes) => Promise.resolve(processor.update(bytes)),
-    finish: () => (workerError === null ? Promise.resolve(processor.finish()) : Promise.reject(workerError)),
-    close: () => void (stream.isClosed = true),
-  };
-}
-
-const digestWorkers: DigestWorkers = {
-  open: (algorithms) => openStream(algorithms, new DigestSet(algorithms)),
-  openEncryptor: (key, algorithms) => openStream(algorithms, new ChunkEncryptor(key, algorithms)),
-  openVerifier: () => null,
+const sealers: Sealers = {
+  open(plan) {
+    const [sealer, stream] = [new BodySealer(plan), { plan, isAborted: false }];
+    streams.push(stream);
+    return {
+      byteCount: 0,
+      push: (bytes) => sealer.push(bytes),
+      take: () => sealer.take(),
+      end: () => sealer.end(),
+      finish: () => (workerError === null ? sealer.finish() : Promise.reject(workerError)),
+      abort: () => void (stream.isAborted = true),
+    };
+  },
 };
 
 beforeEach(() => {
@@ -54,25 +49,27 @@ async function stage(isEncrypted: boolean, input: Partial<BodyInput> = {}): Prom
   const deps = {
     registers,
     random: new SimRandom('pipeline'),
-    digestWorkers,
+    sealers,
   };
   return await stageBody(deps, 'n', { data: createSource(), checksumAlgorithm: null, ...input }, cipher, null);
 }
 
-test.each<[boolean, Partial<BodyInput>, DigestAlgorithm[][]]>([
-  [false, { checksumAlgorithm: 'SHA256', needsSha256: true }, [['MD5', 'SHA256']]],
-  [false, { checksumAlgorithm: 'CRC64NVME' }, [['MD5', 'CRC64NVME', 'BLAKE3']]],
-  [false, { checksumAlgorithm: 'SHA256' }, [['MD5', 'SHA256']]],
-  [false, { needsSha256: true }, [['MD5', 'SHA256']]],
-  [true, { checksumAlgorithm: 'CRC32' }, [['MD5', 'CRC32'], ['BLAKE3']]],
-  [true, { needsSha256: true }, [['MD5', 'SHA256'], ['BLAKE3']]],
-])('computes only the digests that are needed (encrypted: %s, %j)', async (isEncrypted, input, expected) => {
+test.each<[boolean, Partial<BodyInput>, DigestAlgorithm[], DigestAlgorithm]>([
+  [false, { checksumAlgorithm: 'SHA256', needsSha256: true }, ['MD5', 'SHA256'], 'SHA256'],
+  [false, { checksumAlgorithm: 'CRC64NVME' }, ['MD5', 'CRC64NVME'], 'BLAKE3'],
+  [false, { checksumAlgorithm: 'SHA256' }, ['MD5', 'SHA256'], 'SHA256'],
+  [false, { needsSha256: true }, ['MD5', 'SHA256'], 'SHA256'],
+  [true, { checksumAlgorithm: 'CRC32' }, ['MD5', 'CRC32'], 'BLAKE3'],
+  [true, { needsSha256: true }, ['MD5', 'SHA256'], 'BLAKE3'],
+])('computes only the digests that are needed (encrypted: %s, %j)', async (isEncrypted, input, expected, stored) => {
   const { digests } = await stage(isEncrypted, input);
-  expect(streams).toEqual(expected.map((algorithms) => ({ algorithms, isClosed: true })));
+  expect(streams.map(({ plan }) => [[...new Set(plan.algorithms)], plan.storedAlgorithm])).toEqual([
+    [expected, stored],
+  ]);
   expect(digests).toMatchObject({
     size: BODY.length,
     md5: hash('md5', BODY),
-    sha256: expected[0]?.includes('SHA256') ? hash('sha256', BODY) : null,
+    sha256: expected.includes('SHA256') ? hash('sha256', BODY) : null,
   });
 });
 
@@ -101,10 +98,10 @@ describe.each([false, true])('encrypted: %s', (isEncrypted) => {
     expect(registers.stagedBodies.size).toBe(0);
   });
 
-  test('an aborted upload closes its streams', async () => {
+  test('an aborted upload aborts its sealer', async () => {
     const data = Object.assign(createSource(), { failAfterBytes: 150_000 });
     await expect(stage(isEncrypted, { data })).rejects.toThrow('Client disconnected.');
-    expect(streams.map(({ isClosed }) => isClosed)).toEqual(isEncrypted ? [true, true] : [true]);
+    expect(streams.map(({ isAborted }) => isAborted)).toEqual([true]);
   });
 });
 

@@ -1,5 +1,5 @@
 /**
- * Both ends of the shard decoders that run on a thread of digest-thread.ts. Each stripe is copied into a buffer that is
+ * Both ends of the shard decoders that run on a thread of hash-thread.ts. Each stripe is copied into a buffer that is
  * transferred to the worker, and returns with the shard's cell behind the others.
  */
 import type { Worker } from 'node:worker_threads';
@@ -9,7 +9,7 @@ import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { CHUNK_BYTES } from '../../../common/domain/limits.ts';
 import { checkCodec, type Cell } from '../../../common/encoding/reed-solomon.ts';
 import { ShardDecoder } from '../../../common/encoding/shard-decoder.ts';
-import type { DecoderStream } from '../../../common/ports/digest-workers.ts';
+import type { DecoderStream } from '../../../common/ports/sealers.ts';
 
 interface Stripe {
   readonly spec: ShardSpec;

@@ -5,12 +5,10 @@
  *
  * Source: [S3] "Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks".
  */
-import type { ChunkSignature } from '../../common/domain/bodies/digests.ts';
-import type { ChunkVerifier } from '../../common/encoding/chunk-verifier.ts';
-import type { VerifierStream } from '../../common/ports/digest-workers.ts';
-import { S3Error } from '../http/errors/s3-error.ts';
-import type { ChunkQueue } from '../http/bodies/chunk-queue.ts';
-import { trimHeaderValue } from '../http/request/header-values.ts';
+import type { ChunkSigningContext } from '../domain/bodies/digests.ts';
+import { ModelError } from '../domain/errors/model-error.ts';
+import { trimHeaderValue } from '../domain/http/header-text.ts';
+import { ChunkVerifier } from './chunk-verifier.ts';
 
 const MAX_LINE_BYTES = 8 * 1024;
 /** Lines after the final chunk, including blank ones. */
@@ -20,11 +18,10 @@ const MAX_LINES_PER_PUSH = 256;
 const TRAILER_SIGNATURE = 'x-amz-trailer-signature';
 const CHUNK_HEADER = /^([0-9a-f]{1,12})(?:;chunk-signature=([0-9a-f]{64}))?$/i;
 const LINE_FEED = 0x0a;
-const NO_BYTES = Buffer.alloc(0);
 
 export class AwsChunkedDecoder {
-  readonly #verifier: ChunkVerifier | VerifierStream | null;
-  /** Keyed by lowercase name. Verified once `isComplete` is true. The caller must check for missing trailers. */
+  readonly #verifier: ChunkVerifier | null;
+  /** Keyed by lowercase name. Verified once `end` has returned. The caller must check for missing trailers. */
   readonly trailers = new Map<string, string>();
   #state: 'header' | 'data' | 'data-end' | 'trailers' | 'complete' = 'header';
   #partialLine = '';
@@ -33,36 +30,32 @@ export class AwsChunkedDecoder {
   #trailerLineCount = 0;
   #isAfterBareLineFeed = false;
 
-  /** @param verifier - Null if the chunks are unsigned. The caller must close a stream. */
-  constructor(verifier: ChunkVerifier | VerifierStream | null) {
-    this.#verifier = verifier;
-  }
-
-  /** Whether the whole body has been decoded, and every signature has matched. */
-  get isComplete(): boolean {
-    return this.#state === 'complete';
+  /** @param signing - Null if the chunks are unsigned. */
+  constructor(signing: ChunkSigningContext | null) {
+    this.#verifier = signing && new ChunkVerifier(signing);
   }
 
   /**
-   * Decodes the next bytes of the body. Calls must not overlap.
+   * Decodes the next bytes of the body.
    *
-   * @param decoded - Receives the object data, which shares memory with `bytes`. It is unverified until `isComplete`.
-   * @returns The bytes to push again after yielding to the event loop. Empty unless the chunks are very small.
-   * @throws S3Error IncompleteBody or SignatureDoesNotMatch; DhtError DHT_ERR_INTERNAL if the worker failed.
+   * @param onData - Receives the object data, which shares memory with `bytes`. It is unverified until `end` returns.
+   * @returns The number of bytes consumed, which is all of them unless the chunks are very small. Push the rest after
+   *   yielding to the event loop.
+   * @throws ModelError IncompleteBody or SignatureDoesNotMatch.
    */
-  async push(bytes: Buffer, decoded: ChunkQueue): Promise<Buffer> {
+  push(bytes: Buffer, onData: (data: Buffer) => void): number {
     let offset = 0;
     for (let lineCount = 0; offset < bytes.length;) {
       if (this.#state === 'data') {
         const data = bytes.subarray(offset, offset + this.#bytesLeft);
-        await this.#verify(data);
-        decoded.push(data);
+        this.#verifier?.update(data);
+        onData(data);
         offset += data.length;
         this.#bytesLeft -= data.length;
         if (this.#bytesLeft === 0) this.#state = 'data-end';
         continue;
       }
-      if (++lineCount > MAX_LINES_PER_PUSH) return bytes.subarray(offset);
+      if (++lineCount > MAX_LINES_PER_PUSH) return offset;
       const end = bytes.indexOf(LINE_FEED, offset);
       const line = this.#partialLine + bytes.toString('latin1', offset, end < 0 ? bytes.length : end);
       if (line.length > MAX_LINE_BYTES) throw malformedChunkError('line too long');
@@ -72,17 +65,22 @@ export class AwsChunkedDecoder {
       if (end < 0) break;
       offset = end + 1;
       const hasCarriageReturn = line.endsWith('\r');
-      await this.#parseLine(hasCarriageReturn ? line.slice(0, -1) : line);
+      this.#parseLine(hasCarriageReturn ? line.slice(0, -1) : line);
       this.#isAfterBareLineFeed = !hasCarriageReturn;
     }
-    return NO_BYTES;
+    return bytes.length;
   }
 
-  async #parseLine(line: string): Promise<void> {
-    if (this.#state === 'header') return await this.#parseChunkHeader(line);
+  /** @throws ModelError IncompleteBody unless the final chunk and the trailers have arrived. */
+  end(): void {
+    if (this.#state !== 'complete') throw new ModelError('IncompleteBody', 'The body ended before the final chunk.');
+  }
+
+  #parseLine(line: string): void {
+    if (this.#state === 'header') return this.#parseChunkHeader(line);
     if (this.#state === 'data-end') {
       if (line !== '') throw malformedChunkError('chunk longer than its declared size');
-      await this.#verifyChunk();
+      this.#verifier?.verify('PAYLOAD', this.#chunkSignature);
       this.#state = 'header';
       return;
     }
@@ -93,17 +91,16 @@ export class AwsChunkedDecoder {
     const isSignaturePending =
       this.#verifier !== null && this.trailers.size > 0 && !this.trailers.has(TRAILER_SIGNATURE);
     if (this.#isAfterBareLineFeed && isSignaturePending) return;
-    await this.#verifyTrailers();
-    if ((await this.#verifier?.finish()) === false) throw signatureMismatchError();
+    this.#verifyTrailers();
     this.#state = 'complete';
   }
 
-  async #parseChunkHeader(line: string): Promise<void> {
+  #parseChunkHeader(line: string): void {
     const [, size, signature = ''] = CHUNK_HEADER.exec(line) ?? [];
     if (size === undefined) throw malformedChunkError('invalid chunk header');
     this.#bytesLeft = parseInt(size, 16);
     this.#chunkSignature = signature;
-    if (this.#bytesLeft === 0) await this.#verifyChunk();
+    if (this.#bytesLeft === 0) this.#verifier?.verify('PAYLOAD', this.#chunkSignature);
     this.#state = this.#bytesLeft === 0 ? 'trailers' : 'data';
   }
 
@@ -115,27 +112,16 @@ export class AwsChunkedDecoder {
     this.trailers.set(name, trimHeaderValue(line.slice(offset + 1)));
   }
 
-  #verifyChunk(): Promise<void> {
-    return this.#verify(NO_BYTES, { kind: 'PAYLOAD', value: this.#chunkSignature });
-  }
-
-  async #verifyTrailers(): Promise<void> {
+  #verifyTrailers(): void {
     const signature = this.trailers.get(TRAILER_SIGNATURE) ?? '';
     this.trailers.delete(TRAILER_SIGNATURE);
     if (this.trailers.size === 0) return;
     const text = [...this.trailers].map(([name, value]) => `${name}:${value}\n`).join('');
-    await this.#verify(Buffer.from(text), { kind: 'TRAILER', value: signature });
-  }
-
-  async #verify(bytes: Buffer, signature?: ChunkSignature): Promise<void> {
-    if ((await this.#verifier?.update(bytes, signature)) === false) throw signatureMismatchError();
+    this.#verifier?.update(Buffer.from(text));
+    this.#verifier?.verify('TRAILER', signature);
   }
 }
 
-function signatureMismatchError(): S3Error {
-  return new S3Error('SignatureDoesNotMatch', 'A chunk or trailer signature does not match.');
-}
-
-function malformedChunkError(detail: string): S3Error {
-  return new S3Error('IncompleteBody', `Invalid aws-chunked encoding: ${detail}.`);
+function malformedChunkError(detail: string): ModelError {
+  return new ModelError('IncompleteBody', `Invalid aws-chunked encoding: ${detail}.`);
 }

@@ -1,36 +1,33 @@
 /**
- * Hashes, verifies, encrypts and decodes streamed bodies in worker threads. Hash state cannot move between threads, so
- * a stream stays on one.
+ * Seals streamed bodies and decodes shards in worker threads. Hash state cannot move between threads, so a stream stays
+ * on one.
  *
- * Threads start under load and exit when idle. If one fails, its streams fail and later bodies are hashed in place.
+ * Threads start under load and exit when idle. If one fails, its streams fail and later bodies are sealed in place.
  */
 import { availableParallelism } from 'node:os';
 import { extname } from 'node:path';
-import type { ChunkSigningContext, DigestAlgorithm } from '../../../common/domain/bodies/digests.ts';
+import { setImmediate } from 'node:timers/promises';
 import type { ShardSpec } from '../../../common/domain/bodies/erasure-code.ts';
-import type {
-  DecoderStream,
-  DecoderWorkers,
-  DigestStream,
-  DigestWorkers,
-  EncryptorStream,
-  VerifierStream,
-} from '../../../common/ports/digest-workers.ts';
+import type { SealPlan } from '../../../common/domain/bodies/seal-plan.ts';
 import type { Log } from '../../../common/ports/log.ts';
-import { DigestThread } from './digest-thread.ts';
+import type { DecoderStream, DecoderWorkers, Sealer, Sealers } from '../../../common/ports/sealers.ts';
+import { BodySealer } from '../../../common/seal/body-sealer.ts';
+import { HashThread } from './hash-thread.ts';
 
 /**
  * A thread starts once this many bytes found no idle one within the idle timeout. Starting it costs about as much CPU
  * as hashing them.
  */
 export const THREAD_START_BYTES = 32 * 2 ** 20;
+/** For a smaller body, the messages would cost the main thread about as much as sealing it. */
+export const MIN_THREAD_BODY_BYTES = 512 * 1024;
 /** The main thread cannot receive and replicate data faster than this many threads hash it. */
 const MAX_DEFAULT_THREADS = 2;
 const IDLE_TIMEOUT_MS = 5_000;
 /** The extension is .js in a build and .ts in tests. */
-const WORKER_URL = new URL(`./digest-worker${extname(import.meta.url)}`, import.meta.url);
+const WORKER_URL = new URL(`./hash-worker${extname(import.meta.url)}`, import.meta.url);
 
-export interface DigestWorkerPoolOptions {
+export interface HashThreadsOptions {
   /** Called whenever a thread could start. 0 disables the workers. */
   readonly getThreadsMax: (isRebuild: boolean) => number;
   readonly idleTimeoutMs?: number;
@@ -48,14 +45,29 @@ export function getDefaultThreadCount(nodeCount: number, coreCount = availablePa
   return Math.min(Math.ceil(coreCount / nodeCount) - 1, MAX_DEFAULT_THREADS);
 }
 
-export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
+function openInPlace(plan: SealPlan): Sealer {
+  const sealer = new BodySealer(plan);
+  return {
+    get byteCount() {
+      return sealer.byteCount;
+    },
+    push: (bytes) => sealer.push(bytes),
+    take: () => sealer.take(),
+    end: () => sealer.end(),
+    // By then the replicas' writes have started, and the other uploads of this turn can share the MD5 kernel.
+    finish: () => setImmediate().then(() => sealer.finish()),
+    abort: () => sealer.abort(),
+  };
+}
+
+export class HashThreads implements Sealers, DecoderWorkers {
   readonly #log: Log;
-  readonly #options: Required<DigestWorkerPoolOptions>;
-  readonly #threads = new Set<DigestThread>();
+  readonly #options: Required<HashThreadsOptions>;
+  readonly #threads = new Set<HashThread>();
   #demand = { bytes: 0, sinceMs: -Infinity };
   #isStopped = false;
 
-  constructor(log: Log, options: DigestWorkerPoolOptions) {
+  constructor(log: Log, options: HashThreadsOptions) {
     this.#log = log;
     this.#options = { idleTimeoutMs: IDLE_TIMEOUT_MS, workerUrl: WORKER_URL, ...options };
   }
@@ -64,16 +76,10 @@ export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
     return this.#threads.size;
   }
 
-  open(algorithms: readonly DigestAlgorithm[], size: number): DigestStream | null {
-    return this.#chooseThread(size, false)?.open(algorithms) ?? null;
-  }
-
-  openVerifier(context: ChunkSigningContext, size: number): VerifierStream | null {
-    return this.#chooseThread(size, false)?.openVerifier(context) ?? null;
-  }
-
-  openEncryptor(key: Uint8Array, algorithms: readonly DigestAlgorithm[], size: number): EncryptorStream | null {
-    return this.#chooseThread(size, false)?.openEncryptor(key, algorithms) ?? null;
+  open(plan: SealPlan): Sealer {
+    const { size } = plan;
+    const thread = size !== null && size >= MIN_THREAD_BODY_BYTES ? this.#chooseThread(size, false) : undefined;
+    return thread?.openSealer(plan) ?? openInPlace(plan);
   }
 
   openDecoder(spec: ShardSpec): DecoderStream | null {
@@ -86,14 +92,14 @@ export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
     await Promise.all([...this.#threads].map((thread) => this.#stopThread(thread)));
   }
 
-  #chooseThread(bytes: number, isRebuild: boolean): DigestThread | undefined {
+  #chooseThread(bytes: number, isRebuild: boolean): HashThread | undefined {
     if (this.#isStopped) return undefined;
     if (this.#findLeastBusy()?.streamCount !== 0) this.#recordDemand(bytes, isRebuild);
     return this.#findLeastBusy();
   }
 
   /** Prefers the oldest thread, so that the others exit when the load falls. */
-  #findLeastBusy(): DigestThread | undefined {
+  #findLeastBusy(): HashThread | undefined {
     return [...this.#threads].sort((a, b) => a.streamCount - b.streamCount)[0];
   }
 
@@ -108,7 +114,7 @@ export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
 
   #startThread(): void {
     try {
-      const thread: DigestThread = new DigestThread({
+      const thread: HashThread = new HashThread({
         ...this.#options,
         onIdle: () => void this.#stopThread(thread),
         onFailure: (error) => {
@@ -122,7 +128,7 @@ export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
     }
   }
 
-  #stopThread(thread: DigestThread): Promise<void> {
+  #stopThread(thread: HashThread): Promise<void> {
     this.#threads.delete(thread);
     return thread.stop();
   }

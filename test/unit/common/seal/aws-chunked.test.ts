@@ -1,15 +1,8 @@
-import { afterAll, describe, expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { parseSignature } from '../../../../src/api/http/auth/signature.ts';
-import { ChunkQueue } from '../../../../src/api/http/bodies/chunk-queue.ts';
-import { AwsChunkedDecoder } from '../../../../src/api/s3/aws-chunked.ts';
 import type { ChunkSigningContext } from '../../../../src/common/domain/bodies/digests.ts';
-import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
-import { ChunkVerifier } from '../../../../src/common/encoding/chunk-verifier.ts';
-import { DigestWorkerPool, THREAD_START_BYTES } from '../../../../src/platform/runtime/digests/digest-worker-pool.ts';
+import { AwsChunkedDecoder } from '../../../../src/common/seal/aws-chunked.ts';
 import { fc } from '../../../support/property-testing.ts';
-import { silentLog } from '../../../support/silent-log.ts';
-
-type Verifier = ConstructorParameters<typeof AwsChunkedDecoder>[0];
 
 const ACCESS_KEY_ID = 'AKIAIOSFODNN7EXAMPLE';
 const SECRET = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
@@ -64,43 +57,39 @@ const TRAILER_EXAMPLE = {
     'x-amz-trailer-signature:d81f82fc3505edab99d459891051a732e8730629a2e4a59689829ca17fe2e435\r\n\r\n',
 };
 
-async function pushAll(decoder: AwsChunkedDecoder, ...inputs: readonly Buffer[]): Promise<Buffer[]> {
+function pushAll(decoder: AwsChunkedDecoder, ...inputs: readonly Buffer[]): Buffer[] {
   const chunks: Buffer[] = [];
-  for (const bytes of inputs) {
-    const decoded = new ChunkQueue();
-    for (let rest = bytes; rest.length > 0;) rest = await decoder.push(rest, decoded);
-    chunks.push(...decoded.drain());
-  }
+  for (const bytes of inputs)
+    for (let offset = 0; offset < bytes.length;)
+      offset += decoder.push(bytes.subarray(offset), (data) => chunks.push(data));
   return chunks;
 }
 
-async function decode(
+/** @throws Unless the body is complete and valid. */
+function decode(
   text: string,
-  verifier: Verifier,
+  signing: ChunkSigningContext | null,
   splits: readonly number[] = [],
-): Promise<AwsChunkedDecoder & { text: string }> {
-  const decoder = new AwsChunkedDecoder(verifier);
+): AwsChunkedDecoder & { text: string } {
+  const decoder = new AwsChunkedDecoder(signing);
   const bytes = Buffer.from(text, 'latin1');
   const ends = [...splits.map((split) => split % (bytes.length + 1)).sort((a, b) => a - b), bytes.length];
-  const chunks = await pushAll(decoder, ...ends.map((end, i) => bytes.subarray(ends[i - 1] ?? 0, end)));
+  const chunks = pushAll(decoder, ...ends.map((end, i) => bytes.subarray(ends[i - 1] ?? 0, end)));
+  decoder.end();
   return Object.assign(decoder, { text: Buffer.concat(chunks).toString('latin1') });
 }
 
-async function getDecodeStatus(text: string, verifier: Verifier): Promise<string> {
+function getDecodeStatus(text: string, signing: ChunkSigningContext | null): string {
   try {
-    return (await decode(text, verifier)).isComplete ? 'complete' : 'incomplete';
+    decode(text, signing);
+    return 'complete';
   } catch (error) {
-    return (error as { readonly code: string }).code;
+    const { code, message } = error as { readonly code: string; readonly message: string };
+    return message === 'The body ended before the final chunk.' ? 'incomplete' : code;
   }
 }
 
-const pool = new DigestWorkerPool(silentLog, { getThreadsMax: () => 1 });
-afterAll(() => pool.stop());
-
-describe.each<[string, (chain: ChunkSigningContext) => Verifier]>([
-  ['in place', (chain) => new ChunkVerifier(chain)],
-  ['in a thread', (chain) => assertDefined(pool.openVerifier(chain, THREAD_START_BYTES) ?? undefined, 'stream')],
-])('signed chunks, verified %s', (_where, createVerifier) => {
+describe('signed chunks', () => {
   test.each([
     ['the AWS example body', SIGNED_EXAMPLE, []],
     ['the AWS example body with a trailer', TRAILER_EXAMPLE, [['x-amz-checksum-crc32c', 'sOO8/Q==']]],
@@ -109,9 +98,8 @@ describe.each<[string, (chain: ChunkSigningContext) => Verifier]>([
       { ...TRAILER_EXAMPLE, text: TRAILER_EXAMPLE.text.replace('Q==\r\n', 'Q==\n\r\n') },
       [['x-amz-checksum-crc32c', 'sOO8/Q==']],
     ],
-  ])('accepts %s', async (_name, { chain, text }, trailers) => {
-    const result = await decode(text, createVerifier(chain()), [1, 70, 65_700, 65_720]);
-    expect(result.isComplete).toBe(true);
+  ])('accepts %s', (_name, { chain, text }, trailers) => {
+    const result = decode(text, chain(), [1, 70, 65_700, 65_720]);
     expect(result.text === 'a'.repeat(66_560)).toBe(true);
     expect([...result.trailers]).toEqual(trailers);
   });
@@ -125,9 +113,9 @@ describe.each<[string, (chain: ChunkSigningContext) => Verifier]>([
     ['a wrong signature of the final chunk', text.replace('2ca2aba2', '2ca2aba3')],
     ['a modified trailer', text.replace('sOO8', 'sOO9')],
     ['a trailer without a signature', text.replace(/x-amz-trailer-signature.*\r\n/, '')],
-  ])('rejects %s', async (_name, tampered) => {
+  ])('rejects %s', (_name, tampered) => {
     expect(tampered).not.toBe(text);
-    expect(await getDecodeStatus(tampered, createVerifier(TRAILER_EXAMPLE.chain()))).toBe('SignatureDoesNotMatch');
+    expect(getDecodeStatus(tampered, TRAILER_EXAMPLE.chain())).toBe('SignatureDoesNotMatch');
   });
 });
 
@@ -139,37 +127,31 @@ describe('unsigned chunks', () => {
     const splits = fc.array(fc.nat(2000), { maxLength: 20 });
     const chunks = fc.array(fc.string({ minLength: 1, maxLength: 200 }), { maxLength: 5 });
     await fc.assert(
-      fc.property(chunks, splits, async (texts, splitOffsets) => {
-        const result = await decode(`${encode(texts)}X-Amz-Checksum-Crc32: AAAA \r\n\r\n`, null, splitOffsets);
+      fc.property(chunks, splits, (texts, splitOffsets) => {
+        const result = decode(`${encode(texts)}X-Amz-Checksum-Crc32: AAAA \r\n\r\n`, null, splitOffsets);
         expect(result.text).toBe(texts.join(''));
-        expect(result.isComplete).toBe(true);
         expect([...result.trailers]).toEqual([['x-amz-checksum-crc32', 'AAAA']]);
       }),
     );
   });
 
-  test.each(['\r\n\r\n', '\n\r\n\r\n', '\n\r\n', '\n\n'])('accepts a trailer that ends in %j', async (end) => {
-    const result = await decode(`${encode(['abc'])}a:b${end}`, null);
-    expect([result.isComplete, [...result.trailers]]).toEqual([true, [['a', 'b']]]);
+  test.each(['\r\n\r\n', '\n\r\n\r\n', '\n\r\n', '\n\n'])('accepts a trailer that ends in %j', (end) => {
+    const result = decode(`${encode(['abc'])}a:b${end}`, null);
+    expect([...result.trailers]).toEqual([['a', 'b']]);
   });
 
-  test('does not copy the data of large chunks', async () => {
+  test('does not copy the data of large chunks', () => {
     const body = Buffer.from(`${encode(['a'.repeat(65_536), 'b'.repeat(8192)])}\r\n`);
     const decoder = new AwsChunkedDecoder(null);
-    const chunks = await pushAll(decoder, body.subarray(0, 65_536), body.subarray(65_536));
+    const chunks = pushAll(decoder, body.subarray(0, 65_536), body.subarray(65_536));
     expect(chunks.map(({ buffer }) => buffer === body.buffer)).toEqual([true, true, true]);
   });
 
-  test('merges one-byte chunks', async () => {
-    const chunks = await pushAll(new AwsChunkedDecoder(null), Buffer.from('1\r\nx\r\n'.repeat(10_000)));
-    expect(chunks.map(({ length }) => length)).toEqual([4096, 4096, 1808]);
-  });
-
-  test('reports every truncated body as incomplete', async () => {
+  test('reports every truncated body as incomplete', () => {
     const text = `${encode(['abc', 'def'])}\r\n`;
-    expect(await getDecodeStatus(text, null)).toBe('complete');
+    expect(getDecodeStatus(text, null)).toBe('complete');
     for (let length = 0; length < text.length; length++)
-      expect(await getDecodeStatus(text.slice(0, length), null)).toBe('incomplete');
+      expect(getDecodeStatus(text.slice(0, length), null)).toBe('incomplete');
   });
 
   test.each([
@@ -185,12 +167,12 @@ describe('unsigned chunks', () => {
     ['a repeated trailer', '0\r\na:b\r\nA:c\r\n\r\n'],
     ['too many blank lines', `0${'\r\n'.repeat(100)}`],
     ['data after the final chunk', '0\r\n\r\nx'],
-  ])('rejects %s', async (_name, text) => {
-    expect(await getDecodeStatus(text, null)).toBe('IncompleteBody');
+  ])('rejects %s', (_name, text) => {
+    expect(getDecodeStatus(text, null)).toBe('IncompleteBody');
   });
 });
 
-test('one push decodes only some of many small chunks', async () => {
+test('one push decodes only some of many small chunks', () => {
   const bytes = Buffer.from('1\r\na\r\n'.repeat(10_000));
-  expect((await new AwsChunkedDecoder(null).push(bytes, new ChunkQueue())).length).toBeGreaterThan(0.9 * bytes.length);
+  expect(new AwsChunkedDecoder(null).push(bytes, () => undefined)).toBeLessThan(0.1 * bytes.length);
 });
