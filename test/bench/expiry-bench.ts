@@ -6,7 +6,7 @@
 import { hash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readCpuSeconds } from '../support/process-time.ts';
-import { waitUntilWritable } from './compare/compare-bench.ts';
+import { waitUntilWritable } from './compare/measure.ts';
 import { runClosedLoop } from './compare/load.ts';
 import { S3Client } from './compare/s3-client.ts';
 import { Sandbox } from './compare/sandbox.ts';
@@ -141,8 +141,7 @@ class Workload {
         await this.#client.send({ method: 'PUT', key, body: BODY });
       };
       const limits = { concurrency: CONCURRENCY, seconds: PHASE_SECONDS, minOperations: 1, maxOperations: Infinity };
-      const { firstError } = await runClosedLoop(put, limits);
-      if (firstError !== null) throw new Error(`A PUT failed: ${firstError}`);
+      await runClosedLoop(put, limits);
     });
   }
 

@@ -4,12 +4,13 @@
  */
 import { execSync } from 'node:child_process';
 import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
+import { getErrorMessage } from '../../src/common/domain/errors/caught-errors.ts';
 import { runAgingBench } from './aging/aging-bench.ts';
 import { runCodeCostsBench } from './code-costs-bench.ts';
 import { runCodecBench } from './codec-bench.ts';
 import { runCompareBench } from './compare/compare-bench.ts';
-import { FOLDER_KEYS, PAGE_KEYS } from './compare/stored-objects.ts';
-import { listSystems } from './compare/systems.ts';
+import { COMPARE_FLAGS, COMPARE_USAGE, parseCompareOptions, type CompareOptions } from './compare/options.ts';
+import { runCompleteUploadBench } from './complete-upload-bench.ts';
 import { runExpiryBench } from './expiry-bench.ts';
 import { DISK_BENCH } from './hardware/disk-bench.ts';
 import { runHardwareBench } from './hardware/hardware-bench.ts';
@@ -19,17 +20,12 @@ import { MIN_KEYS, runIndexBench } from './index/index-bench.ts';
 import { runLogBench } from './log-bench.ts';
 import { MILLION_MEASUREMENTS, MIN_OBJECTS, runMillionBench, type MillionOptions } from './million-bench.ts';
 import { runObjectModelBench } from './object-model-bench.ts';
-import { runCodingBench, runRegressionBench } from './paired-bench.ts';
 import { runPeerBench } from './peer-bench.ts';
 import { formatRow, type Report } from './report.ts';
-import { runS3Bench } from './s3-bench.ts';
 import { runScaleBench } from './scale-bench.ts';
 import { runStartupBench } from './startup-bench.ts';
 import { runStoreBench } from './store-bench.ts';
 import { exitWithUsage, parseToolArguments } from '../support/tool-arguments.ts';
-
-const SYSTEMS = listSystems();
-const SYSTEM_IDS = SYSTEMS.map(({ id }) => id);
 
 const build = (): void => void execSync('npm run --silent build', { stdio: 'inherit' });
 
@@ -43,7 +39,7 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
     build();
     return runMillionBench(report, options);
   },
-  s3: runS3Bench,
+  'complete-upload': runCompleteUploadBench,
   scale: () => runScaleBench(nodeCounts, values.kinds),
   'code-costs': runCodeCostsBench,
   'object-model': (report) => {
@@ -54,23 +50,13 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
     build();
     return runExpiryBench(report);
   },
-  coding: (report) => {
-    build();
-    return runCodingBench(report, rounds);
-  },
-  regression: async (report) => {
-    if (values.baseline === undefined) return console.log('Skipped: needs --baseline');
-    build();
-    await runRegressionBench(report, rounds, values.baseline);
-  },
   startup: (report) => {
     build();
     return runStartupBench(report, idleSeconds);
   },
   compare: () => {
     build();
-    const systems = SYSTEMS.filter(({ id }) => systemIds.includes(id));
-    return runCompareBench({ systems, rounds, seconds, coldObjects, shouldWrite: values.write });
+    return runCompareBench(readCompareOptions());
   },
   aging: () => {
     if (values.baseline === undefined) build();
@@ -114,19 +100,14 @@ index and disks need root.
   --idle 600        million, startup: seconds over which idle CPU use is averaged; with 0, startup skips that
   --nodes 3,12      scale: cluster sizes, from 3 to 200 (default 3,12,48,100)
   --kinds           scale: also list the traffic by message kind
-  --baseline DIR    regression: a built checkout of the version to compare with
-                    aging: a built checkout to measure instead of this one
+  --baseline DIR    aging: a built checkout to measure instead of this one
   --drives 1,4      aging: the hosts to measure, by their drives: 1, 4 or both
   --short           aging: four months instead of a year
   --day 1.5         aging: seconds per day, at least 1; a busy machine needs more
-  --rounds 3        compare, coding, regression: number of rounds; medians are reported
-  --systems LIST    compare: a subset of ${SYSTEM_IDS.join(',')}
-  --seconds 2       compare: duration of each measurement
-  --cold N          compare: fill each store with N objects, and drop the page cache before each row; needs root
-                    one round by default; with --write, runs of different --systems add up to one table
-  --write           compare: update the results in docs/reference/performance*
-                    aging: update the chart in docs/reference/scale.md
-                    disks, network: update docs/reference/hardware.*`;
+  --write           aging: update the chart in docs/reference/scale.md
+                    disks, network: update docs/reference/hardware.*
+
+${COMPARE_USAGE}`;
 
 const { values, positionals: selected } = parseToolArguments(USAGE, {
   allowPositionals: true,
@@ -141,24 +122,13 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
     idle: { type: 'string', default: '600' },
     nodes: { type: 'string', default: '3,12,48,100' },
     kinds: { type: 'boolean', default: false },
-    baseline: { type: 'string' },
     drives: { type: 'string', default: '1,4' },
     short: { type: 'boolean', default: false },
     day: { type: 'string', default: '1.5' },
-    rounds: { type: 'string' },
-    systems: { type: 'string', default: SYSTEM_IDS.join(',') },
-    seconds: { type: 'string', default: '2' },
-    cold: { type: 'string' },
-    write: { type: 'boolean', default: false },
+    ...COMPARE_FLAGS,
   },
 });
-const coldObjects = values.cold === undefined ? undefined : Number(values.cold);
-if (coldObjects !== undefined && !(coldObjects >= FOLDER_KEYS && coldObjects % PAGE_KEYS === 0))
-  exitWithUsage(USAGE, `--cold must be a multiple of ${PAGE_KEYS}, and at least ${FOLDER_KEYS}`);
-const rounds = Number(values.rounds ?? (coldObjects === undefined ? 3 : 1));
-const [seconds, idleSeconds] = [Number(values.seconds), Number(values.idle)];
-if (!Number.isInteger(rounds) || rounds < 1) exitWithUsage(USAGE, '--rounds must be a positive integer');
-if (!Number.isFinite(seconds) || seconds <= 0) exitWithUsage(USAGE, '--seconds must be positive');
+const idleSeconds = Number(values.idle);
 const nodeCounts = values.nodes.split(',').map(Number);
 if (!nodeCounts.every((count) => Number.isInteger(count) && count >= 3 && count <= 200))
   exitWithUsage(USAGE, `Invalid --nodes: ${values.nodes}`);
@@ -169,17 +139,27 @@ if (!Number.isFinite(dayMs) || dayMs < 1000) exitWithUsage(USAGE, '--day must be
 const keyCounts = values.keys.split(',').map((millions) => Math.round(1e6 * Number(millions)));
 if (!keyCounts.every((count, i) => Number.isInteger(count) && count >= (keyCounts[i - 1] ?? MIN_KEYS)))
   exitWithUsage(USAGE, `Invalid --keys: ${values.keys}`);
-const systemIds = values.systems.split(',');
-if (!systemIds.every((id) => SYSTEM_IDS.includes(id))) exitWithUsage(USAGE, `Invalid --systems: ${values.systems}`);
 const unknown = selected.filter((name) => BENCHES[name] === undefined);
 if (unknown.length > 0) exitWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
+const isSelected = (name: string): boolean =>
+  selected.length > 0 ? selected.includes(name) : !ONLY_BY_NAME.includes(name);
+// Reject a wrong value before the other benchmarks have run.
+if (isSelected('compare')) readCompareOptions();
 if (selected.includes('disks') || selected.includes('index')) isolateMounts();
 for (const [name, run] of Object.entries(BENCHES)) {
-  if (selected.length > 0 ? !selected.includes(name) : ONLY_BY_NAME.includes(name)) continue;
+  if (!isSelected(name)) continue;
   console.log(`-- ${name}`);
   await run((row) => {
     console.log(formatRow(row));
   });
+}
+
+function readCompareOptions(): CompareOptions {
+  try {
+    return parseCompareOptions(values);
+  } catch (error) {
+    return exitWithUsage(USAGE, getErrorMessage(error));
+  }
 }
 
 function parseMillionOptions(): MillionOptions {

@@ -1,6 +1,6 @@
 /** The CPU time that dht and MinIO need to start on one and on four empty drives, and then while idle. */
-import { globSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { readCpuSnapshot, sumThreadMs } from './compare/cpu-time.ts';
 import { Sandbox } from './compare/sandbox.ts';
 import { listSystems, waitForHttp } from './compare/systems.ts';
 import type { Report } from './report.ts';
@@ -10,8 +10,8 @@ const KEY = { id: 'benchmark', secret: 'benchmark-secret' };
 const SETTLE_SECONDS = 130;
 
 export async function runStartupBench(report: Report, idleSeconds: number): Promise<void> {
-  for (const { id, name, readVersion, start } of listSystems()) {
-    if (!/-(single|drives)$/.test(id)) continue;
+  for (const { topologies, name, readVersion, start } of listSystems()) {
+    if (!topologies.includes('single') && !topologies.includes('drives')) continue;
     if (readVersion() === null) {
       console.log(`Skipped ${name}: not on the PATH`);
       continue;
@@ -20,21 +20,22 @@ export async function runStartupBench(report: Report, idleSeconds: number): Prom
     try {
       const [endpoint] = (await start(sandbox, KEY)).endpoints;
       await waitForHttp(sandbox, `http://${endpoint}/minio/health/cluster`);
-      report({ label: `${name}: CPU ms until ready`, value: readCpuMs(sandbox) });
+      report({ label: `${name}: CPU ms until ready`, value: await readCpuMs(sandbox) });
       if (idleSeconds === 0) continue;
       console.error(`Settling for ${SETTLE_SECONDS} s, then idling for ${idleSeconds} s`);
       await sleep(SETTLE_SECONDS * 1000);
-      const beforeMs = readCpuMs(sandbox);
+      const beforeMs = await readCpuMs(sandbox);
       await sleep(idleSeconds * 1000);
-      report({ label: `${name}: CPU ms per idle second`, value: (readCpuMs(sandbox) - beforeMs) / idleSeconds });
+      report({
+        label: `${name}: CPU ms per idle second`,
+        value: ((await readCpuMs(sandbox)) - beforeMs) / idleSeconds,
+      });
     } finally {
       await sandbox.close();
     }
   }
 }
 
-/** Unlike `stat`, which counts in units of 10 ms, `schedstat` resolves the work of an idle process. */
-function readCpuMs({ pids }: Sandbox): number {
-  const files = globSync(pids.map((pid) => `/proc/${pid}/task/*/schedstat`));
-  return files.reduce((sum, file) => sum + Number.parseInt(readFileSync(file, 'utf8'), 10) / 1e6, 0);
+async function readCpuMs({ pids }: Sandbox): Promise<number> {
+  return sumThreadMs(await readCpuSnapshot(pids));
 }

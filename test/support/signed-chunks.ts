@@ -13,9 +13,18 @@ export function getSigningContext(secret: string, headers: Readonly<Record<strin
 export function createChunkSigner(
   context: ChunkSigningContext,
 ): (kind: 'PAYLOAD' | 'TRAILER', content: Buffer | string) => string {
+  const sign = createDigestSigner(context);
+  return (kind, content) => sign(kind, hash('sha256', content, 'hex'));
+}
+
+/** Like `createChunkSigner`, for a caller that already has the SHA-256 of the content, in hex. */
+export function createDigestSigner(
+  context: ChunkSigningContext,
+): (kind: 'PAYLOAD' | 'TRAILER', digest: string) => string {
   let { signature } = context;
-  return (kind, content) => {
-    const digests = (kind === 'PAYLOAD' ? ['', content] : [content]).map((bytes) => hash('sha256', bytes, 'hex'));
+  const emptyDigest = hash('sha256', '', 'hex');
+  return (kind, digest) => {
+    const digests = kind === 'PAYLOAD' ? [emptyDigest, digest] : [digest];
     const text = [`AWS4-HMAC-SHA256-${kind}`, context.timestamp, context.scope, signature, ...digests].join('\n');
     return (signature = computeHmac(context.key, text).toString('hex'));
   };

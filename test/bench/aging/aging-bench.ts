@@ -2,10 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { readDhtVersion } from '../compare/builds.ts';
 import { checkMachine, describeMachine } from '../compare/compare-bench.ts';
 import { formatValue } from '../compare/results.ts';
 import { Sandbox } from '../compare/sandbox.ts';
-import { readDhtVersion, S3_PROFILE } from '../compare/systems.ts';
+import { S3_PROFILE } from '../compare/systems.ts';
 import { ageServer } from './aging-run.ts';
 import { AgingServer } from './aging-server.ts';
 import { renderAgingChart } from './chart.ts';

@@ -9,7 +9,6 @@ import {
   type Summary,
   type SystemDescription,
 } from './results.ts';
-import { formatFailures } from './tables.ts';
 
 export const MARGIN = 16;
 export const HEADER_HEIGHT = 62;
@@ -50,7 +49,7 @@ interface Chart {
 /** One system's line in every panel. */
 interface Line {
   readonly name: string;
-  readonly isBaseline: boolean;
+  readonly isDht: boolean;
   /** Relative to the first line. */
   readonly y: number;
 }
@@ -95,14 +94,14 @@ export function renderSvg({ title, subtitle, height, style = '', elements }: Cha
   ].join('\n');
 }
 
-/** A gap separates the groups, each of which begins with its baselines. */
+/** A gap separates the groups, each of which begins with its dht systems. */
 function layOutLines(systems: readonly SystemDescription[]): Line[] {
   const lines: Line[] = [];
   for (const { name, comparedWith } of systems) {
-    const isBaseline = comparedWith !== undefined;
+    const isDht = comparedWith !== undefined;
     const previous = lines.at(-1);
-    const gap = isBaseline && previous?.isBaseline === false ? GROUP_GAP : 0;
-    lines.push({ name, isBaseline, y: previous === undefined ? 0 : previous.y + LINE_HEIGHT + gap });
+    const gap = isDht && previous?.isDht === false ? GROUP_GAP : 0;
+    lines.push({ name, isDht, y: previous === undefined ? 0 : previous.y + LINE_HEIGHT + gap });
   }
   return lines;
 }
@@ -111,13 +110,13 @@ function layOutLines(systems: readonly SystemDescription[]): Line[] {
 function renderPanel(row: ResultRow, lines: readonly Line[]): string {
   const summaries = lines.map(({ name }) => summarize(row, name));
   const scale = PLOT_WIDTH / Math.max(...summaries.map((summary) => summary?.max ?? 0));
-  const bars = lines.map(({ name, isBaseline, y }, i) => {
+  const bars = lines.map(({ name, isDht, y }, i) => {
     const summary = summaries[i] ?? null;
     const label = `<text y="4">${escapeXml(name)}</text>`;
     const bar =
       summary === null
         ? `<text class="muted" x="${LABEL_WIDTH}" y="4">not measured</text>`
-        : renderBar(summary, scale, isBaseline ? 'baseline' : 'other');
+        : renderBar(summary, scale, isDht ? 'baseline' : 'other');
     const cpu = summary?.cpu ? renderCpuColumns(formatValue(summary.cpu.ms), summary.cpu.cores.toFixed(1), 4) : '';
     return `<g transform="translate(0 ${30 + y})">${label}${bar}${cpu}</g>`;
   });
@@ -135,9 +134,9 @@ function renderCpuColumns(time: string, cores: string, y: number): string {
   return renderCell(time, CPU_TIME_X) + renderCell(cores, CORES_X);
 }
 
-function renderBar({ median, min, max, failures }: Summary, scale: number, className: string): string {
+function renderBar({ median, min, max }: Summary, scale: number, className: string): string {
   const toX = (value: number, gap = 0): string => (LABEL_WIDTH + value * scale + gap).toFixed(1);
-  const text = formatValue(median) + formatFailures(failures);
+  const text = formatValue(median);
   return [
     `<rect class="${className}" x="${LABEL_WIDTH}" y="-7" width="${(median * scale).toFixed(1)}" height="14"/>`,
     min === max ? '' : `<path class="whisker" d="M${toX(min)} -4v8m0 -4H${toX(max)}m0 -4v8"/>`,

@@ -1,12 +1,12 @@
 /** Generates the published files from the results. */
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
+import { ROOT } from './builds.ts';
 import { renderChart } from './chart.ts';
 import { describeRun, type Results } from './results.ts';
 import { renderSummaryChart } from './summary-chart.ts';
 import { renderRatios, renderSystems, renderTables } from './tables.ts';
 
-const ROOT = path.resolve(import.meta.dirname, '../../..');
 const BASE_PATH = path.join(ROOT, 'docs/reference/performance');
 const RESULTS_PATH = `${BASE_PATH}.json`;
 const COLD_RESULTS_PATH = `${BASE_PATH}-cold.json`;

@@ -12,6 +12,8 @@ export interface Results {
   readonly seconds: number;
   /** The number of objects in each store, if the page cache was dropped before each row. */
   readonly coldObjects?: number | undefined;
+  /** Determines the sizes of the seeded rows. */
+  readonly seed?: string;
   /** Of every dht system. Absent in the results of releases without profiles. */
   readonly s3Profile?: string;
   readonly systems: readonly SystemDescription[];
@@ -23,12 +25,15 @@ export interface SystemDescription {
   /** Null if the system was not measured. */
   readonly version: string | null;
   readonly configuration: string;
-  /** Makes this system a baseline, whose results include its ratios to the named systems. */
+  /** The results include the ratios of this system to the named ones. */
   readonly comparedWith?: readonly string[] | undefined;
 }
 
 export interface ResultRow {
+  /** As in `--rows`. Absent in the row of memory. */
+  readonly id?: string;
   readonly label: string;
+  readonly isPublished?: boolean | undefined;
   /** Absent in the row of memory, whose values are MiB instead of operations per second. */
   readonly concurrency?: number;
   /** The number of objects or listing pages that the row cycles through. */
@@ -39,42 +44,73 @@ export interface ResultRow {
 
 export interface Sample {
   readonly value: number;
-  /** Failed operations, including those of the warm-up. */
-  readonly failures?: number;
   /** The client's fraction of the CPU time of client and servers. */
   readonly clientCpuShare?: number;
-  /** Per successful operation, in all processes of the system. It excludes the kernel's own threads. */
+  /** Per operation, in all processes of the system. It excludes the kernel's own threads. */
   readonly serverCpuMs?: number;
+  /** The part of that time in the busiest event loop. Only dht has one. */
+  readonly loopCpuMs?: number;
+  /** The part of that time in the busiest thread. */
+  readonly threadCpuMs?: number;
 }
 
-export interface Summary {
+export type Metric = keyof Sample;
+
+/** The median and the extremes of the rounds. */
+export interface Spread {
   readonly median: number;
   readonly min: number;
   readonly max: number;
-  readonly failures: number;
-  readonly clientCpuShare: number | null;
+}
+
+export interface Summary extends Spread {
   /** The servers' CPU time per operation, and per second. */
   readonly cpu: { readonly ms: number; readonly cores: number } | null;
+}
+
+/** Returns null if no sample has the metric. */
+export function summarizeValues(samples: readonly Sample[], metric: Metric): Spread | null {
+  const values = samples.flatMap((sample) => sample[metric] ?? []);
+  return values.length === 0 ? null : { median: median(values), min: Math.min(...values), max: Math.max(...values) };
 }
 
 /** Returns null if the system was not measured. */
 export function summarize(row: ResultRow, system: string): Summary | null {
   const samples = row.samples[system] ?? [];
-  if (samples.length === 0) return null;
-  const values = samples.map(({ value }) => value);
-  const shares = samples.flatMap(({ clientCpuShare }) => clientCpuShare ?? []);
-  const times = samples.flatMap(({ serverCpuMs }) => serverCpuMs ?? []);
+  const [values, times] = [summarizeValues(samples, 'value'), summarizeValues(samples, 'serverCpuMs')];
   const cores = samples.flatMap(({ value, serverCpuMs }) =>
     serverCpuMs === undefined ? [] : (value * serverCpuMs) / 1000,
   );
-  return {
-    median: median(values),
-    min: Math.min(...values),
-    max: Math.max(...values),
-    failures: samples.reduce((sum, { failures = 0 }) => sum + failures, 0),
-    clientCpuShare: shares.length === 0 ? null : median(shares),
-    cpu: times.length === 0 ? null : { ms: median(times), cores: median(cores) },
+  return values && { ...values, cpu: times && { ms: times.median, cores: median(cores) } };
+}
+
+/**
+ * Divides the medians of `system` by those of `other`, and returns the geometric mean of the rows. The extremes are
+ * those of the same calculation for each round. Returns null if either system lacks a value.
+ */
+export function compareSamples(
+  rows: readonly ResultRow[],
+  system: string,
+  other: string,
+  metric: Metric,
+): Spread | null {
+  const computeMean = (read: (samples: readonly Sample[]) => number | undefined): number => {
+    const logs = rows.map(({ samples }) =>
+      Math.log((read(samples[system] ?? []) ?? NaN) / (read(samples[other] ?? []) ?? NaN)),
+    );
+    return Math.exp(logs.reduce((sum, log) => sum + log, 0) / logs.length);
   };
+  const ratio = computeMean((samples) => summarizeValues(samples, metric)?.median);
+  const rounds = (rows[0]?.samples[system] ?? []).map((_, round) => computeMean((samples) => samples[round]?.[metric]));
+  return Number.isNaN(ratio) ? null : { median: ratio, min: Math.min(...rounds), max: Math.max(...rounds) };
+}
+
+/** Returns the names of each measured system and of a measured system that it is compared with. */
+export function listPairs({ systems }: Results): [system: string, other: string][] {
+  const measured = systems.filter(({ version }) => version !== null);
+  return measured.flatMap(({ name, comparedWith = [] }) =>
+    measured.filter((other) => comparedWith.includes(other.name)).map((other): [string, string] => [name, other.name]),
+  );
 }
 
 /** Adds the systems of an earlier run that `results` lacks, if both runs had the same conditions and rows. */

@@ -1,12 +1,14 @@
 /** A SigV4 client that neither hashes nor buffers object data, because it shares its cores with the servers. */
 import { Readable } from 'node:stream';
 import { Agent } from 'undici';
+import type { ChunkSigningContext } from '../../../src/common/domain/bodies/digests.ts';
 import { buildSignedHeaders, type SigningKey } from '../../support/sign-request.ts';
+import { getSigningContext } from '../../support/signed-chunks.ts';
 
 export const BUCKET = 'bench';
 const TIMEOUT_MS = 60_000;
 
-/** A successful response had the wrong content. Unlike a failed request, this aborts the benchmark. */
+/** A successful response had the wrong content. */
 export class WrongBodyError extends Error {}
 
 export interface S3Request {
@@ -19,7 +21,10 @@ export interface S3Request {
   readonly query?: string;
   /** The body is hashed only if these lack `x-amz-content-sha256`. */
   readonly headers?: Readonly<Record<string, string>>;
-  readonly body?: Buffer | Buffer[];
+  /** A function signs the chunks of the body. */
+  readonly body?: Buffer | Buffer[] | ((context: ChunkSigningContext) => Buffer[]);
+  /** Sends the request to dht's /v1 API, with a bearer token. */
+  readonly isV1?: boolean;
   /** The response body is compared with these bytes as it arrives, instead of being returned. */
   readonly expected?: Buffer;
 }
@@ -51,6 +56,10 @@ export class S3Client {
     this.#scheme = certificate === undefined ? 'http' : 'https';
     this.#endpoints = endpoints;
     this.#key = key;
+  }
+
+  get isTls(): boolean {
+    return this.#scheme === 'https';
   }
 
   get requestCount(): number {
@@ -106,18 +115,23 @@ export class S3Client {
     return this.#agent.destroy();
   }
 
-  #sign({ method, bucket = BUCKET, key, query = '', headers = {}, body }: S3Request): Agent.DispatchOptions {
+  #sign({ method, bucket = BUCKET, key, query = '', headers = {}, body, isV1 }: S3Request): Agent.DispatchOptions {
     const host = this.#endpoints[this.#requestCount++ % this.#endpoints.length] ?? '';
-    const path = key === '' ? `/${bucket}` : `/${bucket}/${key}`;
+    const path = (isV1 === true ? '/v1/objects' : '') + (key === '' ? `/${bucket}` : `/${bucket}/${key}`);
     const needsHash = Buffer.isBuffer(body) && headers['x-amz-content-sha256'] === undefined;
+    const allHeaders =
+      isV1 === true
+        ? { ...headers, authorization: `Bearer ${this.#key.id}:${this.#key.secret}` }
+        : buildSignedHeaders(this.#key, { method, host, path, query, headers, body: needsHash ? body : '' });
+    const content = typeof body === 'function' ? body(getSigningContext(this.#key.secret, allHeaders)) : body;
     return {
       origin: `${this.#scheme}://${host}`,
       method,
       path: query === '' ? path : `${path}?${query}`,
       // By default, undici closes the connection after a HEAD.
       reset: false,
-      headers: buildSignedHeaders(this.#key, { method, host, path, query, headers, body: needsHash ? body : '' }),
-      body: Array.isArray(body) ? Readable.from(body) : (body ?? null),
+      headers: allHeaders,
+      body: Array.isArray(content) ? Readable.from(content) : (content ?? null),
     };
   }
 }

@@ -1,6 +1,6 @@
 /** Renders the README's chart: the throughput of dht relative to MinIO, for a few common requests. */
 import { escapeXml, HEADER_HEIGHT, MARGIN, renderSvg } from './chart.ts';
-import { describeRun, formatValue, ONE_DRIVE, summarize, type ResultRow, type Results } from './results.ts';
+import { compareSamples, describeRun, formatValue, ONE_DRIVE, type Results } from './results.ts';
 
 /** Chosen by size and not by result, so that the chart shows losses as well as wins. */
 const ROWS = [
@@ -35,7 +35,9 @@ export function renderSummaryChart(results: Results): string {
     [
       `<g transform="translate(${MARGIN + LABEL_WIDTH + (panel + 0.5) * PANEL_WIDTH} 0)">`,
       `<text class="title" text-anchor="middle" y="${TOP - LINE_HEIGHT}">${title}</text>`,
-      ...rows.map((row, i) => renderBar(computeRatio(row, dht, minio), TOP + i * LINE_HEIGHT)),
+      ...rows.map((row, i) =>
+        renderBar(compareSamples([row], dht, minio, 'value')?.median ?? null, TOP + i * LINE_HEIGHT),
+      ),
       `<path class="axis" d="M0 ${TOP - LINE_HEIGHT / 2}V${bottom}"/>`,
       `<text class="muted" text-anchor="end" x="-8" y="${bottom + 16}">dht is slower</text>`,
       `<text class="muted" x="8" y="${bottom + 16}">dht is faster</text>`,
@@ -49,11 +51,6 @@ export function renderSummaryChart(results: Results): string {
     style: STYLE,
     elements: [...labels, ...panels],
   });
-}
-
-function computeRatio(row: ResultRow, system: string, other: string): number | null {
-  const [ours, theirs] = [summarize(row, system), summarize(row, other)];
-  return ours === null || theirs === null ? null : ours.median / theirs.median;
 }
 
 function renderBar(ratio: number | null, y: number): string {

@@ -1,33 +1,37 @@
 /** Starts each system on this machine, with its defaults except for the configuration that it lists. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { hash, randomBytes } from 'node:crypto';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { Agent, fetch } from 'undici';
 import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
 import { RealCluster, reservePortRange, reservePorts, waitUntil } from '../../support/real-cluster.ts';
 import type { SigningKey } from '../../support/sign-request.ts';
+import { createBuild, formatSettings, readDhtVersion, ROOT, type Build } from './builds.ts';
 import { createCertificate, type Certificate } from './certificate.ts';
 import { ONE_DRIVE, type SystemDescription } from './results.ts';
+import type { Feature } from './rows/workload.ts';
 import { BUCKET } from './s3-client.ts';
 import type { Sandbox } from './sandbox.ts';
-import type { Feature } from './workloads.ts';
 
-const ROOT = path.resolve(import.meta.dirname, '../../..');
 export const LOOPBACK = '127.0.0.1';
 /** dht's default, which all of its systems use. */
 export const S3_PROFILE = 'minio';
 const START_TIMEOUT_MS = 60_000;
 const FOUR_DRIVES = ['drive-0', 'drive-1', 'drive-2', 'drive-3'];
 
+export const DEFAULT_TOPOLOGIES = ['single', 'drives', 'tls', 'copies', 'coded'] as const;
+export const TOPOLOGIES = [...DEFAULT_TOPOLOGIES, 'wide'] as const;
+export const SYSTEM_KINDS = ['dht', 'baseline', 'minio', 'seaweedfs', 'garage'] as const;
+
 export type Program = 'dht' | 'minio';
 
 /** One `server` command, which can be started again on the same ports. */
 export interface Host {
   readonly endpoint: string;
-  /** Waits until all drives are online. The environment applies only to dht. */
-  readonly start: (environment?: NodeJS.ProcessEnv) => Promise<void>;
+  /** Waits until all drives are online. The environment and the flags apply only to dht. */
+  readonly start: (environment?: NodeJS.ProcessEnv, flags?: readonly string[]) => Promise<void>;
   /** Returns the sum of the series of a dht metric, or 0 if the server does not respond. */
   readonly sumMetric: (name: string) => Promise<number>;
 }
@@ -41,7 +45,11 @@ export interface Gateways {
 
 export interface System extends Omit<SystemDescription, 'version'> {
   /** Selects the system in `--systems`. */
-  readonly id: string;
+  readonly kind: (typeof SYSTEM_KINDS)[number];
+  /** Each of these selects the system in `--topologies`. */
+  readonly topologies: readonly (typeof TOPOLOGIES)[number][];
+  /** Absent in other programs than dht. */
+  readonly build?: Build;
   /** Returns null if the system is not on the PATH. */
   readonly readVersion: () => string | null;
   /** The rows that require these features are skipped. */
@@ -49,104 +57,134 @@ export interface System extends Omit<SystemDescription, 'version'> {
   readonly start: (sandbox: Sandbox, key: SigningKey) => Promise<Gateways>;
 }
 
+/** A setup of dht that any build can run. */
+interface DhtSetup extends Pick<System, 'name' | 'topologies' | 'configuration'> {
+  readonly comparedWith: readonly string[];
+  readonly start: (sandbox: Sandbox, key: SigningKey, build: Build) => Promise<Gateways>;
+}
+
 /** In the order of the chart: each dht setup precedes the systems that it is compared with. */
-export function listSystems(): System[] {
+export function listSystems(build = createBuild(), baseline?: Build): System[] {
   const minioHost = findMinioHost();
   const minioNodes = minioHost === null ? '1 process with 4 drives (no address for a distributed setup)' : '4 nodes';
-  const startHost =
-    (program: Program, names: readonly string[]): System['start'] =>
-    async (sandbox, key) => {
-      const drives = names.map((name) => makeDirectory(sandbox, name));
-      const host = await createHost(sandbox, key, program, drives);
-      await host.start({ DHT_S3_PROFILE: S3_PROFILE });
-      return { endpoints: [host.endpoint] };
-    };
+  const minio = { kind: 'minio', readVersion: readMinioVersion, lacks: ['v1'] } as const;
+  const listBuilds = (setup: DhtSetup): System[] => {
+    const ours = createDhtSystem(setup, 'dht', build);
+    if (baseline === undefined) return [ours];
+    const { comparedWith: _, ...theirs } = createDhtSystem(setup, 'baseline', baseline);
+    return [{ ...ours, comparedWith: [theirs.name, ...setup.comparedWith] }, theirs];
+  };
   return [
-    {
-      id: 'dht-single',
+    ...listBuilds({
       name: ONE_DRIVE.dht,
+      topologies: ['single'],
       comparedWith: [ONE_DRIVE.minio],
       configuration: '`dht server DIR`; fsync',
-      readVersion: readDhtVersion,
       start: startHost('dht', ['drive']),
-    },
+    }),
     {
-      id: 'minio-single',
+      ...minio,
       name: ONE_DRIVE.minio,
+      topologies: ['single'],
       configuration: '`minio server DIR`; fsync',
-      readVersion: readMinioVersion,
       start: startHost('minio', ['drive']),
     },
-    {
-      id: 'dht-drives',
+    ...listBuilds({
       name: 'dht, 4 drives',
+      topologies: ['drives'],
       comparedWith: ['MinIO, 4 drives'],
       configuration: '`dht server DIR{1...4}`, erasure coding 2+2 from 32 KiB; fsync',
-      readVersion: readDhtVersion,
       start: startHost('dht', FOUR_DRIVES),
-    },
+    }),
     {
-      id: 'minio-drives',
+      ...minio,
       name: 'MinIO, 4 drives',
+      topologies: ['drives'],
       configuration: '`minio server DIR{1...4}`, erasure coding 2+2; fsync',
-      readVersion: readMinioVersion,
       start: startHost('minio', FOUR_DRIVES),
     },
-    {
-      id: 'dht-tls',
+    ...listBuilds({
       name: 'dht, 2+2, TLS',
+      topologies: ['tls'],
       comparedWith: ['MinIO, 2+2, TLS'],
       configuration: '4 nodes, erasure coding 2+2 from 32 KiB, TLS for clients and between nodes; fsync',
-      readVersion: readDhtVersion,
-      start: (sandbox, key) => startDht(sandbox, key, 4, ['--code', '2+2'], createCertificate(sandbox, LOOPBACK)),
-    },
+      start: startCluster(4, ['--code', '2+2'], { hasTls: true }),
+    }),
     {
-      id: 'minio-tls',
+      ...minio,
       name: 'MinIO, 2+2, TLS',
+      topologies: ['tls'],
       configuration: `${minioNodes}, erasure coding 2+2, TLS for clients and between nodes; fsync`,
-      readVersion: readMinioVersion,
       start: (sandbox, key) => startMinio(sandbox, key, minioHost, createCertificate(sandbox, minioHost ?? LOOPBACK)),
     },
-    {
-      id: 'dht',
+    ...listBuilds({
       name: 'dht, 3 copies',
+      topologies: ['copies'],
       comparedWith: ['MinIO, 2+2', 'SeaweedFS', 'Garage'],
       configuration: '3 nodes, 3 replicas, TLS between nodes; fsync on a majority',
-      readVersion: readDhtVersion,
-      start: (sandbox, key) => startDht(sandbox, key, 3, []),
-    },
-    {
-      id: 'dht-coded',
+      start: startCluster(3, []),
+    }),
+    ...listBuilds({
       name: 'dht, 2+1',
-      comparedWith: ['MinIO, 2+2'],
+      topologies: ['coded'],
+      comparedWith: ['dht, 3 copies', 'MinIO, 2+2'],
       configuration: '3 nodes, erasure coding 2+1 from 32 KiB (1.5 bytes stored per byte), TLS between nodes; fsync',
-      readVersion: readDhtVersion,
-      start: (sandbox, key) => startDht(sandbox, key, 3, ['--code', '2+1']),
-    },
+      start: startCluster(3, ['--code', '2+1']),
+    }),
     {
-      id: 'minio',
+      ...minio,
       name: 'MinIO, 2+2',
+      topologies: ['copies', 'coded'],
       configuration: `${minioNodes}, erasure coding 2+2 (2 bytes stored per byte), no TLS; fsync`,
-      readVersion: readMinioVersion,
       start: (sandbox, key) => startMinio(sandbox, key, minioHost),
     },
     {
-      id: 'seaweedfs',
+      kind: 'seaweedfs',
       name: 'SeaweedFS',
+      topologies: ['copies'],
       configuration:
         '1 master, 3 volume servers, 1 filer, 1 S3 gateway, 3 replicas of data, 1 of metadata, no TLS; no fsync',
       readVersion: () => readVersion('weed', 'version', /version \S+ (\S+)/),
+      lacks: ['v1'],
       start: startSeaweedFs,
     },
     {
-      id: 'garage',
+      kind: 'garage',
       name: 'Garage',
+      topologies: ['copies'],
       configuration: '3 nodes, 3 replicas, LMDB, encrypted RPC; fsync of data and metadata (off by default)',
       readVersion: () => readVersion('garage', '--version', /garage (\S+)/),
-      lacks: ['versioning', 'sse-s3'],
+      lacks: ['versioning', 'sse-s3', 'v1'],
       start: startGarage,
     },
+    ...listBuilds({
+      name: 'dht, 4+2',
+      topologies: ['wide'],
+      comparedWith: ['dht, 6 nodes'],
+      configuration: '6 nodes, erasure coding 4+2 from 32 KiB, TLS between nodes; fsync',
+      start: startCluster(6, ['--code', '4+2']),
+    }),
+    ...listBuilds({
+      name: 'dht, 6 nodes',
+      topologies: ['wide'],
+      comparedWith: [],
+      configuration: '6 nodes, 3 replicas, TLS between nodes; fsync on a majority',
+      start: startCluster(6, []),
+    }),
   ];
+}
+
+function createDhtSystem(setup: DhtSetup, kind: 'dht' | 'baseline', build: Build): System {
+  const settings = formatSettings(build);
+  return {
+    ...setup,
+    kind,
+    build,
+    name: setup.name.replace('dht', kind),
+    configuration: setup.configuration + (settings === '' ? '' : `; \`${settings}\``),
+    readVersion: () => readDhtVersion(build.checkout),
+    start: (sandbox, key) => setup.start(sandbox, key, build),
+  };
 }
 
 function readVersion(command: string, argument: string, pattern: RegExp): string | null {
@@ -160,34 +198,34 @@ export function readMinioVersion(): string | null {
   return readVersion('minio', '--version', /version (\S+)/);
 }
 
-export function readDhtVersion(): string {
-  const { version } = JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')) as { version: string };
-  const git = spawnSync('git', ['rev-parse', '--short', 'HEAD'], { cwd: ROOT, encoding: 'utf8' });
-  return `${version}${git.status === 0 ? `+${git.stdout.trim()}` : ''}, Node ${process.versions.node}`;
+function startHost(program: Program, driveNames: readonly string[]) {
+  return async (sandbox: Sandbox, key: SigningKey, build = createBuild()): Promise<Gateways> => {
+    const drives = driveNames.map((name) => makeDirectory(sandbox, name));
+    const host = await createHost(sandbox, key, program, drives, build.checkout);
+    await host.start({ DHT_S3_PROFILE: S3_PROFILE, ...build.environment }, build.flags);
+    return { endpoints: [host.endpoint] };
+  };
 }
 
-async function startDht(
-  sandbox: Sandbox,
-  key: SigningKey,
-  nodeCount: number,
-  flags: readonly string[],
-  certificate?: Certificate,
-): Promise<Gateways> {
-  const cluster = await RealCluster.create({
-    directory: sandbox.directory,
-    usesCompiledBuild: true,
-    s3Profile: S3_PROFILE,
-    flags:
-      certificate === undefined ? [] : ['--tls-cert-file', certificate.file, '--tls-key-file', certificate.keyFile],
-  });
-  await cluster
-    .bootstrap(nodeCount, flags, null, { DHT_ROOT_ACCESS_KEY: key.id, DHT_ROOT_SECRET_KEY: key.secret })
-    .finally(() => {
-      for (const { process: child } of cluster.nodes) if (child !== null) sandbox.adopt(child);
+function startCluster(nodeCount: number, flags: readonly string[], { hasTls = false } = {}): DhtSetup['start'] {
+  return async (sandbox, key, build) => {
+    const certificate = hasTls ? createCertificate(sandbox, LOOPBACK) : undefined;
+    const cluster = await RealCluster.create({
+      directory: sandbox.directory,
+      flags:
+        certificate === undefined ? [] : ['--tls-cert-file', certificate.file, '--tls-key-file', certificate.keyFile],
     });
-  for (const node of cluster.nodes) node.authorization = `Bearer ${key.id}:${key.secret}`;
-  await pollUntilHealthy(() => findClusterProblem(cluster.nodes, nodeCount), START_TIMEOUT_MS);
-  return { endpoints: cluster.nodes.map((node) => `${LOOPBACK}:${node.httpPort}`), certificate: certificate?.pem };
+    const root = { DHT_ROOT_ACCESS_KEY: key.id, DHT_ROOT_SECRET_KEY: key.secret };
+    const environment = { ...root, DHT_S3_PROFILE: S3_PROFILE, ...build.environment };
+    await cluster
+      .bootstrap(nodeCount, [...flags, ...build.flags], path.join(build.checkout, 'bin/dht.js'), environment)
+      .finally(() => {
+        for (const { process: child } of cluster.nodes) if (child !== null) sandbox.adopt(child);
+      });
+    for (const node of cluster.nodes) node.authorization = `Bearer ${key.id}:${key.secret}`;
+    await pollUntilHealthy(() => findClusterProblem(cluster.nodes, nodeCount), START_TIMEOUT_MS);
+    return { endpoints: cluster.nodes.map((node) => `${LOOPBACK}:${node.httpPort}`), certificate: certificate?.pem };
+  };
 }
 
 export async function createHost(
@@ -207,9 +245,10 @@ export async function createHost(
     const series = text.matchAll(new RegExp(`^${name}(?:\\{.*\\})? (\\S+)$`, 'gm'));
     return series.reduce((sum, [, value]) => sum + Number(value), 0);
   };
-  const start: Host['start'] = async (environment = {}) => {
+  const start: Host['start'] = async (environment = {}, flags = []) => {
+    const args = ['server', '--address', endpoint, ...flags, ...drives];
     if (program === 'minio') spawnMinio(sandbox, key, endpoint, drives);
-    else spawnDht(sandbox, key, ['server', '--address', endpoint, ...drives], { ...ports, ...environment }, checkout);
+    else spawnDht(sandbox, key, args, { ...ports, ...environment }, checkout);
     if (drives.length === 1) return;
     await waitForHttp(sandbox, `http://${endpoint}/minio/health/cluster`);
     const areDrivesUp = async (): Promise<boolean> => (await sumMetric('dht_drive_up')) === drives.length;

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
 import { NodeDisk } from '../../../src/platform/runtime/disk/node-disk.ts';
 import { readIdentity } from '../../../src/storage/directory/identity-file.ts';
-import { waitUntilWritable } from '../compare/compare-bench.ts';
+import { waitUntilWritable } from '../compare/measure.ts';
 import { BUCKET, S3Client } from '../compare/s3-client.ts';
 import { createHost, type Host } from '../compare/systems.ts';
 import { openStore } from '../disk-store.ts';

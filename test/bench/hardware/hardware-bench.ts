@@ -2,10 +2,11 @@
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import type { SigningKey } from '../../support/sign-request.ts';
+import { readDhtVersion } from '../compare/builds.ts';
 import { checkMachine, describeMachine } from '../compare/compare-bench.ts';
 import type { S3Client, S3Request, S3Response } from '../compare/s3-client.ts';
 import { Sandbox } from '../compare/sandbox.ts';
-import { readDhtVersion, readMinioVersion, S3_PROFILE, type Program } from '../compare/systems.ts';
+import { readMinioVersion, S3_PROFILE, type Program } from '../compare/systems.ts';
 import { missesTarget, readResults, renderDocuments, renderRun, type Metric } from './results.ts';
 
 export const KIB = 1024;

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
 import { reservePorts } from '../../support/real-cluster.ts';
-import { waitUntilWritable } from '../compare/compare-bench.ts';
+import { waitUntilWritable } from '../compare/measure.ts';
 import { S3Client, type S3Request } from '../compare/s3-client.ts';
 import { findMinioHost, LOOPBACK, makeDirectory, spawnDht, spawnMinio, waitForHttp } from '../compare/systems.ts';
 import { DelayProxy } from './delay-proxy.ts';

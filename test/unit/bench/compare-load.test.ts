@@ -4,9 +4,9 @@ import { createServer as createTlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { describe, expect, test } from '@jest/globals';
 import { runClosedLoop } from '../../bench/compare/load.ts';
+import { createWorkloads } from '../../bench/compare/rows/workloads.ts';
 import { S3Client, WrongBodyError } from '../../bench/compare/s3-client.ts';
 import { StoredObjects } from '../../bench/compare/stored-objects.ts';
-import { createWorkloads, type Workload } from '../../bench/compare/workloads.ts';
 import { CERTIFICATE, CERTIFICATE_KEY, RENEWED_CERTIFICATE } from '../../support/gateway-certificate.ts';
 
 describe('runClosedLoop', () => {
@@ -22,25 +22,24 @@ describe('runClosedLoop', () => {
     return runClosedLoop(operate, { ...LIMITS, ...limits }, () => 300 * count);
   }
 
-  test('counts the time of failed and late operations, but only successes as throughput', async () => {
-    const outcome = await run({}, (n) => (n % 2 === 1 ? new Error(`busy ${n}`) : null));
-    expect(outcome).toEqual({ successes: 2, failures: 2, firstError: 'Error: busy 1', seconds: 1.2 });
+  test('counts the time of the last operation, which ends late', async () => {
+    expect(await run({})).toEqual({ operations: 4, seconds: 1.2 });
   });
 
   test('operation limits take precedence over the duration', async () => {
-    expect(await run({ minOperations: 9 })).toMatchObject({ successes: 9 });
-    expect(await run({ maxOperations: 2, concurrency: 8 })).toMatchObject({ successes: 2 });
+    expect(await run({ minOperations: 9 })).toMatchObject({ operations: 9 });
+    expect(await run({ maxOperations: 2, concurrency: 8 })).toMatchObject({ operations: 2 });
   });
 
-  test('aborts on a wrong body, and if nothing succeeds', async () => {
-    await expect(run({}, (n) => (n === 1 ? new WrongBodyError() : null))).rejects.toThrow(WrongBodyError);
-    await expect(run({}, () => new Error('busy'))).rejects.toThrow('All 4 operations failed: Error: busy');
+  test('fails on the first error, and starts no further operation', async () => {
+    let last = 0;
+    const getError = (n: number): Error | null => ((last = n) === 1 ? new Error('busy') : null);
+    await expect(run({ concurrency: 2, minOperations: 100 }, getError)).rejects.toThrow('busy');
+    expect(last).toBeLessThan(4);
   });
 });
 
 describe('S3Client', () => {
-  let workloads: Workload[] | undefined;
-
   async function withClient<T>(
     server: Server,
     use: (client: S3Client) => Promise<T>,
@@ -89,13 +88,14 @@ describe('S3Client', () => {
   ])(
     'the row "%s" aborts if the response lacks %s',
     async (label, header, value) => {
-      const workload = (workloads ??= createWorkloads()).find((candidate) => candidate.label === label);
+      const workload = createWorkloads('').find((candidate) => candidate.label === label);
+      const cli = { directory: '', run: () => Promise.resolve() };
       const operate = (headers: Record<string, string>): Promise<unknown> => {
         const server = createServer((request, response) => {
           request.resume().on('end', () => response.writeHead(200, headers).end());
         });
         return withClient(server, async (client) =>
-          workload?.operate({ client, stored: new StoredObjects(client, 0), written: new Map() }, 0),
+          workload?.operate({ client, stored: new StoredObjects(client, 0), cli }, 0),
         );
       };
       await operate({ [header]: value });

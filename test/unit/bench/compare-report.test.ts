@@ -10,8 +10,10 @@ import {
   type ResultRow,
   type Results,
 } from '../../bench/compare/results.ts';
+import { createWorkloads, selectWorkloads } from '../../bench/compare/rows/workloads.ts';
+import { renderRunReport } from '../../bench/compare/run-report.ts';
 import { renderSummaryChart } from '../../bench/compare/summary-chart.ts';
-import { renderClientShares, renderRatios, renderTables } from '../../bench/compare/tables.ts';
+import { renderRatios, renderTables } from '../../bench/compare/tables.ts';
 import { median } from '../../bench/median.ts';
 
 const ROW: ResultRow = {
@@ -20,8 +22,8 @@ const ROW: ResultRow = {
   distinctReads: 640,
   samples: {
     dht: [
-      { value: 100, failures: 1, clientCpuShare: 0.3, serverCpuMs: 4 },
-      { value: 20, failures: 2, clientCpuShare: 0.1, serverCpuMs: 2 },
+      { value: 100, clientCpuShare: 0.3, serverCpuMs: 4 },
+      { value: 20, clientCpuShare: 0.1, serverCpuMs: 2 },
       { value: 50, clientCpuShare: 0.2 },
     ],
     Faster: [{ value: 200 }, { value: 230 }, { value: 190 }],
@@ -57,13 +59,11 @@ test('the median of an even count is the mean of the middle values', () => {
   expect([median([9, 100, 20]), median([100, 9, 20, 30]), median([7]), median([])]).toEqual([20, 25, 7, NaN]);
 });
 
-test('a summary has the median, the range, all failures and the CPU use', () => {
+test('a summary has the median, the range and the CPU use', () => {
   expect(summarize(ROW, 'dht')).toEqual({
     median: 50,
     min: 20,
     max: 100,
-    failures: 3,
-    clientCpuShare: 0.2,
     cpu: { ms: 3, cores: 0.22 },
   });
   expect(summarize(ROW, 'Missing')).toBeNull();
@@ -73,17 +73,16 @@ test('values keep about three digits', () => {
   expect([0.567, 9.999, 18.64, 99.99, 7389.4].map(formatValue)).toEqual(['0.57', '10.0', '18.6', '100', '7,389']);
 });
 
-test('the tables show spread, ratio, CPU use, failures, configuration and missing systems', () => {
-  const lines = splitLines(`${renderTables(RESULTS)}\n${renderClientShares(RESULTS)}`);
-  expect(lines).toContain('| PUT | 0.25, 3 failed |');
-  expect(lines).toContain('| PUT | 8 | 50.0±100%, 3 failed<br>3.00/0.2 | 200±15% | - |');
+test('the tables show spread, ratio, CPU use, configuration and missing systems', () => {
+  const lines = splitLines(renderTables(RESULTS));
+  expect(lines).toContain('| PUT | 0.25 |');
+  expect(lines).toContain('| PUT | 8 | 50.0±100%<br>3.00/0.2 | 200±15% | - |');
   expect(lines).toContain('| Faster | 2.0 | no fsync |');
   expect(lines).toContain('| Missing | - | not measured: not on the PATH |');
-  expect(lines).toContain('| PUT | 20% | - | - |');
   expect(lines).toContain('Distinct reads: 640 for PUT.');
 });
 
-test('each baseline has its ratios and highlighted bars, and no system of a partial run is left out', () => {
+test('each dht system has its ratios and highlighted bars, and no system of a partial run is left out', () => {
   const results = createRun([
     ['Single', 100, ['Rival', 'Not selected']],
     ['Rival', 200],
@@ -115,6 +114,31 @@ test('CPU time has its own ratios, and a row that one system skipped has none', 
   ]);
 });
 
+test('a run reports medians, ratios with their range, and the geometric mean of the published rows', () => {
+  const createRow = (id: string, values: number[], isPublished: boolean): ResultRow => ({
+    id,
+    label: 'PUT',
+    isPublished,
+    concurrency: 8,
+    samples: {
+      dht: values.map((value) => ({ value, serverCpuMs: 2, loopCpuMs: 1, threadCpuMs: 1.5, clientCpuShare: 0.2 })),
+      Faster: values.map(() => ({ value: 10, serverCpuMs: 4, threadCpuMs: 1 })),
+    },
+  });
+  const rows = [createRow('a', [10, 20, 40], true), createRow('b', [90, 80, 40], true), createRow('c', [1], false)];
+  const lines = splitLines(renderRunReport({ ...RESULTS, rows }));
+  expect(lines).toContain('| a * | PUT x8 | 20.0±100% | 2.00 | 1.00 | 1.50 | 20% |');
+  expect(lines).toContain('| a * | 2.00 (1.00 to 4.00) | 0.50 | - | 1.50 |');
+  expect(lines).toContain('| c | 0.10 | 0.50 | - | 1.50 |');
+  expect(lines).toContain('| Geometric mean of 2 published rows | 4.00 (3.00 to 4.00) | 0.50 | - | 1.50 |');
+});
+
+test('the rows that are marked as published are those of the published results', () => {
+  const published = readPublishedResults().warm.rows.filter(({ concurrency }) => concurrency !== undefined);
+  const describe = ({ label, concurrency }: Omit<ResultRow, 'samples'>): string => `${label} x${concurrency}`;
+  expect(selectWorkloads(createWorkloads(''), ['published']).map(describe)).toEqual(published.map(describe));
+});
+
 test('the warm and the cold results each name their S3 profile and configuration', () => {
   const cold = { ...RESULTS, coldObjects: 3000, s3Profile: 'aws' };
   const [, page = ''] =
@@ -138,9 +162,9 @@ test('bars and whiskers share a scale that starts at zero', () => {
   ]);
 });
 
-test('the chart names failures and missing systems, and escapes text', () => {
+test('the chart names missing systems, and escapes text', () => {
   const svg = renderChart(RESULTS);
-  for (const text of ['>50.0, 3 failed<', '>not measured<', '&#60;R&#38;D&#62;']) expect(svg).toContain(text);
+  for (const text of ['>50.0<', '>not measured<', '&#60;R&#38;D&#62;']) expect(svg).toContain(text);
 });
 
 test('the chart gives the CPU use of one drive', () => {
