@@ -19,9 +19,11 @@ const METRICS: readonly (readonly [Metric, string])[] = [
   ['threadCpuMs', 'Thread ms'],
 ];
 
-const LEGEND = `CPU is the time of all server processes per operation. Loop is that of the busiest event loop, and Thread
-that of the busiest thread. Client is the benchmark's share of all CPU time. * marks the published rows. Memory is in MiB.
-± is the largest deviation of a round. A ratio divides two medians, and is followed by the range of the rounds' ratios.`;
+const LEGEND = [
+  'CPU is the time of all server processes per operation, Loop that of the busiest event loop, and Thread that of the',
+  "busiest thread. Client is the benchmark's share of the CPU time. Memory is in MiB. * marks the published rows.",
+  "± is the largest deviation of a round. A ratio divides two medians, and is followed by the rounds' range.",
+].join('\n');
 
 export function renderRunReport(results: Results): string {
   const measured = results.systems.filter(({ version }) => version !== null);

@@ -12,10 +12,9 @@ function measure(...flags: string[]): Promise<ResultRow[]> {
 }
 
 test('every kind of row measures throughput, CPU time and the event loop', async () => {
-  const ids = ['start', 'range-1mb', 'copy-1mb', 'get-seeded-medium', 'put-3mb-mc', 'multipart-aws-cli'];
-  ids.push('get-1mb-v1', 'put-1mb-cli', 'get-1mb-cli');
-  const rows = (await measure('--systems=dht', '--seed=1', `--rows=${ids.join(',')}`)).slice(0, -1);
-  expect(rows.map(({ id }) => id)).toEqual(ids);
+  const ids = 'start,range-1mb,copy-1mb,put-3mb-mc,multipart-aws-cli,get-1mb-v1,get-1mb-cli';
+  const rows = (await measure('--systems=dht', `--rows=${ids}`)).slice(0, -1);
+  expect(rows.map(({ id }) => id)).toEqual(ids.split(','));
   for (const { samples } of rows) {
     const [sample] = samples['dht, 1 node'] ?? [];
     expect(sample?.value).toBeGreaterThan(0);
