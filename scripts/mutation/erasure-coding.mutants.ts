@@ -139,7 +139,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['C8 a damaged displaced shard makes another redundant', "(await readWithRetry(check)) === 'intact'", 'true'],
   ]),
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
-    ['C8 a wrong shard is kept', "mark?.kind === 'mismatch' || !options", '!options'],
+    ['C8 a wrong shard is kept', "this.marks.get(key, bodyId)?.kind === 'mismatch' || !options", '!options'],
   ]),
   ...createMutants('src/kv/bodies/body-sweeper.ts', BODY_SWEEPER, [
     ['C8 any k shards make a displaced one spare', 'Number(owned.has(i))', '1'],

@@ -26,7 +26,7 @@ export const MUTANTS: readonly Mutant[] = [
       'entry === null',
     ],
   ]),
-  ...createMutants('src/storage/bodies/local-bodies.ts', TESTS, [
+  ...createMutants('src/storage/bodies/damage-marks.ts', TESTS, [
     ['a discarded body loses its damage mark', ' || state.index.discards.spans.length > 0', ''],
   ]),
   ...createMutants('src/storage/maintenance/segment-usage.ts', TESTS, [

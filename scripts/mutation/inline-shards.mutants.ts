@@ -15,12 +15,14 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
     ['a partial copy destroys the shard', 'await this.inline.moveToFile({ key, bodyId });', ';'],
-    ['a restart clears the mark of a pinned shard', ' && !isInlineShard(staged)', ''],
     [
       'the scrub clears the mark of a wrong shard',
-      "shard !== undefined && this.getMark(key, bodyId)?.kind === 'mismatch'",
+      "shard !== undefined && this.marks.get(key, bodyId)?.kind === 'mismatch'",
       'false',
     ],
+  ]),
+  ...createMutants('src/storage/bodies/damage-marks.ts', STORE, [
+    ['a restart clears the mark of a pinned shard', ' && !isInlineShard(staged)', ''],
   ]),
   ...createMutants('src/storage/store/unreferenced-bodies.ts', STORE, [
     ['a damaged link gets no remains', 'await this.#deps.bodies.inline.moveToFile(', 'void ('],

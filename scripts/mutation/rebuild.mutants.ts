@@ -10,18 +10,20 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/local-bodies.ts', SIMULATION, [
     [
       'a corrupt file serves nothing',
-      "if (this.getMark(key, bodyId)?.kind === 'mismatch')",
-      'if (this.getMark(key, bodyId))',
+      "if (this.marks.get(key, bodyId)?.kind === 'mismatch')",
+      'if (this.marks.get(key, bodyId))',
     ],
   ]),
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
-    ['a file with a wrong digest is served', "if (this.getMark(key, bodyId)?.kind === 'mismatch')", 'if (false)'],
+    ['a file with a wrong digest is served', "if (this.marks.get(key, bodyId)?.kind === 'mismatch')", 'if (false)'],
     [
       'links keep the corrupt file',
       'await this.links.replaceLinks(corruptFileId, { key, bodyId }, content);',
       'void content;',
     ],
-    ['a restart forgets the corruption', 'this.#marks.restore(bodyId, mark);', 'void [bodyId, mark];'],
+  ]),
+  ...createMutants('src/storage/bodies/damage-marks.ts', STORE, [
+    ['a restart forgets the corruption', 'of marks) this.#marks.set(bodyId, mark);', 'of marks) void [bodyId, mark];'],
   ]),
   ...createMutants('src/storage/bodies/body-inventory.ts', STORE, [
     ['a full disk removes the files of a rebuilt log', 'files.keepUnderPressure(bodyId);', 'void 0;'],

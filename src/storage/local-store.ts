@@ -443,7 +443,7 @@ export class LocalStore implements Store {
 
   totals(): StoreTotals {
     const totals = this.#state.getTotals();
-    const missingShards = totals.missingShards + this.#bodies.countCorruptShards();
+    const missingShards = totals.missingShards + this.#bodies.marks.countCorruptShards();
     return { ...totals, missingShards, logBytes: this.#log.bytes };
   }
 }

@@ -34,7 +34,6 @@ export interface BodyLinksDeps {
   readonly self: NodeId;
   readonly chunkBytes: number;
   readonly files: BodyFiles;
-  /** Lacks the marks in the index, which only `bodies.getMark` finds. */
   readonly marks: DamageMarks;
   readonly sharedFiles: SharedFiles;
   readonly bodies: BodyAccess & {
@@ -77,11 +76,6 @@ export class BodyLinks {
     return index === undefined ? null : { size, digest, shard: { dataShards, index } };
   }
 
-  /** Whether no chunk of a body whose key is unknown can be trusted. Any may be, while the index has such marks. */
-  mayMismatch(bodyId: BodyId): boolean {
-    return this.#deps.marks.get(bodyId)?.kind === 'mismatch' || this.#deps.state.index.totals.mismatches > 0;
-  }
-
   /** Call it when a file of this data turns out to be corrupt. */
   forgetVerified(bodyId: BodyId): void {
     this.#verifiedFiles.delete(getLinkPrefix(bodyId));
@@ -100,7 +94,7 @@ export class BodyLinks {
       if (!(await isUsable())) continue;
       const request = { key: null, shard, isUsable, onCommit: null, isReferenced: () => true };
       if (!(await this.#deps.files.relink(sourceId, bodyId, request).catch(() => false))) continue;
-      this.#deps.marks.reset(bodyId, this.#deps.bodies.getMark(key, sourceId) !== undefined);
+      this.#deps.marks.reset(bodyId, this.#deps.marks.get(key, sourceId) !== undefined);
       this.#deps.sharedFiles.add(sourceId, bodyId, getShardSize(size, shard?.dataShards));
     }
   }
@@ -116,13 +110,13 @@ export class BodyLinks {
     const verified = this.#verifiedFiles.get(getLinkPrefix(bodyId));
     const isRecent = verified && elapsedMs(verified.at, this.#deps.clock.monotonicNow()) < VERIFICATION_MAX_AGE_MS;
     const verifiedId = isRecent === true ? verified.bodyId : bodyId;
-    const isCorrupt = this.#deps.bodies.getMark(key, bodyId) !== undefined;
+    const isCorrupt = this.#deps.marks.get(key, bodyId) !== undefined;
     if (verifiedId !== bodyId && !isCorrupt && (await this.#linkTo(key, body, verifiedId, true))) return true;
     const ownFileId = isCorrupt ? await this.#deps.files.getFileId(bodyId) : null;
     if (triesMarked && ownFileId !== null && (await this.#verifyIfReplaced(key, body, ownFileId))) return true;
     const triedFiles = new Set([null, ownFileId]);
     const { unmarked = [], marked = [] } = Object.groupBy(await this.#deps.files.listSiblings(bodyId), (id) =>
-      this.#deps.marks.get(id) === undefined ? 'unmarked' : 'marked',
+      this.#deps.marks.get(null, id) === undefined ? 'unmarked' : 'marked',
     );
     for (const sourceId of triesMarked ? [...unmarked, ...marked] : unmarked) {
       const fileId = await this.#deps.files.getFileId(sourceId);
@@ -141,7 +135,7 @@ export class BodyLinks {
   async #verifyIfReplaced(key: ObjectKey, body: BodyIdentity, ownFileId: string): Promise<boolean> {
     const { bodies, files, marks, verifyFile } = this.#deps;
     const verifiedId = this.#verifiedFiles.peek(getLinkPrefix(body.bodyId))?.bodyId;
-    if (verifiedId === undefined || marks.get(body.bodyId) !== undefined) return false;
+    if (verifiedId === undefined || marks.get(null, body.bodyId) !== undefined) return false;
     const isReplaced = (await files.getFileId(verifiedId)) === ownFileId;
     return isReplaced && (await verifyFile(key, body)) && bodies.has(key, body.bodyId);
   }
@@ -155,11 +149,11 @@ export class BodyLinks {
     const { chunkBytes } = this.#deps;
     const content = this.#getExpectedContent(key, body);
     if (content === null) return false;
-    const mark = this.#deps.marks.get(sourceId);
+    const mark = this.#deps.marks.get(null, sourceId);
     // A crash just after a rebuild leaves a stale mark, so check a file that has not failed since the restart.
     if (mark !== undefined && (isVerified || mark.kind === 'mismatch' || mark.offset > 0)) return false;
     // Only a full copy can be checked against the digest.
-    if (content.shard !== undefined && this.mayMismatch(sourceId)) return false;
+    if (content.shard !== undefined && this.#deps.marks.mayMismatch(sourceId)) return false;
     const isUsable = async (path: string): Promise<boolean> =>
       this.#deps.files.isSettled(sourceId) &&
       // A link could not keep it as a displaced shard.
@@ -171,7 +165,7 @@ export class BodyLinks {
         return isVerified || (await new BodyVerifier(file, { bodyId, chunkBytes }, source).check()) === 'intact';
       })) === true;
     const onCommit = (): Promise<void> => {
-      this.#deps.bodies.clearMark(key, bodyId);
+      this.#deps.marks.clear(key, bodyId);
       if (!isVerified) this.setVerified(bodyId);
       if (this.#deps.files.isSettled(sourceId))
         this.#deps.sharedFiles.add(sourceId, bodyId, getShardSize(body.size, body.dataShards));
@@ -191,7 +185,7 @@ export class BodyLinks {
    * and one that is known to be wrong only by others.
    */
   async #mayReplaceShard(key: ObjectKey, bodyId: BodyId, source: BodyFileMetadata): Promise<boolean> {
-    const mark = this.#deps.bodies.getMark(key, bodyId);
+    const mark = this.#deps.marks.get(key, bodyId);
     const isWrong = mark?.kind === 'mismatch';
     if (!isWrong && !this.#deps.bodies.has(key, bodyId)) return true;
     const own = await catchUnreadable(this.#deps.files.readMetadata(bodyId));
@@ -204,7 +198,7 @@ export class BodyLinks {
     const content = this.#getExpectedContent(key, body);
     if (content === null || this.#deps.bodies.locate(key, bodyId) !== null) return;
     const siblings = await this.#deps.files.listSiblings(bodyId);
-    const sourceId = siblings.find((id) => this.#deps.marks.get(id)?.kind === 'corrupt');
+    const sourceId = siblings.find((id) => this.#deps.marks.get(null, id)?.kind === 'corrupt');
     if (sourceId === undefined) return;
     await this.#deps.files.relink(sourceId, bodyId, {
       key,
@@ -260,7 +254,7 @@ export class BodyLinks {
     if (location.at !== BODY_IN_FILE)
       return this.#deps.bodies.inline.link({ key: sourceKey, bodyId: sourceId }, { key, bodyId }, 'upload', origin);
     const { size, shard } = location;
-    const sourceMark = this.#deps.bodies.getMark(sourceKey, sourceId);
+    const sourceMark = this.#deps.marks.get(sourceKey, sourceId);
     const metadata = await readWithRetry(() => this.#deps.files.readMetadata(sourceId));
     const digest = isSameShard(metadata?.shard, shard) ? metadata?.digest : undefined;
     // A download may have finished meanwhile, and its file must not be replaced.
@@ -269,9 +263,8 @@ export class BodyLinks {
       if (isSourceStored()) this.#deps.sharedFiles.add(sourceId, bodyId, size);
       this.#deps.state.staged.markShared(sourceId);
       // A corrupt file is linked too, because its intact chunks must outlive the source.
-      const mark =
-        this.#deps.bodies.getMark(sourceKey, sourceId) ?? sourceMark ?? (digest === undefined ? CORRUPT : null);
-      if (mark === null) this.#deps.marks.delete(bodyId);
+      const mark = this.#deps.marks.get(sourceKey, sourceId) ?? sourceMark ?? (digest === undefined ? CORRUPT : null);
+      if (mark === null) this.#deps.marks.clear(null, bodyId);
       else this.#deps.marks.add(bodyId, mark);
       // The log needs only the size of the file, so the padding does not matter.
       return this.#deps.logFile(key, bodyId, {

@@ -32,19 +32,18 @@ import { readWithRetry } from '../io/unreadable.ts';
 import type { BodyFiles } from './body-files.ts';
 import type { BodyInventory } from './body-inventory.ts';
 import type { BodyReference, BodyReferences } from './body-references.ts';
-import type { DamageMark } from './damage-marks.ts';
+import type { DamageMarks } from './damage-marks.ts';
 
 /** The methods of `LocalBodies` that both kinds of links need. */
 export interface BodyAccess {
   readonly locate: (key: ObjectKey, bodyId: BodyId) => BodyLocation | null;
-  readonly getMark: (key: ObjectKey, bodyId: BodyId) => DamageMark | undefined;
-  readonly clearMark: (key: ObjectKey, bodyId: BodyId) => void;
   readonly has: BodyStore['hasBody'];
   readonly read: BodyStore['readBody'];
 }
 
 export interface InlineShardsDeps {
   readonly state: StoreState;
+  readonly marks: DamageMarks;
   readonly bodies: BodyAccess & {
     readonly readDamaged: BodyStore['readDamagedChunk'];
     readonly openFile: (...args: [ObjectKey, BodyId, BodyCheck, WriteOrigin]) => ReturnType<BodyStore['openBody']>;
@@ -122,7 +121,7 @@ export class InlineShards {
   ): Promise<LinkOutcome> {
     const { bodies, logShard } = this.#deps;
     const location = bodies.locate(source.key, source.bodyId);
-    const isIntact = bodies.getMark(source.key, source.bodyId) === undefined;
+    const isIntact = this.#deps.marks.get(source.key, source.bodyId) === undefined;
     if (location?.shard !== undefined && isIntact && !this.#mayHaveFile(target, check)) {
       const { at, size, shard } = location;
       await logShard({ kind: 'stage-link', ...target, at, size, shard }, null, origin, check !== 'shard');
@@ -200,7 +199,7 @@ export class InlineShards {
       return await this.#writeFile(target, body, origin);
     }
     await logShard({ kind: 'stage', key, bodyId, shard }, bytes, origin, check !== 'shard' && !isRepair);
-    if (isRepair) bodies.clearMark(key, bodyId);
+    if (isRepair) this.#deps.marks.clear(key, bodyId);
     return 'stored';
   }
 
@@ -232,7 +231,7 @@ export class InlineShards {
     if (location === null) return null;
     const { size } = location;
     const intact = await readWithRetry(() => bodies.read(key, bodyId, 0, size));
-    const isDamaged = intact === null || bodies.getMark(key, bodyId) !== undefined;
+    const isDamaged = intact === null || this.#deps.marks.get(key, bodyId) !== undefined;
     const found = intact ?? (await bodies.readDamaged(key, bodyId, 0, size));
     if (found?.bytes.length !== size) return null;
     const { bytes, shard } = found;

@@ -2,9 +2,8 @@
  * Locates, reads and deletes the object bodies stored on this node. Small bodies are inline in the write-ahead log, and
  * large bodies have their own files. StoreState alone determines whether a body is stored.
  *
- * Damage is reported to `onCorruption`, and the body no longer counts as stored. The object's metadata is kept and the
- * node keeps running. A corrupt body stays in place and serves its intact chunks, which may be the last ones, until a
- * rebuilt one replaces it or its record is replaced. The rebuilt file also replaces the corrupt file's other links.
+ * Damage goes to `DamageMarks`. The object's metadata is kept and the node keeps running. A rebuilt file also replaces
+ * the other links of the corrupt one.
  *
  * Unless stated otherwise, the caller must hold the keys that it passes until the call settles.
  *
@@ -29,12 +28,12 @@ import { BodyInventory, type BodyInventoryDeps, type BodyInventoryOptions } from
 import type { StartupListing } from './body-listing.ts';
 import { BodyReferences, type BodyReference } from './body-references.ts';
 import { BodyLinks } from './body-links.ts';
-import { CORRUPT, DamageMarks, MARKS, type DamageMark } from './damage-marks.ts';
+import { CORRUPT, DamageMarks, MISMATCH, type DamageMarksDeps } from './damage-marks.ts';
 import { DisplacedShards } from './displaced-shards.ts';
 import { InlineShards, type InlineShardsDeps } from './inline-shards.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
-import type { DamageKind, LogRecord } from '../log/log-record.ts';
+import type { LogRecord } from '../log/log-record.ts';
 import { parseAcceptedRecord } from '../log/stored-record.ts';
 import type {
   BodyBytes,
@@ -53,21 +52,15 @@ import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../i
 
 export interface LocalBodiesDeps
   extends
-    Pick<BodyFilesDeps, 'space' | 'paceUpload'>,
+    Pick<BodyFilesDeps, 'space' | 'paceUpload' | 'onFailure' | 'mayHaveShards'>,
     Pick<InlineShardsDeps, 'logShard'>,
+    Pick<DamageMarksDeps, 'onCorruption' | 'onBodyDamaged' | 'logMark'>,
     Pick<BodyInventoryDeps, 'random' | 'onInventoryComplete' | 'clearTornWrite'> {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly log: Log;
   readonly state: StoreState;
   readonly self: NodeId;
-  /** Called when an fsync fails. The process must exit. */
-  readonly onFailure: (error: unknown) => void;
-  readonly onCorruption: (detail: string, key: ObjectKey | null, cause?: 'body') => void;
-  /** See `LocalStoreDeps`. */
-  readonly onBodyDamaged: (bodyId: BodyId) => void;
-  /** See `BodyFilesDeps`. */
-  readonly mayHaveShards: () => boolean;
   /** Returns an error while the index cannot take further changes. */
   readonly checkBacklog: () => DhtError | null;
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
@@ -76,8 +69,6 @@ export interface LocalBodiesDeps
    * once if it is deferred to the log's next commit.
    */
   readonly logBodyFile: (record: Extract<LogRecord, { kind: 'body-file' }>, isDeferred: boolean) => Promise<void>;
-  /** Applies the record at once, unless the store rejects new changes. Resolves when it is durable. */
-  readonly logMark: (record: Extract<LogRecord, { kind: 'mark-body' }>) => Promise<void>;
 }
 
 export interface LocalBodiesOptions extends BodyInventoryOptions {
@@ -118,22 +109,17 @@ export class LocalBodies {
   readonly links: BodyLinks;
   readonly inventory: BodyInventory;
   readonly references: BodyReferences;
+  readonly marks: DamageMarks;
   readonly #deps: LocalBodiesDeps;
   readonly #cache: LogCache;
   readonly #directory: string;
   readonly #sharedFiles = new SharedFiles();
-  readonly #marks: DamageMarks;
-  readonly #marksMax: number;
   readonly #storedFiles: StoredFileReader;
   /** For each link that is damaged on some replica, the local bodies with the same data. */
   readonly #remains = new LRUCache<BodyId, readonly BodyReference[]>({
     maxSize: MAX_SHARED_REMAINS,
     sizeCalculation: ({ length }) => length,
   });
-  /** The inline bodies with a mark in memory. */
-  readonly #corruptInline = new Map<ObjectKey, BodyId>();
-  /** The shards that have been marked in memory. `countCorruptShards` removes those that no longer are. */
-  readonly #corruptShards = new Set<BodyId>();
   /** The body ID and offset of each read whose last attempt failed with EIO. */
   readonly #readErrors = new LRUCache<string, true>({ max: MAX_READ_ERRORS });
 
@@ -141,8 +127,7 @@ export class LocalBodies {
     this.#deps = deps;
     const beforeReplace = async (key: ObjectKey | null, bodyId: BodyId, incoming: ShardId): Promise<void> => {
       // Without its mark, a file with wrong bytes would be served again.
-      const mark = key === null ? this.#marks.get(bodyId) : this.getMark(key, bodyId);
-      if (mark?.kind === 'mismatch' || !options.keepsDisplaced) return;
+      if (this.marks.get(key, bodyId)?.kind === 'mismatch' || !options.keepsDisplaced) return;
       await this.displaced.keep(key, bodyId, incoming, key === null ? undefined : this.locate(key, bodyId)?.shard);
     };
     const mayBeUnknownOrphan = (id: BodyId): boolean => this.inventory.mayBeUnknownOrphan(id);
@@ -153,8 +138,9 @@ export class LocalBodies {
     this.#cache = new LogCache(options.cacheBytes);
     this.#directory = options.directory;
     const { chunkBytes } = options.bodies;
-    this.#marks = new DamageMarks(deps.disk, options.directory);
-    this.#marksMax = options.bodies.damageMarksMax;
+    const locate = this.locate.bind(this);
+    const forgetVerified = (bodyId: BodyId): void => this.links.forgetVerified(bodyId);
+    this.marks = new DamageMarks({ ...deps, locate, forgetVerified }, options.directory, options.bodies.damageMarksMax);
     this.#storedFiles = new StoredFileReader(deps.disk, chunkBytes);
     const syncDirectory = (path: string): Promise<void> => this.files.syncDirectory(path);
     this.displaced = new DisplacedShards(
@@ -163,12 +149,12 @@ export class LocalBodies {
       chunkBytes,
       options.displacedBodiesMax,
     );
-    this.inline = new InlineShards({ ...deps, bodies: this }, options.bodies);
+    this.inline = new InlineShards({ ...deps, marks: this.marks, bodies: this }, options.bodies);
     this.links = new BodyLinks({
       ...deps,
       chunkBytes,
       files: this.files,
-      marks: this.#marks,
+      marks: this.marks,
       sharedFiles: this.#sharedFiles,
       bodies: this,
       logFile: (key, bodyId, content) => this.#logFile(key, bodyId, content),
@@ -185,8 +171,7 @@ export class LocalBodies {
     };
     const onUnreadable = (key: ObjectKey | null, bodyId: BodyId): void => {
       this.inventory.recordDamage();
-      if (key === null) this.#addMark(null, bodyId, CORRUPT);
-      else this.#markCorrupt(key, bodyId, CORRUPT, 'is unreadable');
+      this.marks.markFile(key, bodyId, CORRUPT, 'is unreadable');
     };
     const deps = { ...this.#deps, files: this.files, sharedFiles: this.#sharedFiles, onMissing, onUnreadable };
     return new BodyInventory(deps, options);
@@ -203,63 +188,9 @@ export class LocalBodies {
     const location = this.locate(key, bodyId);
     return (
       location !== null &&
-      this.getMark(key, bodyId) === undefined &&
+      this.marks.get(key, bodyId) === undefined &&
       !state.bodies.isForeignShard(self, key, location.shard)
     );
-  }
-
-  getMark(key: ObjectKey, bodyId: BodyId): DamageMark | undefined {
-    const mark = this.#marks.get(bodyId);
-    const damage = this.#findIndexedDamage(key, bodyId);
-    return damage === undefined || (mark !== undefined && damage !== 'mismatch') ? mark : MARKS[damage];
-  }
-
-  clearMark(key: ObjectKey, bodyId: BodyId): void {
-    if (this.#findIndexedDamage(key, bodyId) !== undefined) void this.#logMark(key, bodyId, null);
-    this.#marks.delete(bodyId);
-  }
-
-  #findIndexedDamage(key: ObjectKey, bodyId: BodyId): DamageKind | undefined {
-    const { state } = this.#deps;
-    // A staged copy is read instead of the one that the entry describes.
-    if (state.index.totals.missingBodies === 0 || this.locate(key, bodyId) === state.staged.peek(bodyId))
-      return undefined;
-    const entry = state.index.findStored(key);
-    return entry?.bodyId === bodyId ? entry.damage : undefined;
-  }
-
-  /** The caller need not await the result. */
-  #logMark(key: ObjectKey, bodyId: BodyId, damage: DamageKind | null): Promise<void> {
-    const commit = this.#deps.logMark({ kind: 'mark-body', key, bodyId, damage });
-    commit.catch(() => undefined);
-    return commit;
-  }
-
-  /** Moves the body's mark to the index if there are too many in memory. If that fails, the next scrub tries again. */
-  #moveExcessMark(key: ObjectKey, bodyId: BodyId): void {
-    const { state } = this.#deps;
-    const kind = this.#marks.get(bodyId) && this.getMark(key, bodyId)?.kind;
-    if (kind === undefined || state.staged.peek(bodyId) !== null || !state.bodies.hasAcceptedBody(key, bodyId)) return;
-    // A mismatch in the index makes every link suspect (`BodyLinks.mayMismatch`), so those get more room.
-    if (this.#marks.size <= this.#marksMax * (kind === 'mismatch' ? 2 : 1) && !this.#findIndexedDamage(key, bodyId))
-      return;
-    const commit = this.#logMark(key, bodyId, kind);
-    if (this.#findIndexedDamage(key, bodyId) !== kind) return;
-    this.links.forgetVerified(bodyId);
-    this.#marks.delete(bodyId, commit);
-    this.#corruptShards.delete(bodyId);
-    if (this.#corruptInline.get(key) === bodyId) this.#corruptInline.delete(key);
-  }
-
-  #takeStagedMarks(): void {
-    const { state } = this.#deps;
-    if (state.stagedMarks.size === 0) return;
-    for (const [bodyId, { key, damage }] of state.stagedMarks) {
-      const at = state.staged.peek(bodyId)?.at;
-      if (at !== undefined) this.#marks.add(bodyId, MARKS[damage]);
-      if (at !== undefined && at !== BODY_IN_FILE) this.#corruptInline.set(key, bodyId);
-    }
-    state.stagedMarks.clear();
   }
 
   /** See `BodyStore.scanSuspectBodies`. Needs no hold. */
@@ -267,29 +198,9 @@ export class LocalBodies {
     const { state, self } = this.#deps;
     if (bodyId === null || size === 0) return false;
     if (damage !== undefined) return true;
-    if (bodyAt === 0 || this.#marks.get(bodyId) !== undefined || state.staged.peek(bodyId) !== null) return true;
+    if (bodyAt === 0 || this.marks.get(null, bodyId) !== undefined || state.staged.peek(bodyId) !== null) return true;
     const memberCount = state.node.layout?.members.length ?? Infinity;
     return shard !== undefined && (shard.dataShards > memberCount || state.bodies.isForeignShard(self, key, shard));
-  }
-
-  /** Returns whether any body is known to be corrupt or missing. */
-  hasDamage(): boolean {
-    return this.#marks.size > 0 || this.#deps.state.index.totals.missingBodies > 0;
-  }
-
-  /** Counts the shards of accepted records that are known to be corrupt. A deleted shard loses its mark. */
-  countCorruptShards(): number {
-    let count = 0;
-    for (const bodyId of this.#corruptShards) {
-      if (this.#marks.get(bodyId) === undefined) this.#corruptShards.delete(bodyId);
-      else if (this.#deps.state.staged.peek(bodyId) === null) count++;
-    }
-    return count;
-  }
-
-  #trackIfCorruptShard(key: ObjectKey, bodyId: BodyId): void {
-    if (this.#marks.get(bodyId) !== undefined && this.locate(key, bodyId)?.shard !== undefined)
-      this.#corruptShards.add(bodyId);
   }
 
   #logFile(key: ObjectKey, bodyId: BodyId, { size, digest, shard }: BodyContent, isDeferred = false): Promise<void> {
@@ -299,12 +210,8 @@ export class LocalBodies {
       { kind: 'body-file', key, bodyId, size: fileSize, digest, shard },
       isDeferred,
     );
-    this.#trackIfCorruptShard(key, bodyId);
+    this.marks.trackIfCorruptShard(key, bodyId);
     return commit;
-  }
-
-  hasPartial(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.getMark(key, bodyId) !== undefined && this.locate(key, bodyId) !== null;
   }
 
   /** Returns null if the body is not on this node. A corrupt file still has a location. */
@@ -352,7 +259,7 @@ export class LocalBodies {
   ): Promise<BodyBytes | null> {
     const location = this.locate(key, bodyId);
     if (location === null && this.#deps.state.bodies.hasEmptyBody(key, bodyId)) return EMPTY_BODY;
-    if (this.getMark(key, bodyId)?.kind === 'mismatch') {
+    if (this.marks.get(key, bodyId)?.kind === 'mismatch') {
       // Nothing but the other shards could show that another file of this shard is not just as wrong.
       const isCopy = location?.at === BODY_IN_FILE && location.shard === undefined;
       return isCopy ? this.#readOtherFiles(key, bodyId, location, offset, length) : null;
@@ -363,7 +270,7 @@ export class LocalBodies {
     const cached = this.#cache.read(at, offset, offset + length);
     if (cached !== null) return { bytes: cached, size, ...(shard && { shard }) };
     const report = (problem: string): void => {
-      if (this.#markInline(key, bodyId, at, CORRUPT))
+      if (this.marks.markInline(key, bodyId, at, CORRUPT))
         this.#deps.onCorruption(`${problem} in the body at log position ${at}`, key);
     };
     const stored = await readOrReport(
@@ -402,7 +309,7 @@ export class LocalBodies {
       const fileId = await this.files.getFileId(bodyId);
       if (fileId !== null && fileId === (await this.files.getFileId(link.bodyId))) return false;
     }
-    const mark = this.getMark(key, bodyId);
+    const mark = this.marks.get(key, bodyId);
     const own = mark?.kind === 'mismatch' ? null : { logged: this.locate(key, bodyId)?.shard };
     await this.displaced.inherit(link, bodyId, own);
     this.#remains.set(link.bodyId, [...listSources(), source]);
@@ -448,7 +355,7 @@ export class LocalBodies {
     if (state.getSummary(key)?.bodyId !== bodyId) return null;
     const linkIds = (await readWithRetry(() => listLinkIds(disk, this.#directory, bodyId))) ?? [];
     // A mark names one link, but the others may share its file.
-    if (linkIds.length === 0 || linkIds.some((id) => this.links.mayMismatch(id))) return null;
+    if (linkIds.length === 0 || linkIds.some((id) => this.marks.mayMismatch(id))) return null;
     const { recordAt = 0, recordBytes = 0 } = state.index.find(key) ?? {};
     const stored = recordBytes === 0 ? null : await readWithRetry(() => readLog(recordAt, recordBytes));
     const record = stored && parseAcceptedRecord(stored, recordBytes)?.record;
@@ -501,7 +408,7 @@ export class LocalBodies {
   ): Promise<BodyWriter | 'busy'> {
     const { key, check } = request;
     // The scrub may have just cleared the mark, and the links must still follow the new file.
-    const isReplacement = this.#marks.get(bodyId) !== undefined || this.locate(key, bodyId) !== null;
+    const isReplacement = this.marks.get(null, bodyId) !== undefined || this.locate(key, bodyId) !== null;
     const corruptFileId = isReplacement ? await this.files.getFileId(bodyId) : null;
     return this.files.openWriter(bodyId, {
       ...request,
@@ -510,11 +417,11 @@ export class LocalBodies {
         // The index entries of the other links keep their shard number.
         const mayReplaceLinks = isSameShard(shard, this.locate(key, bodyId)?.shard ?? shard);
         this.#sharedFiles.remove(bodyId);
-        if (check !== 'partial' || this.getMark(key, bodyId)?.kind === 'mismatch') this.clearMark(key, bodyId);
-        if (check === 'partial') this.#marks.add(bodyId, CORRUPT);
+        if (check !== 'partial' || this.marks.get(key, bodyId)?.kind === 'mismatch') this.marks.clear(key, bodyId);
+        if (check === 'partial') this.marks.add(bodyId, CORRUPT);
         if (check === 'SHA256' || check === 'BLAKE3' || check === 'shard') this.links.setVerified(bodyId);
         // After a crash, a partial copy without its mark would count as a replica.
-        if (check === 'partial') await this.#marks.flush();
+        if (check === 'partial') await this.marks.flush();
         // A new body counts only once its pin (C1) or accept (R6) is durable, and that commit covers this record.
         const isNew = !isReplacement && this.#deps.state.bodies.isReplaced(key, bodyId);
         await this.#logFile(key, bodyId, content, isNew && (check === 'upload' || check === 'single-chunk'));
@@ -536,7 +443,7 @@ export class LocalBodies {
   /** Restores what is known about damage, and starts the inventory. See `BodyInventory.run` for the result. */
   start(listing: StartupListing, corruptInline: readonly BodyReference[]): Promise<void> {
     this.#deps.state.onBodyReference = (key, bodyId) => {
-      this.#takeStagedMarks();
+      this.marks.takeStaged();
       this.references.onReference(key, bodyId);
       this.inventory.onReference(key, bodyId);
     };
@@ -544,59 +451,18 @@ export class LocalBodies {
     // After a failure, the next shard or the next start tries again.
     const moveExcess = (): void => void this.inline.moveExcess().catch(() => undefined);
     this.#deps.state.onExcessShard = moveExcess;
-    this.#deps.state.onInlineShardDrop = (bodyId) => this.#marks.delete(bodyId);
+    this.#deps.state.onInlineShardDrop = (bodyId) => this.marks.clear(null, bodyId);
     moveExcess();
     this.displaced.restore(listing.repairFiles);
-    const marks = new Map(listing.marks);
-    for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);
-    this.#takeStagedMarks();
-    for (const { key, bodyId } of corruptInline) {
-      marks.delete(bodyId);
-      this.#marks.add(bodyId, CORRUPT);
-      this.#reportMarkedInline(key, bodyId);
-    }
-    return this.inventory.run(listing, () => this.#resolveMarks(marks));
-  }
-
-  /** Reports the records of the marks that an earlier process has left, and removes the marks that have no body. */
-  async #resolveMarks(marks: StartupListing['marks']): Promise<void> {
-    if (marks.size === 0) return;
-    const { state } = this.#deps;
-    // A search that has hit a gap is repeated, and then takes this path.
-    const hasGap = state.index.tables.hasLostRows;
-    const deleteUnlessStaged = (bodyId: BodyId): void => {
-      // The search skips discarded registers, whose bodies have yet to become staged.
-      if (hasGap || state.index.discards.spans.length > 0) return;
-      const isUnchanged = this.#marks.get(bodyId) === marks.get(bodyId);
-      const staged = state.staged.peek(bodyId);
-      if (isUnchanged && staged?.at !== BODY_IN_FILE && !isInlineShard(staged)) this.#marks.delete(bodyId);
-    };
-    const references = hasGap
-      ? await this.references.findReadable(marks)
-      : await this.references.find(Array.from(marks.keys(), (bodyId) => ({ bodyId, key: null })));
-    if (this.inventory.isStopped) return;
-    const referenced = new Set(references.map(({ bodyId }) => bodyId));
-    for (const bodyId of marks.keys()) if (!referenced.has(bodyId)) deleteUnlessStaged(bodyId);
-    for (const { key, bodyId } of references)
-      await state.index.hold(key, () => {
-        if (this.inventory.isStopped || this.#marks.get(bodyId) === undefined) return;
-        if (!state.bodies.hasAcceptedBody(key, bodyId)) return deleteUnlessStaged(bodyId);
-        this.#trackIfCorruptShard(key, bodyId);
-        if (!state.bodies.isBodyAt(key, bodyId, BODY_IN_FILE)) this.#reportMarkedInline(key, bodyId);
-        else this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
-        this.#moveExcessMark(key, bodyId);
-      });
-  }
-
-  #reportMarkedInline(key: ObjectKey, bodyId: BodyId): void {
-    this.#corruptInline.set(key, bodyId);
-    this.#deps.onCorruption(`checksum mismatch in the inline body ${bodyId}`, key);
+    const marks = this.marks.restore(listing.marks, corruptInline);
+    const isStopped = (): boolean => this.inventory.isStopped;
+    return this.inventory.run(listing, () => this.marks.resolve(marks, this.references, isStopped));
   }
 
   async close(): Promise<void> {
     this.inventory.stop();
     await this.files.close();
-    await this.#marks.flush();
+    await this.marks.flush();
   }
 
   /** @param location - Null for a file that is unlinked but still open. */
@@ -613,7 +479,7 @@ export class LocalBodies {
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       this.#recordReadError(key, bodyId, offset);
-      const isCorrupt = location !== null && this.getMark(key, bodyId) !== undefined;
+      const isCorrupt = location !== null && this.marks.get(key, bodyId) !== undefined;
       const other = isCorrupt ? await this.#readOtherFiles(key, bodyId, location, offset, length) : null;
       if (other === null) throw error;
       return other;
@@ -627,7 +493,7 @@ export class LocalBodies {
   /** A single EIO may be transient. When the caller's retry fails too, repair need not wait for the scrub. */
   #recordReadError(key: ObjectKey, bodyId: BodyId, offset: number): void {
     const read = `${bodyId} ${offset}`;
-    if (this.#readErrors.has(read)) this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
+    if (this.#readErrors.has(read)) this.marks.markFile(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
     else this.#readErrors.set(read, true);
   }
 
@@ -639,7 +505,7 @@ export class LocalBodies {
     // The body may have been replaced and unlinked during the read, which is not corruption.
     if (this.locate(key, bodyId)?.at === BODY_IN_FILE && !this.#isReplacingShard(key, bodyId, location)) {
       if (result.kind === 'missing') this.#markFileMissing(key, bodyId);
-      else this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is corrupt');
+      else this.marks.markFile(key, bodyId, { kind: 'corrupt', offset }, 'is corrupt');
     }
     if (result.kind !== 'read' || result.isTrailerIntact) return result;
     return { ...result, shard: result.shard ?? this.#findUnchangedShard(key, bodyId, location) };
@@ -664,14 +530,6 @@ export class LocalBodies {
     if (this.locate(key, bodyId) !== null) this.files.invalidateHandle(bodyId);
   }
 
-  markWrongShard(key: ObjectKey, bodyId: BodyId): void {
-    const mark = { kind: 'mismatch', offset: 0 } as const;
-    const at = this.locate(key, bodyId)?.at ?? BODY_IN_FILE;
-    if (at === BODY_IN_FILE) this.#markCorrupt(key, bodyId, mark, 'does not match the other shards');
-    else if (this.#markInline(key, bodyId, at, mark))
-      this.#deps.onCorruption(`the body at log position ${at} does not match the other shards`, key);
-  }
-
   /** Reads the whole body from disk and checks its digest, or a shard's CRCs. Decides whether it counts as stored. */
   async verify(key: ObjectKey, recordBody: RecordBody, throttle: (bytes?: number) => Promise<void>): Promise<boolean> {
     const { bodyId, digest } = recordBody;
@@ -684,13 +542,13 @@ export class LocalBodies {
     const body = stored === null ? null : verifyInlineBody(stored, size);
     if (this.locate(key, bodyId)?.at !== at) return true;
     // Only the other shards can verify this one.
-    if (shard !== undefined && this.getMark(key, bodyId)?.kind === 'mismatch') return false;
+    if (shard !== undefined && this.marks.get(key, bodyId)?.kind === 'mismatch') return false;
     if (body !== null && (shard !== undefined || matchesDigest(body, digest))) {
-      this.clearMark(key, bodyId);
+      this.marks.clear(key, bodyId);
       return true;
     }
     this.#cache.delete(at);
-    if (this.#markInline(key, bodyId, at, body === null ? CORRUPT : { kind: 'mismatch', offset: 0 }))
+    if (this.marks.markInline(key, bodyId, at, body === null ? CORRUPT : MISMATCH))
       this.#deps.onCorruption(
         `the body at log position ${at} ${stored === null ? 'is unreadable' : 'has a checksum mismatch'}`,
         null,
@@ -705,11 +563,11 @@ export class LocalBodies {
     const size = getShardSize(body.size, shard?.dataShards);
     const readIntact = async (offset: number): Promise<Buffer | null> => {
       const read = await readWithRetry(() => this.#readAndReport(key, bodyId, offset, VERIFY_CHUNK_BYTES), throttle);
-      if (read === null) this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
+      if (read === null) this.marks.markFile(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
       return read?.kind === 'read' && read.isTrailerIntact && isSameShard(read.shard, shard) ? read.bytes : null;
     };
-    this.#moveExcessMark(key, bodyId);
-    const mark = this.getMark(key, bodyId);
+    this.marks.moveIfExcess(key, bodyId);
+    const mark = this.marks.get(key, bodyId);
     // Only the other shards can verify this one.
     if (shard !== undefined && mark?.kind === 'mismatch') return false;
     // A cached handle would hide a deleted file or a damaged footer.
@@ -725,15 +583,15 @@ export class LocalBodies {
       await throttle(bytes.length);
     }
     if (size > 0 && hasher !== null && hasher.digest() !== digest) {
-      this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'has a digest mismatch');
+      this.marks.markFile(key, bodyId, MISMATCH, 'has a digest mismatch');
       return false;
     }
     // Another version may have been rebuilt while this file counted as corrupt. Shards wait for the scrub.
-    if (mark !== undefined && shard === undefined && this.getMark(key, bodyId) === mark)
+    if (mark !== undefined && shard === undefined && this.marks.get(key, bodyId) === mark)
       await this.links.linkIdentical(key, body, false).catch(() => false);
     if (mark === undefined) await this.links.shareRebuiltFile(key, body).catch(() => undefined);
-    if (this.getMark(key, bodyId) === mark) this.clearMark(key, bodyId);
-    return this.getMark(key, bodyId) === undefined;
+    if (this.marks.get(key, bodyId) === mark) this.marks.clear(key, bodyId);
+    return this.marks.get(key, bodyId) === undefined;
   }
 
   #dropExpired(): readonly BodyId[] {
@@ -746,65 +604,9 @@ export class LocalBodies {
     for (const bodyId of unreferenced) {
       this.inventory.markDeleted(bodyId);
       this.#sharedFiles.remove(bodyId);
-      this.#marks.delete(bodyId);
+      this.marks.clear(null, bodyId);
     }
     return unreferenced;
-  }
-
-  #markCorrupt(key: ObjectKey, bodyId: BodyId, mark: DamageMark, problem: string): void {
-    if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return;
-    this.links.forgetVerified(bodyId);
-    const isNew = this.#addMark(key, bodyId, mark);
-    this.#trackIfCorruptShard(key, bodyId);
-    if (isNew) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
-  }
-
-  /** Returns whether the damage is new. A staged full copy is dropped instead, because no record needs its bytes. */
-  #markInline(key: ObjectKey, bodyId: BodyId, at: number, mark: DamageMark): boolean {
-    const { state } = this.#deps;
-    const location = this.locate(key, bodyId);
-    if (location?.at !== at) return false;
-    if (location.shard === undefined && state.index.find(key)?.bodyAt !== at) {
-      state.markBodyLost(key, bodyId, at);
-      return true;
-    }
-    const isNew = this.#addMark(key, bodyId, mark);
-    if (this.#marks.get(bodyId) !== undefined) this.#corruptInline.set(key, bodyId);
-    this.#trackIfCorruptShard(key, bodyId);
-    return isNew;
-  }
-
-  /** Returns whether the damage is new. */
-  #addMark(key: ObjectKey | null, bodyId: BodyId, mark: DamageMark): boolean {
-    const damage = key === null ? undefined : this.#findIndexedDamage(key, bodyId);
-    const isIndexed = damage === mark.kind || damage === 'mismatch';
-    const isNew = !isIndexed && this.#marks.add(bodyId, mark) && damage === undefined;
-    if (key !== null) this.#moveExcessMark(key, bodyId);
-    if (isNew) this.#deps.onBodyDamaged(bodyId);
-    return isNew;
-  }
-
-  /** Call it after a log record has been applied. It may have given a marked body an index entry. */
-  updateMarks(record: LogRecord): void {
-    if (this.#marks.size === 0 && this.#corruptInline.size === 0) return;
-    this.#updateInlineMarks(record);
-    if (record.kind === 'body-file') this.#moveExcessMark(record.key, record.bodyId);
-    if (record.kind === 'accept' && record.record.kind === 'object')
-      this.#moveExcessMark(record.key, record.record.body.bodyId);
-  }
-
-  /** Removes the marks of the inline bodies that the record has replaced or deleted. */
-  #updateInlineMarks(record: LogRecord): void {
-    if (record.kind === 'stage') this.#marks.delete(record.bodyId);
-    if (this.#corruptInline.size === 0) return;
-    const hasKey = record.kind === 'accept' || record.kind === 'discard-body';
-    const keys = hasKey ? [record.key] : record.kind === 'drop-registers' ? record.keys : [];
-    for (const key of keys) {
-      const bodyId = this.#corruptInline.get(key);
-      if (bodyId === undefined || this.hasPartial(key, bodyId)) continue;
-      this.#corruptInline.delete(key);
-      this.#marks.delete(bodyId);
-    }
   }
 
   #markFileMissing(key: ObjectKey | null, bodyId: BodyId, cause?: 'body'): void {
@@ -813,7 +615,7 @@ export class LocalBodies {
     const isExpected = isStaged && this.inventory.isUnconfirmed(key, bodyId);
     this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
     this.#sharedFiles.remove(bodyId);
-    this.#marks.delete(bodyId);
+    this.marks.clear(null, bodyId);
     if (isExpected) return;
     this.inventory.recordDamage();
     this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key, cause);

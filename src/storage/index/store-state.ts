@@ -80,7 +80,7 @@ export class StoreState {
   readonly watermarks = new WatermarkMap();
   readonly node = new NodeState();
   readonly debt = new CompactionDebt();
-  /** The marks of the bodies that have left the index to become staged or pinned. `LocalBodies` takes them. */
+  /** The marks of the bodies that have left the index to become staged or pinned. `DamageMarks` takes them. */
   readonly stagedMarks = new Map<BodyId, { readonly key: ObjectKey; readonly damage: DamageKind }>();
   readonly #workListeners = new Set<() => void>();
   /** Body files that are no longer referenced. */

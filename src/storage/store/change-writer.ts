@@ -72,7 +72,7 @@ export class ChangeWriter {
       return Promise.reject(error as Error);
     }
     const commitPromise = maxDelayMs === null ? this.#deps.log.commit() : this.#joinNextCommit(maxDelayMs);
-    this.#deps.bodies.updateMarks(record);
+    this.#deps.bodies.marks.onApplied(record);
     this.#deps.bodies.unlinkUnreferenced(this.#deps.options.unlinkBeforeSync ? Promise.resolve() : commitPromise);
     if (record.kind === 'adopt-layout') this.#deps.onLayoutAdopted();
     if (this.#deps.options.resolveBeforeSync) return Promise.resolve();

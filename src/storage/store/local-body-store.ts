@@ -55,7 +55,7 @@ export class LocalBodyStore implements BodyStore {
   }
 
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#deps.bodies.hasPartial(key, bodyId);
+    return this.#deps.bodies.marks.isPartial(key, bodyId);
   }
 
   isBodyCached(key: ObjectKey, bodyId: BodyId): boolean {
@@ -91,10 +91,10 @@ export class LocalBodyStore implements BodyStore {
   }
 
   mayLackBodies(areSlotsChecked = false): boolean {
-    if (areSlotsChecked) return this.#deps.bodies.hasDamage();
+    if (areSlotsChecked) return this.#deps.bodies.marks.hasDamage;
     // Whether a shard counts as stored depends on the layout, so no counter covers it.
     return (
-      this.#deps.bodies.hasDamage() ||
+      this.#deps.bodies.marks.hasDamage ||
       this.#deps.state.index.totals.fileBodies.some(({ count }, k) => count > 0 && k > 1)
     );
   }
@@ -110,7 +110,7 @@ export class LocalBodyStore implements BodyStore {
     if (this.#deps.rules?.keepLinked === false) return false;
     const memberCount = this.#deps.state.node.layout?.members.length ?? Infinity;
     return (
-      this.#deps.bodies.hasDamage() ||
+      this.#deps.bodies.marks.hasDamage ||
       this.#deps.state.index.totals.fileBodies.some(({ count }, k) => count > 0 && k > memberCount)
     );
   }
@@ -152,7 +152,7 @@ export class LocalBodyStore implements BodyStore {
   }
 
   markWrongShard(key: ObjectKey, bodyId: BodyId): void {
-    this.#deps.bodies.markWrongShard(key, bodyId);
+    this.#deps.bodies.marks.markWrongShard(key, bodyId);
   }
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer, origin: WriteOrigin = 'replica'): Promise<void> {
