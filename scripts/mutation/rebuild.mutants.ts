@@ -81,7 +81,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
   ]),
   ...createMutants('src/kv/bodies/download.ts', LINKS, [
-    ['repair expands hard links', '(await store.bodies.linkIdenticalBody(key, body, origin))', 'false'],
+    ['repair expands hard links', '(await store.bodyRepair.linkIdenticalBody(key, body, origin))', 'false'],
     ['copies are downloaded concurrently', 'getLinkPrefix(bodyId) + task.body.digest', 'bodyId'],
   ]),
 ];

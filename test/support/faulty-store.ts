@@ -101,13 +101,13 @@ export class FaultyStore extends MemoryStore {
     return this.#corruptedBodies.get(bodyId) !== null && super.hasBody(key, bodyId);
   }
 
-  override async readBody(
+  override async readHeldBody(
     key: ObjectKey,
     bodyId: BodyId,
     offset: number,
     length: number,
-  ): ReturnType<MemoryStore['readBody']> {
-    const original = await super.readBody(key, bodyId, 0, Infinity);
+  ): ReturnType<MemoryStore['readHeldBody']> {
+    const original = await super.readHeldBody(key, bodyId, 0, Infinity);
     const bytes = this.#corruptedBodies.has(bodyId) ? this.#corruptedBodies.get(bodyId) : original?.bytes;
     return bytes ? { bytes: Buffer.from(bytes.subarray(offset, offset + length)), size: bytes.length } : null;
   }

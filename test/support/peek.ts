@@ -1,6 +1,13 @@
 /** Inspects a store synchronously, without holds and without any effect on a simulation. */
 import type { ObjectKey, TokenRange } from '../../src/common/domain/cluster/ring-position.ts';
-import type { BodyStore, RegisterStore, NamedEntry, ScanEntry, Store } from '../../src/storage/io/store.ts';
+import type {
+  BodyRepairStore,
+  BodyStore,
+  RegisterStore,
+  NamedEntry,
+  ScanEntry,
+  Store,
+} from '../../src/storage/io/store.ts';
 import type { StoreState } from '../../src/storage/index/store-state.ts';
 import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import type { Disk } from '../../src/common/ports/disk.ts';
@@ -12,9 +19,10 @@ import { toRegisterSummary } from '../../src/storage/index/range-walk.ts';
 import { EntryView, WORK_PREFIX, type StoredEntry } from '../../src/storage/index/row-format.ts';
 import type { BlockingRead, Row } from '../../src/storage/tables/table-set.ts';
 
-type KeyReader = Pick<Store, 'registers' | 'bodies'>;
+type KeyReader = Pick<Store, 'registers' | 'bodies' | 'bodyRepair'>;
 
-export interface StoreView extends Pick<RegisterStore, 'getSummary'>, Pick<BodyStore, 'hasBody' | 'hasPartialBody'> {
+export interface StoreView
+  extends Pick<RegisterStore, 'getSummary'>, Pick<BodyStore, 'hasBody'>, Pick<BodyRepairStore, 'hasPartialBody'> {
   /** Returns all registers of the range, by default the whole ring. */
   listRegisters(range?: TokenRange): readonly ScanEntry[];
   /** Returns a string that is equal for stores with the same accepted ballots. */
@@ -46,7 +54,7 @@ export function peek(store: KeyReader | null | undefined): StoreView | undefined
   return {
     getSummary: (key: ObjectKey) => state.index.peek(read, () => store.registers.getSummary(key)),
     hasBody: (key, bodyId) => state.index.peek(read, () => store.bodies.hasBody(key, bodyId)),
-    hasPartialBody: (key, bodyId) => state.index.peek(read, () => store.bodies.hasPartialBody(key, bodyId)),
+    hasPartialBody: (key, bodyId) => state.index.peek(read, () => store.bodyRepair.hasPartialBody(key, bodyId)),
     listRegisters: (range = WHOLE_RING) => listRegisters(state, read, range),
     describeAccepted: () =>
       JSON.stringify(

@@ -11,7 +11,7 @@ import type { Store } from '../../storage/io/store.ts';
 import type { PartialCopies } from './partial-copies.ts';
 
 export interface BodyHandoverDeps {
-  readonly store: Pick<Store, 'registers' | 'bodies'>;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'bodyRepair'>;
   readonly sleeper: Sleeper;
   readonly partialCopies: PartialCopies;
 }
@@ -47,7 +47,7 @@ export class BodyHandover {
     const summary = store.registers.getSummary(key);
     if (summary?.bodyId !== bodyId) return false;
     const loaded = await loadUnlessCorrupt(store.registers, key, summary, () => Promise.resolve());
-    const record = loaded === 'corrupt' ? await describeCorruptRecord(store.bodies, key, summary) : loaded?.record;
+    const record = loaded === 'corrupt' ? await describeCorruptRecord(store.bodyRepair, key, summary) : loaded?.record;
     if (record?.kind !== 'object' || record.body.bodyId !== bodyId) return false;
     const task = { key, body: record.body, sources: [{ nodeId, advertise }], isBackground: true };
     if ((await partialCopies.merge(task)) === 'failed') return false;

@@ -47,7 +47,7 @@ type ClaimsKind = 'claims' | 'link-claims';
 export type SweeperRequest = RequestOf<ClaimsKind | 'unused-space'>;
 
 export interface BodySweeperDeps {
-  readonly store: Pick<LocalStore, 'unreferenced' | 'registers' | 'bodies' | 'maintenance' | 'space'>;
+  readonly store: Pick<LocalStore, 'unreferenced' | 'registers' | 'bodies' | 'bodyRepair' | 'maintenance' | 'space'>;
   readonly rules: Pick<Rules, 'sweepUnsettled'>;
   readonly holds: BodyHolds;
   readonly caller: PeerCaller;
@@ -204,7 +204,7 @@ export class BodySweeper {
     const { slots, new: replicas } = findReplicasOf(layout, key);
     const shardBytes = getShardSize(summary.size, summary.dataShards);
     const probe = { key, bodyId, shardBytes, offset: 0, length: 0 };
-    const displaced = await store.bodies.listDisplacedShards(bodyId);
+    const displaced = await store.bodyRepair.listDisplacedShards(bodyId);
     const owned = new Set<number>();
     await Promise.all(
       layout.members.map(async (member) => {

@@ -11,7 +11,7 @@ import { readWithRetry } from '../../storage/io/unreadable.ts';
 import type { LostBodies } from './lost-bodies.ts';
 
 interface ChunkServerDeps {
-  readonly store: Pick<Store, 'registers' | 'bodies'>;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'bodyRepair'>;
   readonly sleeper: Sleeper;
   /** Absent during a restore. */
   readonly lostBodies?: Pick<LostBodies, 'isLost'>;
@@ -22,27 +22,25 @@ const READ_RETRY_DELAY_MS = 50;
 /**
  * Handles `chunk-fetch`. Needs no epoch check, because a body is immutable and the reply states the shard's number.
  * Rejects if a read fails but the data may be intact, because callers conclude from `absent` that it is lost.
+ * The caller must hold the key until the result has settled.
  */
-export function serveChunkFetch(deps: ChunkServerDeps, request: ChunkFetchRequest): Promise<ChunkFetchReply> {
-  return deps.store.registers.hold(request.key, () => readChunks(deps, request));
-}
-
-async function readChunks(deps: ChunkServerDeps, unbounded: ChunkFetchRequest): Promise<ChunkFetchReply> {
+export async function serveChunkFetch(deps: ChunkServerDeps, unbounded: ChunkFetchRequest): Promise<ChunkFetchReply> {
   const { store } = deps;
   const request = { ...unbounded, length: Math.min(unbounded.length, MAX_FRAME_BODY_BYTES) };
   const { key, bodyId, shardBytes, offset, length, preferredIndex, wantsDamaged } = request;
-  if (request.reopensFile) store.bodies.invalidateBodyHandle(key, bodyId);
+  if (request.reopensFile) store.bodyRepair.invalidateBodyHandle(key, bodyId);
   let reply: ChunkFetchReply;
   if (preferredIndex === null || shardBytes === null) reply = await readOwn(deps, request);
   else {
     const range = [bodyId, preferredIndex, shardBytes, offset, length] as const;
-    const displaced = await store.bodies.readDisplacedShard(...range);
+    const displaced = await store.bodyRepair.readDisplacedShard(...range);
     reply = displaced === null ? await readOwn(deps, request) : toReply('intact', displaced);
     if (wantsDamaged && reply.shard?.index !== preferredIndex)
-      reply = toDamagedReply(request, await store.bodies.readDamagedDisplacedChunk(...range)) ?? reply;
+      reply = toDamagedReply(request, await store.bodyRepair.readDamagedDisplacedChunk(...range)) ?? reply;
   }
   // Listed last, so that a shard that was displaced during the read is not missed.
-  return { ...reply, displaced: await store.bodies.listDisplacedShards(bodyId) };
+  if (!store.bodies.mayHaveDisplacedShards(bodyId)) return reply;
+  return { ...reply, displaced: await store.bodyRepair.listDisplacedShards(bodyId) };
 }
 
 async function readOwn(deps: ChunkServerDeps, request: ChunkFetchRequest): Promise<ChunkFetchReply> {
@@ -54,12 +52,12 @@ async function readOwn(deps: ChunkServerDeps, request: ChunkFetchRequest): Promi
   if (
     length === 0 &&
     lostBodies?.isLost(key, bodyId) === true &&
-    (!isShard || store.bodies.hasPartialBody(key, bodyId))
+    (!isShard || store.bodyRepair.hasPartialBody(key, bodyId))
   )
     return ABSENT_REPLY;
   // Do not check `hasBody` first: a body that was just replaced must remain readable until its readers finish.
   const stored = await readWithRetry(
-    () => store.bodies.readBody(key, bodyId, offset, length, shardBytes ?? undefined),
+    () => store.bodies.readHeldBody(key, bodyId, offset, length, shardBytes ?? undefined),
     () => sleeper.wait(READ_RETRY_DELAY_MS),
   );
   const hasSize = isShard ? stored?.size === shardBytes : !wantsDamaged || stored?.bytes.length === length;
@@ -71,7 +69,7 @@ async function readOwn(deps: ChunkServerDeps, request: ChunkFetchRequest): Promi
       (isShard || store.registers.getSummary(key)?.bodyId === bodyId);
     return toReply(isDamaged ? 'damaged' : 'intact', stored);
   }
-  const damaged = wantsDamaged ? await store.bodies.readDamagedChunk(key, bodyId, offset, length) : null;
+  const damaged = wantsDamaged ? await store.bodyRepair.readDamagedChunk(key, bodyId, offset, length) : null;
   return toDamagedReply(request, damaged) ?? ABSENT_REPLY;
 }
 

@@ -51,7 +51,7 @@ import { tryHold } from './try-hold.ts';
 
 export interface BodyDownloadDeps extends Pick<CellFetcherDeps, 'latencies'> {
   readonly caller: PeerCaller;
-  readonly store: Pick<Store, 'registers' | 'bodies'>;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'bodyRepair'>;
   readonly views: ViewSource;
   readonly sleeper: Sleeper;
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
@@ -242,7 +242,7 @@ export class BodyDownloads {
     if (sleeper.isStopped) return 'failed';
     const origin = getOrigin(task);
     const isStored =
-      store.bodies.hasBody(key, body.bodyId) || (await store.bodies.linkIdenticalBody(key, body, origin));
+      store.bodies.hasBody(key, body.bodyId) || (await store.bodyRepair.linkIdenticalBody(key, body, origin));
     if (isStored === true && body.dataShards !== undefined) this.#deps.onRebuild?.('linked');
     if (isStored !== false) return isStored === 'busy' ? 'failed' : 'stored';
     if (body.dataShards !== undefined) return await this.#rebuild(task, download);
@@ -290,7 +290,7 @@ export class BodyDownloads {
       download.hasReleasedSlot ? 'failed' : ((await this.#probeLostChunk(task, download)) ?? (await search()));
     const result = isCopied ? 'stored' : await decode();
     // This node may have the missing shard in its log, as part of another version.
-    if (result === 'lost' && (await store.bodies.linkIdenticalBody(key, body, getOrigin(task), 'all')) === true) {
+    if (result === 'lost' && (await store.bodyRepair.linkIdenticalBody(key, body, getOrigin(task), 'all')) === true) {
       onRebuild?.('linked');
       return 'stored';
     }
@@ -435,7 +435,7 @@ export class BodyDownloads {
       readUnverified: async (offset, length, isMissingEverywhere) => {
         const local = mismatchCount === 0 ? null : await readLocal(offset, length);
         if (local !== null || body.digest === UNKNOWN_DIGEST) return local;
-        const chunk = await store.bodies.readDamagedChunk(key, bodyId, offset, length);
+        const chunk = await store.bodyRepair.readDamagedChunk(key, bodyId, offset, length);
         if (chunk?.checksum !== null || chunk.bytes.length !== length) return null;
         download.isLostOnMismatch = isMissingEverywhere && download.isLostOnMismatch !== false;
         return chunk.bytes;

@@ -31,7 +31,7 @@ import { tryHold } from './try-hold.ts';
 export interface LostBodiesDeps {
   readonly caller: PeerCaller;
   readonly clock: Clock;
-  readonly store: Pick<Store, 'registers' | 'bodies'>;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'bodyRepair'>;
   readonly views: ViewSource;
   readonly downloads: Pick<BodyDownloads, 'download'>;
   readonly partialCopies: Pick<PartialCopies, 'merge'>;
@@ -135,7 +135,7 @@ export class LostBodies {
   /** Whether a record may be accepted without this body: it is lost, and this node has its remains. */
   canAcceptWithout(key: ObjectKey, bodyId: BodyId): boolean {
     if (!this.isLost(key, bodyId)) return false;
-    const hasRemains = this.#deps.store.bodies.hasPartialBody(key, bodyId) || this.#lost.get(bodyId) === 'empty';
+    const hasRemains = this.#deps.store.bodyRepair.hasPartialBody(key, bodyId) || this.#lost.get(bodyId) === 'empty';
     return hasRemains || this.isDamaged({ key, bodyId }) || this.#getState({ key, bodyId }) === 'linked-to-damaged';
   }
 
@@ -284,7 +284,7 @@ export class LostBodies {
     if (this.isDamaged(body)) return this.#lost.has(body.bodyId) ? 'lost' : 'damaged';
     const link = this.#links.get(body.bodyId);
     // The file of a link may have been discarded or swept.
-    if (link === undefined || (link.hasFile && !this.#deps.store.bodies.hasPartialBody(body.key, body.bodyId)))
+    if (link === undefined || (link.hasFile && !this.#deps.store.bodyRepair.hasPartialBody(body.key, body.bodyId)))
       return 'absent';
     return link.sourceState?.isDamaged === true ? 'linked-to-damaged' : 'linked';
   }

@@ -30,7 +30,7 @@ import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 
 export interface PartialCopiesDeps {
   readonly caller: PeerCaller;
-  readonly store: Pick<Store, 'registers' | 'bodies'>;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'bodyRepair'>;
   readonly views: ViewSource;
   readonly sleeper: Sleeper;
   readonly throttle: (bytes: number) => Promise<void>;
@@ -117,7 +117,7 @@ export class PartialCopies {
     if (isReadable && isExpected(intact.shard))
       return { ...plain, state: 'intact', body: intact.bytes, isMisplaced: intact.isMisplaced === true };
     // Unlike the read above, this one does not find a deleted file that is still open.
-    const damaged = await store.bodies.readDamagedChunk(key, bodyId, offset, length);
+    const damaged = await store.bodyRepair.readDamagedChunk(key, bodyId, offset, length);
     if (damaged === null || (damaged.shard !== undefined && !isExpected(damaged.shard)))
       return { ...plain, state: 'absent', body: Buffer.alloc(0) };
     const { bytes, ...checksums } = damaged;
@@ -141,10 +141,10 @@ export class PartialCopies {
     const { key, body } = task;
     const origin = task.freesSpace === true ? 'frees-space' : 'replica';
     if (store.bodies.hasBody(key, body.bodyId)) return 'merged';
-    await store.bodies.linkPartialBody(key, body, origin);
+    await store.bodyRepair.linkPartialBody(key, body, origin);
     const sources = new Set(task.sources);
     if (!(await this.#canImprove(task, sources)))
-      return store.bodies.hasPartialBody(key, body.bodyId) ? 'merged' : 'empty';
+      return store.bodyRepair.hasPartialBody(key, body.bodyId) ? 'merged' : 'empty';
     const writer = await store.bodies.openBody(key, body.bodyId, 'partial', origin);
     if (writer === 'busy') return 'failed';
     try {
@@ -166,7 +166,7 @@ export class PartialCopies {
 
   async #canImprove(task: Merge, sources: Set<PeerTarget>): Promise<boolean> {
     // A file that the log does not name would not outlive a link to it.
-    const isLogged = this.#deps.store.bodies.hasPartialBody(task.key, task.body.bodyId);
+    const isLogged = this.#deps.store.bodyRepair.hasPartialBody(task.key, task.body.bodyId);
     const isExhausted = (): boolean => sources.size === 0 && task.fetcher === null;
     for (let offset = 0; offset < task.fileBytes; offset += this.#options.chunkBytes) {
       if (isLogged && isExhausted()) break;

@@ -132,7 +132,7 @@ export class KeyRepair {
     const { store, scope, views } = this.#deps;
     // A running scan may have passed the keys that this call is about.
     this.#nextScanAt = -Infinity;
-    if (this.#isScanning || !store.bodies.mayLackBodies()) return;
+    if (this.#isScanning || !store.bodyRepair.mayLackBodies()) return;
     this.#isScanning = true;
     this.#nextScanAt = scope.clock.monotonicNow() + getScanPauseMs(store.totals().registers);
     const epoch = views.current()?.layout.epoch;
@@ -145,7 +145,7 @@ export class KeyRepair {
   async scanBodiesIfDue(): Promise<void> {
     const { store, scope, views } = this.#deps;
     if (this.#isScanning || scope.clock.monotonicNow() < this.#nextScanAt) return;
-    if (store.bodies.mayLackBodies(this.#intactEpoch === views.current()?.layout.epoch)) await this.scanBodies();
+    if (store.bodyRepair.mayLackBodies(this.#intactEpoch === views.current()?.layout.epoch)) await this.scanBodies();
   }
 
   /** Returns the number of keys that need a repair. Stops when the queue is full. */
@@ -154,14 +154,14 @@ export class KeyRepair {
     const { scanEntries } = this.#options;
     let foundCount = 0;
     for (let after: ObjectKey | null = null; !scope.isStopped;) {
-      const page = await store.bodies.scanSuspectBodies(after, scanEntries);
+      const page = await store.bodyRepair.scanSuspectBodies(after, scanEntries);
       const found = await this.#findBodiless(page.keys);
       foundCount += found.length;
       if (!found.every((key) => this.add(key, 'body', 0)) || page.next === null) break;
       after = page.next;
       await scope.wait(Math.ceil(scanEntries * SCAN_DELAY_MS_PER_KEY));
       // Only known damage is worth keeping the drive awake.
-      if (standby?.isActive() === true && !store.bodies.mayLackBodies(true)) await standby.waitUntilAwake();
+      if (standby?.isActive() === true && !store.bodyRepair.mayLackBodies(true)) await standby.waitUntilAwake();
     }
     return foundCount;
   }

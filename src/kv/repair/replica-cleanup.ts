@@ -43,7 +43,7 @@ export interface ReplicaCleanupDeps {
   readonly caller: PeerCaller;
   readonly clock: Clock;
   readonly log: Log;
-  readonly store: Pick<Store, 'registers' | 'scanner' | 'bodies'>;
+  readonly store: Pick<Store, 'registers' | 'scanner' | 'bodies' | 'bodyRepair'>;
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly lostBodies: Pick<LostBodies, 'query'>;
@@ -280,7 +280,7 @@ export class ReplicaCleanup {
 
   /** Returns whether a replica stores the shard that this node has of the body, if it has any. */
   async #hasSuccessor(range: ReplicaSets, { key, bodyId }: BodyRef): Promise<boolean> {
-    const chunk = await this.#deps.store.bodies.readDamagedChunk(key, bodyId, 0, 1);
+    const chunk = await this.#deps.store.bodyRepair.readDamagedChunk(key, bodyId, 0, 1);
     return chunk === null || range.new.some((nodeId) => range.slots?.get(nodeId) === chunk.shard?.index);
   }
 

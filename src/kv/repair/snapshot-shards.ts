@@ -93,7 +93,7 @@ function listUndoneWrites({ version, ops }: LiveRecord, fallback: Pick<ObjectRec
 }
 
 interface SnapshotSourceDeps {
-  readonly store: Pick<Store, 'registers' | 'bodies' | 'pins'>;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'bodyRepair' | 'pins'>;
   readonly sleeper: Sleeper;
   readonly source: Pick<SyncSource, 'serveRecords'>;
 }
@@ -149,7 +149,7 @@ export class SnapshotSource {
     const { store } = this.#deps;
     await store.bodies.confirmBody(key, bodyId);
     if (!store.bodies.hasBody(key, bodyId) && !this.#links.has(bodyId)) {
-      const link = store.bodies.linkIdenticalBody(key, { bodyId, size, digest, dataShards }, 'frees-space', 'all');
+      const link = store.bodyRepair.linkIdenticalBody(key, { bodyId, size, digest, dataShards }, 'frees-space', 'all');
       this.#links.set(
         bodyId,
         link.finally(() => this.#links.delete(bodyId)),

@@ -31,7 +31,7 @@ export interface SyncSourceDeps {
   /** Charges outgoing bytes to the background rate limit. Resolves when they may be sent. */
   readonly throttle: (bytes: number) => Promise<void>;
   readonly onSent: (bytes: number) => void;
-  readonly store: Pick<Store, 'registers' | 'scanner' | 'bodies' | 'pins'>;
+  readonly store: Pick<Store, 'registers' | 'scanner' | 'bodies' | 'bodyRepair' | 'pins'>;
   readonly views: ViewSource;
   readonly rules: Rules;
 }
@@ -175,7 +175,7 @@ export class SyncSource {
     const isDamagedAt = new Map<number, boolean>();
     for (const [i, key] of replaced) {
       const position = getKeyPosition(key, MAX_KEY_BITS);
-      if (!isDamagedAt.has(position)) isDamagedAt.set(position, await store.bodies.hasDamagedVersion(key));
+      if (!isDamagedAt.has(position)) isDamagedAt.set(position, await store.bodyRepair.hasDamagedVersion(key));
       if (isDamagedAt.get(position) === true) states[i] = 'missing';
     }
     const staleAfterVersions = checkEpochMismatch(views, request.epoch, rules);
@@ -191,7 +191,7 @@ export class SyncSource {
     const loaded = await loadUnlessCorrupt(store.registers, key, summary, () => Promise.resolve());
     if (loaded !== 'corrupt') return loaded;
     const name = await store.registers.findName(key);
-    return name === null ? null : { name, record: await describeCorruptRecord(store.bodies, key, summary) };
+    return name === null ? null : { name, record: await describeCorruptRecord(store.bodyRepair, key, summary) };
   }
 
   /** Reads the accepted record and its inline body. Resolves to null if there is none. */

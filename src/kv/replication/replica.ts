@@ -81,7 +81,7 @@ import { toFaultReply } from '../bodies/rejection.ts';
 import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/io/corrupt-copy.ts';
 
 export interface ReplicaDeps {
-  readonly store: Pick<Store, 'registers' | 'bodies' | 'pins' | 'admission'>;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'bodyRepair' | 'pins' | 'admission'>;
   readonly views: ViewSource;
   readonly caller: PeerCaller;
   readonly rules: Rules;
@@ -369,7 +369,8 @@ export class Replica {
     const isStuck = store.registers.isLogStalled && !store.registers.isKeyDurable(key);
     const isUnsynced = isStuck && findReplicasOf(layout, key).old.length > 1;
     const durable = isUnsynced ? Promise.resolve() : store.registers.whenDurable(key);
-    const accepted = await this.#loadAccepted(key, request.name, summary, durable);
+    // Even after a failure, the hold must outlast the read of the body.
+    const accepted = await this.#loadAccepted(key, request.name, summary, durable).finally(() => body);
     if (typeof accepted === 'string') {
       operations.end('read', startedAt, false);
       return buildReadFault(accepted);
@@ -394,7 +395,7 @@ export class Replica {
   /** A cached body does not wait, or the reads of a frequently overwritten key would always come too late. */
   #readInline(key: ObjectKey, bodyId: BodyId, size: number, remainingMs: number): Promise<BodyBytes | null> {
     const { store } = this.#deps;
-    const read = (): Promise<BodyBytes | null> => store.bodies.readBody(key, bodyId, 0, size);
+    const read = (): Promise<BodyBytes | null> => store.bodies.readHeldBody(key, bodyId, 0, size);
     return store.bodies.isBodyCached(key, bodyId) ? read() : this.#smallReads.run(bodyId, remainingMs, read);
   }
 
@@ -520,7 +521,7 @@ export class Replica {
       const stored = await store.bodies.readBody(key, bodyId, offset, Math.min(length, MAX_FRAME_BODY_BYTES));
       if (stored !== null && stored.shard === undefined) this.#deps.onSuspectCopy(key);
       if (stored?.shard !== undefined && createHash('sha256').update(stored.bytes).digest('hex') === sha256)
-        store.bodies.markWrongShard(key, bodyId);
+        store.bodyRepair.markWrongShard(key, bodyId);
     });
     return { kind: 'shard-mismatch-reply' };
   }
@@ -605,7 +606,7 @@ export class Replica {
     const { store, sleeper } = this.#deps;
     const loadPromise = loadUnlessCorrupt(store.registers, key, summary, () => sleeper.wait(READ_RETRY_DELAY_MS))
       .then(async (found) =>
-        found === 'corrupt' ? { name, record: await describeCorruptRecord(store.bodies, key, summary) } : found,
+        found === 'corrupt' ? { name, record: await describeCorruptRecord(store.bodyRepair, key, summary) } : found,
       )
       .catch(classifyReadError);
     await this.#waitDurable(logWrite);

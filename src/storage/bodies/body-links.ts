@@ -100,7 +100,7 @@ export class BodyLinks {
   }
 
   /**
-   * See `BodyStore.linkIdenticalBody`. Disk errors propagate.
+   * See `BodyRepairStore.linkIdenticalBody`. Disk errors propagate.
    *
    * @param triesMarked - Also tries the files that are marked as corrupt. They come last, or the versions of one body
    *   could settle on different files.
@@ -192,7 +192,7 @@ export class BodyLinks {
     return own === null || own.table.equals(source.table) !== isWrong;
   }
 
-  /** See `BodyStore.linkPartialBody`. Disk errors propagate. */
+  /** See `BodyRepairStore.linkPartialBody`. Disk errors propagate. */
   async linkPartial(key: ObjectKey, body: BodyIdentity): Promise<void> {
     const { bodyId, size, dataShards } = body;
     const content = this.#getExpectedContent(key, body);

@@ -16,7 +16,7 @@ import { isValidId, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { SerialQueue } from '../../common/pacing/serial-queue.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import type { BodyBytes, BodyStore, DamagedChunk, UnreferencedBody } from '../io/store.ts';
+import type { BodyBytes, BodyRepairStore, DamagedChunk, UnreferencedBody } from '../io/store.ts';
 import { catchUnreadable, readWithRetry } from '../io/unreadable.ts';
 import { getBodyPath, getRepairDirectory } from './body-format.ts';
 import type { BodyReference } from './body-references.ts';
@@ -43,7 +43,7 @@ interface Entry {
 /** The bodies of one turn, each with its key if that is known. */
 type OverflowPage = Map<BodyId, ObjectKey | null>;
 
-type DisplacedRange = Parameters<BodyStore['readDisplacedShard']>;
+type DisplacedRange = Parameters<BodyRepairStore['readDisplacedShard']>;
 
 const OVERFLOW_NAME = 'displaced';
 /** The last digits of a body ID are random. With four, 50 million bodies have 800 files per directory. */
@@ -175,7 +175,7 @@ export class DisplacedShards {
     return [...(this.#entries.get(bodyId)?.files ?? []), ...overflow];
   }
 
-  /** See `BodyStore.readDisplacedShard`. */
+  /** See `BodyRepairStore.readDisplacedShard`. */
   async read(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<BodyBytes | null> {
     const files = (await this.listFiles(bodyId)).filter(({ shard }) => shard.index === index);
     return readWithRetry(() => this.#reader.read(files, { bodyId, size, shard: files[0]?.shard }, offset, length));

@@ -23,6 +23,7 @@ import type {
   BodyCheck,
   BodyContent,
   BodyIdentity,
+  BodyRepairStore,
   BodyStore,
   BodyWriter,
   LinkOutcome,
@@ -45,7 +46,7 @@ export interface InlineShardsDeps {
   readonly state: StoreState;
   readonly marks: DamageMarks;
   readonly bodies: BodyAccess & {
-    readonly readDamaged: BodyStore['readDamagedChunk'];
+    readonly readDamaged: BodyRepairStore['readDamagedChunk'];
     readonly openFile: (...args: [ObjectKey, BodyId, BodyCheck, WriteOrigin]) => ReturnType<BodyStore['openBody']>;
     readonly files: Pick<BodyFiles, 'isSettled'>;
     readonly inventory: Pick<BodyInventory, 'mayBeUnknownOrphan' | 'hasLeftover'>;

@@ -14,15 +14,14 @@ import { getShardSize, isSameShard, type ShardId } from '../../common/domain/bod
 import type { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import { UNKNOWN_DIGEST, type RecordBody } from '../../common/domain/registers/stored-object.ts';
-import { BodyHasher, computeBodyDigest, matchesDigest } from '../../common/encoding/body-digest.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
+import { BodyHasher, matchesDigest } from '../../common/encoding/body-digest.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { IndexEntry } from '../index/entry-format.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles, type BodyFilesDeps, type BodyWriteRequest } from './body-files.ts';
-import { getWholeSize, listLinkIds } from './body-format.ts';
+import { listLinkIds } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
 import { BodyInventory, type BodyInventoryDeps, type BodyInventoryOptions } from './body-inventory.ts';
 import type { StartupListing } from './body-listing.ts';
@@ -193,16 +192,6 @@ export class LocalBodies {
     );
   }
 
-  /** See `BodyStore.scanSuspectBodies`. Needs no hold. */
-  isSuspect(key: ObjectKey, { bodyId, bodyAt, size, shard, damage }: IndexEntry): boolean {
-    const { state, self } = this.#deps;
-    if (bodyId === null || size === 0) return false;
-    if (damage !== undefined) return true;
-    if (bodyAt === 0 || this.marks.get(null, bodyId) !== undefined || state.staged.peek(bodyId) !== null) return true;
-    const memberCount = state.node.layout?.members.length ?? Infinity;
-    return shard !== undefined && (shard.dataShards > memberCount || state.bodies.isForeignShard(self, key, shard));
-  }
-
   #logFile(key: ObjectKey, bodyId: BodyId, { size, digest, shard }: BodyContent, isDeferred = false): Promise<void> {
     const fileSize = getShardSize(size, shard?.dataShards);
     this.inventory.markConfirmed(bodyId);
@@ -217,26 +206,6 @@ export class LocalBodies {
   /** Returns null if the body is not on this node. A corrupt file still has a location. */
   locate(key: ObjectKey, bodyId: BodyId): BodyLocation | null {
     return this.#deps.state.bodies.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
-  }
-
-  /** Returns null if the body is not stored or is corrupt. Disk errors propagate. */
-  async describe(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
-    const location = this.locate(key, bodyId);
-    if (location === null) return null;
-    const { at, size, shard } = location;
-    if (at === BODY_IN_FILE) {
-      const metadata = await this.files.readMetadata(bodyId);
-      if (metadata === null || !isSameShard(metadata.shard, shard)) return null;
-      // A shard that was inline has lost the size of its body along with the digest.
-      if (shard !== undefined && metadata.digest === UNKNOWN_DIGEST) return null;
-      const coding = shard && { size: getWholeSize(metadata), dataShards: shard.dataShards };
-      return { bodyId, size, digest: metadata.digest, where: 'file', chunkCrcs: [], ...coding };
-    }
-    const stored = shard === undefined ? await this.read(key, bodyId, 0, size) : null;
-    if (stored === null) return null;
-    // Only the record tells the algorithm of an inline body.
-    const digest = computeBodyDigest('SHA256', stored.bytes);
-    return { bodyId, size, digest, where: 'inline', chunkCrcs: [] };
   }
 
   /** Caches a newly written inline body, which is likely to be read soon. */
@@ -362,7 +331,7 @@ export class LocalBodies {
     return record?.kind === 'object' && record.body.bodyId === bodyId ? { linkIds, digest: record.body.digest } : null;
   }
 
-  /** See `BodyStore.readDamagedChunk`. */
+  /** See `BodyRepairStore.readDamagedChunk`. */
   async readDamaged(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
     const location = this.locate(key, bodyId);
     if (location === null || location.at === BODY_IN_FILE) {
@@ -523,11 +492,6 @@ export class LocalBodies {
   /** Returns the shard that the index names for a file without a footer, unless that changed since `before`. */
   #findUnchangedShard(key: ObjectKey, bodyId: BodyId, before: BodyLocation | null): ShardId | undefined {
     return isSameShard(before?.shard, this.locate(key, bodyId)?.shard) ? before?.shard : undefined;
-  }
-
-  /** Keeps the handle of a replaced body, because a download in progress could not reopen its file. */
-  invalidateHandle(key: ObjectKey, bodyId: BodyId): void {
-    if (this.locate(key, bodyId) !== null) this.files.invalidateHandle(bodyId);
   }
 
   /** Reads the whole body from disk and checks its digest, or a shard's CRCs. Decides whether it counts as stored. */

@@ -106,7 +106,7 @@ export class StoredFileReader {
     return null;
   }
 
-  /** See `BodyStore.readDamagedChunk`. Uses the first file that exists. */
+  /** See `BodyRepairStore.readDamagedChunk`. Uses the first file that exists. */
   async readDamaged(
     files: Files,
     wanted: Pick<ExpectedFile, 'bodyId' | 'size'>,

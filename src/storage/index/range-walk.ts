@@ -8,7 +8,7 @@ import type {
   ScanEntry,
   TombstoneEntry,
   RegisterScanner,
-  BodyStore,
+  BodyRepairStore,
 } from '../io/store.ts';
 import type { ScanOptions } from '../tables/table-set.ts';
 import { positionToBucket, type InclusiveSpan } from './bucket-table.ts';
@@ -63,7 +63,7 @@ export async function scanSuspectBodies(
   after: ObjectKey | null,
   maxScanned: number,
   isSuspect: (key: ObjectKey, entry: IndexEntry) => boolean,
-): ReturnType<BodyStore['scanSuspectBodies']> {
+): ReturnType<BodyRepairStore['scanSuspectBodies']> {
   const keys: ObjectKey[] = [];
   const next = await walkPage(index, [ALL_POSITIONS], { after, maxScanned }, (entry) => {
     if (entry.kind === 'object' && isSuspect(entry.key, entry.decode())) keys.push(entry.key);

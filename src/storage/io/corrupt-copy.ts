@@ -4,7 +4,7 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { CORRUPT_COPY_VALUE } from '../../common/domain/registers/lost-record.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { describeEmptyBody, UNKNOWN_DIGEST, type ObjectRecord } from '../../common/domain/registers/stored-object.ts';
-import type { LoadedRecord, RegisterStore, RegisterSummary, BodyStore } from './store.ts';
+import type { LoadedRecord, RegisterStore, RegisterSummary, BodyRepairStore } from './store.ts';
 import { catchUnreadable, readWithRetry } from './unreadable.ts';
 
 /**
@@ -32,7 +32,7 @@ export async function loadUnlessCorrupt(
  * history, so a retry of an earlier write has an unknown outcome (R9).
  */
 export async function describeCorruptRecord(
-  store: Pick<BodyStore, 'describeBody'>,
+  store: Pick<BodyRepairStore, 'describeBody'>,
   key: ObjectKey,
   { kind, version, bodyId, size, dataShards, isHidden, hasWork }: RegisterSummary,
 ): Promise<ObjectRecord> {

@@ -270,6 +270,7 @@ export interface Store {
   readonly registers: RegisterStore;
   readonly scanner: RegisterScanner;
   readonly bodies: BodyStore;
+  readonly bodyRepair: BodyRepairStore;
   readonly pins: PinStore;
   readonly node: NodeStateStore;
   readonly admission: WriteAdmission;
@@ -426,10 +427,8 @@ export interface RegisterScanner {
   countObjects(ranges: readonly TokenRange[]): Promise<number>;
 }
 
-/** Stores and reads the bodies of objects. */
+/** Stores and reads the bodies of objects. A healthy PUT or GET needs no `BodyRepairStore`. */
 export interface BodyStore {
-  /** Describes a stored body without its record. Returns null if the body is not stored or is corrupt. */
-  describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null>;
   /**
    * Stores an unreferenced body until STAGING_TTL_MS expires, unless the key's accepted record already has a copy. The
    * store takes ownership of the buffer.
@@ -451,55 +450,8 @@ export interface BodyStore {
     newBodyId: BodyId,
     origin?: WriteOrigin,
   ): Promise<LinkOutcome>;
-  /**
-   * Stores a large body as a hard link to an intact local file with the same link prefix, digest and shard, such as
-   * another version's. Atomically replaces a corrupt file.
-   * Resolves once that is durable, or to false if there is no such file
-   * or it cannot be linked, or to `busy` if the body's file is being written or replaced, or there is no space
-   * to link a shard. Never rejects.
-   *
-   * @param sources - `all` includes the inline shards. Finding one costs more than a rebuild.
-   */
-  linkIdenticalBody(
-    key: ObjectKey,
-    body: BodyIdentity,
-    origin?: WriteOrigin,
-    sources?: 'files' | 'all',
-  ): Promise<boolean | 'busy'>;
-  /** If this node has no file of a lost body, links to a corrupt file of the same data, if any. Never rejects. */
-  linkPartialBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<void>;
   /** Returns whether `readBody` would be served from memory. */
   isBodyCached(key: ObjectKey, bodyId: BodyId): boolean;
-  /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */
-  hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
-  /** Whether a record at the key's ring position, such as a version, has a missing, damaged or unconfirmed body. */
-  hasDamagedVersion(key: ObjectKey): Promise<boolean>;
-  /**
-   * Returns false only if `hasBody` holds for every accepted record. Takes constant time.
-   *
-   * @param areSlotsChecked - The caller has checked every shard in the current layout. Otherwise any may be misplaced.
-   */
-  mayLackBodies(areSlotsChecked?: boolean): boolean;
-  /**
-   * Scans up to `maxScanned` registers for the keys that may fail `hasBody`, or whose body needs more shards than there
-   * are members. `next` is the cursor, or null at the end of the index. Like a `scan` that skips gaps.
-   */
-  scanSuspectBodies(
-    after: ObjectKey | null,
-    maxScanned: number,
-  ): Promise<{ readonly keys: readonly ObjectKey[]; readonly next: ObjectKey | null }>;
-  /** Returns the numbers of the body's shards that this node has kept when it replaced their file (C8). */
-  listDisplacedShards(bodyId: BodyId): Promise<readonly number[]>;
-  /** Like `readBody`, for one of those shards. */
-  readDisplacedShard(
-    bodyId: BodyId,
-    index: number,
-    size: number,
-    offset: number,
-    length: number,
-  ): Promise<BodyBytes | null>;
-  /** Like `readDamagedChunk`, for one of those shards. */
-  readDamagedDisplacedChunk(...args: Parameters<BodyStore['readDisplacedShard']>): Promise<DamagedChunk | null>;
   /**
    * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged, or the key's accepted
    * record references it. A pinned shard is dropped when that pin is released. Never rejected for lack of capacity.
@@ -543,14 +495,71 @@ export interface BodyStore {
    * @param size - The file's size. With it, a file that no record references yet is read too, as after a rebuilt log.
    */
   readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number, size?: number): Promise<BodyBytes | null>;
+  /** Like `readBody`, for a caller that holds the key until the result has settled. */
+  readHeldBody: BodyStore['readBody'];
   /** Keeps a body's file readable for a read that has to wait, even if the body is replaced meanwhile. Does no I/O. */
   expectBodyRead(bodyId: BodyId): void;
+  /** If false, `BodyRepairStore.listDisplacedShards` would return none. Does no I/O. */
+  mayHaveDisplacedShards(bodyId: BodyId): boolean;
+}
+
+/** Finds damaged and displaced bodies, and reads or links what remains of them. */
+export interface BodyRepairStore {
+  /** Describes a stored body without its record. Returns null if the body is not stored or is corrupt. */
+  describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null>;
+  /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */
+  hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
+  /** Whether a record at the key's ring position, such as a version, has a missing, damaged or unconfirmed body. */
+  hasDamagedVersion(key: ObjectKey): Promise<boolean>;
+  /**
+   * Returns false only if `hasBody` holds for every accepted record. Takes constant time.
+   *
+   * @param areSlotsChecked - The caller has checked every shard in the current layout. Otherwise any may be misplaced.
+   */
+  mayLackBodies(areSlotsChecked?: boolean): boolean;
+  /**
+   * Scans up to `maxScanned` registers for the keys that may fail `hasBody`, or whose body needs more shards than there
+   * are members. `next` is the cursor, or null at the end of the index. Like a `scan` that skips gaps.
+   */
+  scanSuspectBodies(
+    after: ObjectKey | null,
+    maxScanned: number,
+  ): Promise<{ readonly keys: readonly ObjectKey[]; readonly next: ObjectKey | null }>;
+  /** Returns the numbers of the body's shards that this node has kept when it replaced their file (C8). */
+  listDisplacedShards(bodyId: BodyId): Promise<readonly number[]>;
+  /** Like `readBody`, for one of those shards. */
+  readDisplacedShard(
+    bodyId: BodyId,
+    index: number,
+    size: number,
+    offset: number,
+    length: number,
+  ): Promise<BodyBytes | null>;
+  /** Like `readDamagedChunk`, for one of those shards. */
+  readDamagedDisplacedChunk(...args: Parameters<BodyRepairStore['readDisplacedShard']>): Promise<DamagedChunk | null>;
   /** Makes the next read of a stored body reopen its file. */
   invalidateBodyHandle(key: ObjectKey, bodyId: BodyId): void;
   /** Marks a shard file whose CRCs match, but whose bytes are wrong. It is unreadable until it is replaced. */
   markWrongShard(key: ObjectKey, bodyId: BodyId): void;
   /** Reads one chunk without verifying it. Returns null if this node has no copy of the body. */
   readDamagedChunk(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null>;
+  /**
+   * Stores a large body as a hard link to an intact local file with the same link prefix, digest and shard, such as
+   * another version's. Atomically replaces a corrupt file.
+   * Resolves once that is durable, or to false if there is no such file
+   * or it cannot be linked, or to `busy` if the body's file is being written or replaced, or there is no space
+   * to link a shard. Never rejects.
+   *
+   * @param sources - `all` includes the inline shards. Finding one costs more than a rebuild.
+   */
+  linkIdenticalBody(
+    key: ObjectKey,
+    body: BodyIdentity,
+    origin?: WriteOrigin,
+    sources?: 'files' | 'all',
+  ): Promise<boolean | 'busy'>;
+  /** If this node has no file of a lost body, links to a corrupt file of the same data, if any. Never rejects. */
+  linkPartialBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<void>;
 }
 
 /** See `ShardPin`. */

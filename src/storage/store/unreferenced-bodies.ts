@@ -11,6 +11,7 @@ import { listSetAsideDirectories, sumFileSizes } from '../io/file-sizes.ts';
 import { NO_KEY } from '../log/log-record.ts';
 import type { StoreState } from '../index/store-state.ts';
 import type { ChangeWriter } from './change-writer.ts';
+import type { LocalBodyRepair } from './local-body-repair.ts';
 import type { LocalBodyStore } from './local-body-store.ts';
 
 export interface UnreferencedBodiesDeps {
@@ -20,6 +21,7 @@ export interface UnreferencedBodiesDeps {
   readonly changes: ChangeWriter;
   readonly bodies: LocalBodies;
   readonly bodyStore: LocalBodyStore;
+  readonly bodyRepair: LocalBodyRepair;
   /** The node's data directory. */
   readonly directory: string;
   /** See `Identity`. */
@@ -84,9 +86,8 @@ export class UnreferencedBodies {
         await this.#deps.state.index.hold(key, async () => this.#deps.bodyStore.confirmBody(key, bodyId));
       if (links === 'any') return references;
     }
-    const isWanted = this.#deps.bodyStore.mayNeedRemains()
-      ? (link: BodyReference): boolean => this.#deps.bodyStore.needsRemains(link)
-      : undefined;
+    const { bodyRepair } = this.#deps;
+    const isWanted = bodyRepair.mayNeedRemains() ? bodyRepair.needsRemains.bind(bodyRepair) : undefined;
     return this.#deps.bodies.references.find(bodies, isWanted);
   }
 

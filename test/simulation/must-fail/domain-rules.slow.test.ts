@@ -353,7 +353,7 @@ describe('on three hosts', () => {
       own.file.markSynced(own.file.changeCount);
       await scenario.waitUntil(() => scenario.findShard(entry, 'x')?.index === own.index, 'the shard is rebuilt');
       await scenario.sleep(5_000);
-      expect(await scenario.getInstance(entry).store.bodies.listDisplacedShards(own.bodyId)).toEqual([other.index]);
+      expect(await scenario.getInstance(entry).store.bodyRepair.listDisplacedShards(own.bodyId)).toEqual([other.index]);
     }));
 });
 

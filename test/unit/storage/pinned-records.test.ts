@@ -189,7 +189,7 @@ describe('without a code', () => {
     const { disk, store: first } = await replaceWithMultipart(3);
     const { record } = assertDefined(await first.pins.loadPinnedRecord(KEY, ballot(2)), 'a pin');
     for (const [path] of disk.files()) if (path.includes('/bodies/')) disk.loseFile(path);
-    await first.registers.hold(KEY, () => first.bodies.invalidateBodyHandle(KEY, bodyId(1)));
+    await first.registers.hold(KEY, () => first.bodyRepair.invalidateBodyHandle(KEY, bodyId(1)));
     expect(await first.bodies.readBody(KEY, bodyId(1), 0, 12)).toBeNull();
     await first.registers.accept(KEY, 'x', ballot(3), assertDefined(record, 'a record'));
     await stageFile(first, KEY, bodyId(1), Buffer.alloc(12, 'x'));

@@ -36,7 +36,8 @@ export interface SystemRecordsDeps {
   readonly meter: Meter;
   readonly rules: Rules;
   readonly caller: PeerCaller;
-  readonly store: Pick<Store, 'registers' | 'scanner' | 'bodies' | 'node'> & Pick<ScrubTarget, 'registers'>;
+  readonly store: Pick<Store, 'registers' | 'scanner' | 'bodies' | 'bodyRepair' | 'node'> &
+    Pick<ScrubTarget, 'registers'>;
   readonly views: ViewSource;
   readonly file: SystemCopyFile;
   readonly lostItems: LostItems;

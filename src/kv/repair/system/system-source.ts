@@ -31,7 +31,7 @@ import type { SystemCatalog } from './system-catalog.ts';
 export type SystemRequest = RequestOf<'system-digests' | 'system-slice' | 'system-records'>;
 
 export interface SystemSourceDeps {
-  readonly store: Pick<Store, 'registers' | 'bodies'>;
+  readonly store: Pick<Store, 'registers' | 'bodies' | 'bodyRepair'>;
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly catalog: SystemCatalog;
@@ -138,7 +138,7 @@ export class SystemSource {
     const loaded = await store.registers.load(key, summary).catch(() => null);
     if (loaded !== null && (loaded.record.kind !== 'object' || isBodyStored(store.bodies, key, loaded.record.body)))
       return loaded;
-    const record = await describeCorruptRecord(store.bodies, key, summary);
+    const record = await describeCorruptRecord(store.bodyRepair, key, summary);
     if (record.kind !== 'object') return { name: lost.name, record };
     const body = record.body.digest === UNKNOWN_DIGEST ? describeEmptyBody(record.version) : record.body;
     return { name: lost.name, record: toLostRecord({ ...record, body }) };

@@ -135,7 +135,8 @@ function createDispatcher(
     if (request.kind === 'records') return await source.serveRecords(request);
     if (request.kind === 'restore-record') return await snapshot.serveRecord(request);
     if (request.kind === 'restore-shard') return await snapshot.serveShard(request);
-    if (request.kind === 'chunk-fetch') return await serveChunkFetch({ store, sleeper }, request);
+    if (request.kind === 'chunk-fetch')
+      return await store.registers.hold(request.key, () => serveChunkFetch({ store, sleeper }, request));
     throw new DhtError('DHT_ERR_NOT_READY', 'this node is restoring a snapshot');
   };
 }

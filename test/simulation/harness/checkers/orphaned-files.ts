@@ -31,7 +31,7 @@ export function findGarbage(nodes: readonly SimNode[]): readonly string[] {
 export function checkOrphanedFiles(
   nodeName: string,
   paths: readonly string[],
-  store: Pick<Store, 'registers' | 'bodies'>,
+  store: Pick<Store, 'registers' | 'bodies' | 'bodyRepair'>,
 ): readonly string[] {
   const referenced = new Set(
     peek(store)

@@ -31,7 +31,7 @@ interface Sample {
   readonly epoch: Epoch;
 }
 
-export type CheckedStore = Pick<Store, 'registers' | 'bodies'>;
+export type CheckedStore = Pick<Store, 'registers' | 'bodies' | 'bodyRepair'>;
 
 export class RegisterChecker {
   readonly #baselines = new Map<NodeId, Map<ObjectKey, Sample>>();

@@ -38,7 +38,7 @@ import type {
   ShardPin,
   StoreTotals,
   RegisterScanner,
-  BodyStore,
+  BodyRepairStore,
 } from '../../../../src/storage/io/store.ts';
 import type { VerifyResult } from '../../../../src/storage/maintenance/scrub.ts';
 import type { BodyLocation } from '../../../../src/storage/index/staged-bodies.ts';
@@ -102,6 +102,7 @@ export class MemoryStore implements RepairStore {
   readonly registers = this;
   readonly scanner = this;
   readonly bodies = this;
+  readonly bodyRepair = this;
   readonly pins = this;
   readonly node = this;
   readonly admission = this;
@@ -349,8 +350,12 @@ export class MemoryStore implements RepairStore {
     return true;
   }
 
-  scanSuspectBodies(after: ObjectKey | null, maxScanned: number): ReturnType<BodyStore['scanSuspectBodies']> {
+  scanSuspectBodies(after: ObjectKey | null, maxScanned: number): ReturnType<BodyRepairStore['scanSuspectBodies']> {
     return this.#loads.scan(() => scanSuspectBodies(this.#state.index, after, maxScanned, () => true));
+  }
+
+  mayHaveDisplacedShards(): boolean {
+    return false;
   }
 
   listDisplacedShards(): Promise<readonly number[]> {
@@ -459,12 +464,17 @@ export class MemoryStore implements RepairStore {
   }
 
   readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
-    return this.hold(key, () => {
-      const bytes = this.#findBody(key, bodyId);
-      const shard = this.#locate(key, bodyId)?.shard;
-      // The reader frees the chunks of a file.
-      return bytes && { bytes: Buffer.from(bytes.subarray(offset, offset + length)), size: bytes.length, shard };
-    });
+    return this.hold(key, () => this.readHeldBody(key, bodyId, offset, length));
+  }
+
+  readHeldBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
+    this.#state.index.find(key);
+    const bytes = this.#findBody(key, bodyId);
+    const shard = this.#locate(key, bodyId)?.shard;
+    // The reader frees the chunks of a file.
+    return Promise.resolve(
+      bytes && { bytes: Buffer.from(bytes.subarray(offset, offset + length)), size: bytes.length, shard },
+    );
   }
 
   scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterScanner['scan']> {

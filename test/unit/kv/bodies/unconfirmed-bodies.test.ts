@@ -2,22 +2,10 @@
 import { expect, test } from '@jest/globals';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { PeerIdentity } from '../../../../src/common/domain/cluster/peer-identity.ts';
-import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { deriveLinkId } from '../../../../src/common/domain/ids.ts';
-import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { BodyHandover } from '../../../../src/kv/bodies/body-handover.ts';
-import { BodyDownloads } from '../../../../src/kv/bodies/download.ts';
-import { LostBodies } from '../../../../src/kv/bodies/lost-bodies.ts';
-import { LostItems } from '../../../../src/common/domain/status/lost-items.ts';
-import { PartialCopies } from '../../../../src/kv/bodies/partial-copies.ts';
-import { UploadSessions } from '../../../../src/kv/bodies/upload-sessions.ts';
 import { SnapshotMerge, type SnapshotMergeDeps } from '../../../../src/kv/repair/snapshot-merge.ts';
 import { SnapshotSource } from '../../../../src/kv/repair/snapshot-shards.ts';
-import { Replica } from '../../../../src/kv/replication/replica.ts';
-import { StoreOperationMetrics } from '../../../../src/storage/io/store-operations.ts';
-import { SIM_METER } from '../../../simulation/harness/sim-meter.ts';
-import { createStreamOptions, FakeViews } from '../../../support/replica-cluster.ts';
 import {
   assignSlot,
   buildCodedRecord,
@@ -30,30 +18,18 @@ import {
   stageShard,
 } from '../../storage/shard-fixture.ts';
 import { ballot, bodyId, node, openStoreOrThrow } from '../../storage/store-fixture.ts';
-import { createTestClock, createTestDisk } from '../../storage/test-disk.ts';
+import { createTestDisk } from '../../storage/test-disk.ts';
 import { peek } from '../../../support/peek.ts';
+import { createHandlerDeps, createReplica } from './handler-fixture.ts';
 
 const [NAME, ID] = ['x', bodyId(1)];
 const KEY = objectKey(NAME, 48);
 const BODY_REF = { key: KEY, bodyId: ID };
 const SHARD = { ...CONTENT, name: NAME, bodyId: ID, shard: { dataShards: 2, index: SLOT } };
 const ROUND = { epoch: 1, name: NAME, ballot: ballot(2 ** 50), origin: 'client' } as const;
-const OPTIONS = {
-  ...SHARD_OPTIONS.bodies,
-  ...createStreamOptions(SHARD_OPTIONS.bodies),
-  downloadsMax: 1,
-  maxQueuedDownloads: 1,
-  sessionsMax: 1,
-  contendedIdleTimeoutMs: 1,
-  bodyFetchTimeoutMs: 1,
-  bodyHedgeDelayMs: 1,
-  pendingDownloads: { tasksMax: 1, waitMs: 1 },
-  hotKeys: { entriesPerKeyMax: 1, totalEntriesMax: 1 },
-};
 
 const ignore = (): void => undefined;
 
-/** No peer replies. */
 async function restartNode({ hasLink = false } = {}) {
   const disk = createTestDisk('unconfirmed');
   const previous = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
@@ -62,27 +38,11 @@ async function restartNode({ hasLink = false } = {}) {
   await previous.registers.accept(KEY, NAME, ballot(1), buildCodedRecord(1, ID));
   if (hasLink) await previous.bodies.linkBody(objectKey('copy', 48), KEY, ID, deriveLinkId(ID, bodyId(2)));
   const store = await restartWithoutFile(previous, disk, ID);
-  const clock = createTestClock();
-  const deps = {
-    store,
-    clock,
-    rules: ALL_RULES,
-    sleeper: new Sleeper(clock),
-    views: new FakeViews(store.node.nodeId, assertDefined(store.node.layout(), 'layout')),
-    caller: { call: () => Promise.resolve({ kind: 'not-sent', detail: 'no network' } as const) },
-    throttle: () => Promise.resolve(),
-  };
-  const downloads = new BodyDownloads({ ...deps, onBytes: ignore }, OPTIONS);
-  const partialCopies = new PartialCopies(deps, OPTIONS);
-  const lostBodies = new LostBodies({ ...deps, downloads, partialCopies, lostItems: new LostItems() });
-  const uploadSessions = new UploadSessions({ ...deps, lostBodies }, OPTIONS);
-  return { ...deps, downloads, partialCopies, lostBodies, uploadSessions };
+  return createHandlerDeps(store);
 }
 
 test('PREPARE promises without the shard', async () => {
-  const deps = await restartNode();
-  const operations = new StoreOperationMetrics(SIM_METER, deps.clock);
-  const replica = new Replica({ ...deps, operations, onMissingBody: ignore, onSuspectCopy: ignore }, OPTIONS);
+  const replica = createReplica(await restartNode());
   const reply = await replica.prepare({ kind: 'prepare', ...ROUND, staged: null, body: null, codedBodyId: ID }, 1);
   expect(reply).toMatchObject({ state: 'promised', isStaged: false });
 });

@@ -28,9 +28,9 @@ async function createClusterWithObject(bytes: Buffer): Promise<ReplicaCluster> {
 /** Delays the non-empty body reads of the first node. */
 function slowDownReads(cluster: ReplicaCluster, delayMs: number): Record<'startedCount' | 'emptyCount', () => number> {
   const { store } = cluster.node(0);
-  const readBody = store.readBody.bind(store);
+  const readBody = store.readHeldBody.bind(store);
   let [count, emptyCount] = [0, 0];
-  store.readBody = async (key, bodyId, offset, length) => {
+  store.readHeldBody = async (key, bodyId, offset, length) => {
     if (length === 0) emptyCount++;
     else {
       count++;
@@ -90,7 +90,7 @@ describe('a busy disk', () => {
     const cluster = await createClusterWithObject(BYTES);
     const { bodyId } = (await getExisting(cluster, cluster.node(0))).record.body;
     const { store, replica } = cluster.node(0);
-    jest.spyOn(store, 'readBody').mockReturnValueOnce(Promise.withResolvers<null>().promise);
+    jest.spyOn(store, 'readHeldBody').mockReturnValueOnce(Promise.withResolvers<null>().promise);
     const probe = buildChunkFetch({ key: KEY, bodyId, offset: 0, length: 0 });
     void replica.readChunks(probe, 2_000);
     await cluster.clock.runUntilSettled(new Promise<void>((resolve) => void cluster.clock.after(2_001, resolve)));
@@ -296,7 +296,12 @@ describe('overwriting an object', () => {
 describe('a read error on every replica', () => {
   const get = { name: 'n', wantBody: true } as const;
 
-  function failReads(cluster: ReplicaCluster, method: 'readBody' | 'load', errno: string, durationMs: number): void {
+  function failReads(
+    cluster: ReplicaCluster,
+    method: 'readHeldBody' | 'load',
+    errno: string,
+    durationMs: number,
+  ): void {
     const cause = Object.assign(new Error(errno), { code: errno });
     for (const { store } of cluster.nodes) {
       const spy = jest.spyOn(store, method).mockRejectedValue(new DhtError('DHT_ERR_DISK_FAILED', errno, { cause }));
@@ -305,10 +310,10 @@ describe('a read error on every replica', () => {
   }
 
   test.each([
-    ['readBody', 'EMFILE', 10, 'DHT_ERR_NO_QUORUM'],
-    ['readBody', 'EMFILE', 330, 'DHT_ERR_NO_QUORUM'],
+    ['readHeldBody', 'EMFILE', 10, 'DHT_ERR_NO_QUORUM'],
+    ['readHeldBody', 'EMFILE', 330, 'DHT_ERR_NO_QUORUM'],
     ['load', 'EMFILE', 10, 'DHT_ERR_NO_QUORUM'],
-    ['readBody', 'EIO', 330, 'DHT_ERR_DATA_LOST'],
+    ['readHeldBody', 'EIO', 330, 'DHT_ERR_DATA_LOST'],
     ['load', 'EIO', 10, 'DHT_ERR_DATA_LOST'],
   ] as const)('in %s with %s fails a read of %i bytes with %s', async (method, errno, size, code) => {
     const cluster = await createClusterWithObject(generateBytes(size));
@@ -324,7 +329,7 @@ describe('a read error on every replica', () => {
     const cluster = await createClusterWithObject(BYTES);
     await flushMicrotasks();
     const { open } = await getExisting(cluster, cluster.node(3));
-    failReads(cluster, 'readBody', errno, durationMs);
+    failReads(cluster, 'readHeldBody', errno, durationMs);
     expect((await readAll(cluster, open(FULL_RANGE))).equals(BYTES)).toBe(true);
   });
 });

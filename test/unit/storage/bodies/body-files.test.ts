@@ -876,7 +876,7 @@ describe('corruption', () => {
     const file = disk.open(getBodyPath(bodyId(1)), 'update');
     disk.write(file, file.size, Buffer.alloc(3));
     expect((await store.bodies.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
-    await store.registers.hold(key, () => store.bodies.invalidateBodyHandle(key, bodyId(1)));
+    await store.registers.hold(key, () => store.bodyRepair.invalidateBodyHandle(key, bodyId(1)));
     expect((await store.bodies.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
     expect(corruptions).toEqual([`the file of body ${bodyId(1)} is corrupt`]);
   });

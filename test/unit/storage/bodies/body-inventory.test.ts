@@ -391,7 +391,7 @@ describe('before the inventory is complete', () => {
     const f = await Fixture.create(1);
     f.disk.loseFile(path(1));
     await f.restart();
-    expect(await f.store.bodies.hasDamagedVersion(key(1))).toBe(true);
+    expect(await f.store.bodyRepair.hasDamagedVersion(key(1))).toBe(true);
     await check(f.store);
     expect(f.has(1)).toBe(false);
   });
@@ -424,7 +424,7 @@ describe('before the inventory is complete', () => {
     await tick();
     await f.restart();
     const bodyId = deriveLinkId(id(2), id(3));
-    expect(await f.store.bodies.linkIdenticalBody(key(3), { ...content, bodyId })).toBe(true);
+    expect(await f.store.bodyRepair.linkIdenticalBody(key(3), { ...content, bodyId })).toBe(true);
     const durable = new Map(f.disk.takeSnapshot().files).get(getBodyPath(DIRECTORY, bodyId));
     expect(durable?.length).toBeGreaterThan(CONTENT.size);
   });

@@ -229,7 +229,7 @@ describe('linkIdenticalBody', () => {
     const disk = createTestDisk(seed);
     await createStore(disk);
     let store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect(await store.bodies.linkIdenticalBody(ROW, BODY)).toBe(true);
+    expect(await store.bodyRepair.linkIdenticalBody(ROW, BODY)).toBe(true);
     expect(sumFileBytes(store)).toBe(DATA.length);
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect([await canRead(store, ROW, LINK), isShared(disk)]).toEqual([true, true]);
@@ -239,9 +239,9 @@ describe('linkIdenticalBody', () => {
     const disk = createTestDisk('1');
     await createStore(disk);
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect(await store.bodies.linkIdenticalBody(ROW, { ...BODY, digest: hash('sha256', 'other') })).toBe(false);
+    expect(await store.bodyRepair.linkIdenticalBody(ROW, { ...BODY, digest: hash('sha256', 'other') })).toBe(false);
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
-    expect(await store.bodies.linkIdenticalBody(ROW, BODY)).toBe(false);
+    expect(await store.bodyRepair.linkIdenticalBody(ROW, BODY)).toBe(false);
     expect(disk.files().filter(([path]) => path.includes(LINK))).toEqual([]);
   });
 
@@ -253,7 +253,7 @@ describe('linkIdenticalBody', () => {
     await store.close();
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect([await store.bodies.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, true]);
+    expect([await store.bodyRepair.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, true]);
   });
 
   test('keeps its own intact file if both files have stale marks', async () => {
@@ -266,14 +266,14 @@ describe('linkIdenticalBody', () => {
     await store.close();
     for (const path of paths) disk.flipBit(path, 2000, 0);
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect([await store.bodies.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, false]);
+    expect([await store.bodyRepair.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, false]);
     expect(peek(store).hasBody(ROW, LINK)).toBe(true);
   });
 
   test('reports a body that is being written, so that the caller does not download a second file', async () => {
     const store = await createStore(createTestDisk('1'));
     await store.bodies.openBody(ROW, LINK, 'partial');
-    expect(await store.bodies.linkIdenticalBody(ROW, BODY)).toBe('busy');
+    expect(await store.bodyRepair.linkIdenticalBody(ROW, BODY)).toBe('busy');
   });
 
   test('does not read a link with other data in place of a corrupt file', async () => {
@@ -295,7 +295,7 @@ describe('linkIdenticalBody', () => {
     disk.flipBit(getBodyPath(DIRECTORY, LINK), 2000, 0);
     expect(await store.bodies.readBody(ROW, LINK, 2000, 1)).toMatchObject({ isMisplaced: true });
     expect(peek(store).hasBody(ROW, LINK)).toBe(false);
-    expect(await store.bodies.linkIdenticalBody(ROW, BODY)).toBe(true);
+    expect(await store.bodyRepair.linkIdenticalBody(ROW, BODY)).toBe(true);
     expect([await canRead(store, ROW, LINK), peek(store).hasBody(ROW, LINK), isShared(disk)]).toEqual([
       true,
       true,
@@ -340,7 +340,7 @@ describe('a corrupt file', () => {
     disk.failNext('link', code);
     expect(await store.bodies.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
     expect(peek(store).hasBody(HEAD, SOURCE)).toBe(false);
-    expect(await store.bodies.readDamagedChunk(HEAD, SOURCE, 0, 100)).toEqual({
+    expect(await store.bodyRepair.readDamagedChunk(HEAD, SOURCE, 0, 100)).toEqual({
       bytes: Buffer.alloc(0),
       checksum: null,
       recoveredChecksums: [],

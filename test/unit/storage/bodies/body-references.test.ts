@@ -49,7 +49,7 @@ describe('a search for references', () => {
   test('finds a damaged version that moves behind its walk', async () => {
     await accept(HEAD);
     moveDuringWalk();
-    expect(await store.bodies.hasDamagedVersion(HEAD.key)).toBe(true);
+    expect(await store.bodyRepair.hasDamagedVersion(HEAD.key)).toBe(true);
   });
 
   test('shares one pass with concurrent and later searches, which see newer records', async () => {

@@ -89,7 +89,7 @@ const DAMAGES = {
   },
   partial: (f: Fixture, n: number) => stageShard(f.store, getKey(n), getId(n), SLOT, 'partial'),
   wrong: (f: Fixture, n: number) =>
-    f.store.registers.hold(getKey(n), () => f.store.bodies.markWrongShard(getKey(n), getId(n))),
+    f.store.registers.hold(getKey(n), () => f.store.bodyRepair.markWrongShard(getKey(n), getId(n))),
 };
 
 describe.each(['log', 'checkpoint'] as const)('across a restart from the %s', (from) => {
@@ -102,15 +102,15 @@ describe.each(['log', 'checkpoint'] as const)('across a restart from the %s', (f
     await f.restart(from);
     expect(f.countMarkFiles()).toBeLessThanOrEqual(2 * LIMIT);
     expect([f.listStored(), f.store.totals().missingShards]).toEqual([[], NUMBERS.length]);
-    expect((await f.store.bodies.scanSuspectBodies(null, 100)).keys).toEqual(NUMBERS.map(getKey));
+    expect((await f.store.bodyRepair.scanSuspectBodies(null, 100)).keys).toEqual(NUMBERS.map(getKey));
     expect(peek(f.store).hasPartialBody(getKey(LAST), getId(LAST))).toBe(true);
     expect(await f.canRead(LAST, CHUNK_BYTES)).toBe(kind !== 'wrong');
 
     for (const n of NUMBERS.slice(0, -1)) await stageShard(f.store, getKey(n), getId(n));
-    expect([f.store.bodies.mayLackBodies(true), f.store.totals().missingShards]).toEqual([true, 1]);
+    expect([f.store.bodyRepair.mayLackBodies(true), f.store.totals().missingShards]).toEqual([true, 1]);
     await stageShard(f.store, getKey(LAST), getId(LAST));
     await f.restart(from);
-    expect([f.listStored(), f.store.bodies.mayLackBodies(true), f.countMarkFiles()]).toEqual([NUMBERS, false, 0]);
+    expect([f.listStored(), f.store.bodyRepair.mayLackBodies(true), f.countMarkFiles()]).toEqual([NUMBERS, false, 0]);
   });
 
   test.each([
@@ -135,9 +135,9 @@ describe.each(['log', 'checkpoint'] as const)('across a restart from the %s', (f
     await f.damageAll('wrong');
     await f.restart(from);
     const link = { ...buildCodedRecord(1, getLinkId(LAST)).body };
-    expect(await f.store.bodies.linkIdenticalBody(LINK_KEY, link)).toBe(false);
+    expect(await f.store.bodyRepair.linkIdenticalBody(LINK_KEY, link)).toBe(false);
     for (const n of NUMBERS) await stageShard(f.store, getKey(n), getId(n));
-    expect(await f.store.bodies.linkIdenticalBody(LINK_KEY, link)).toBe(true);
+    expect(await f.store.bodyRepair.linkIdenticalBody(LINK_KEY, link)).toBe(true);
   });
 });
 
@@ -150,7 +150,7 @@ test('a link inherits the mark, and needs no rebuild after that of its source', 
   await waitTicks(10);
   expect([peek(f.store).hasBody(LINK_KEY, getLinkId(LAST)), f.countMarkFiles()]).toEqual([false, LIMIT]);
   await stageShard(f.store, getKey(LAST), getId(LAST), SLOT, 'shard');
-  expect(await f.store.bodies.linkIdenticalBody(LINK_KEY, record.body)).toBe(true);
+  expect(await f.store.bodyRepair.linkIdenticalBody(LINK_KEY, record.body)).toBe(true);
   expect(peek(f.store).hasBody(LINK_KEY, getLinkId(LAST))).toBe(true);
 });
 
@@ -165,7 +165,7 @@ test('deleting the registers ends the damage', async () => {
   const f = await Fixture.create();
   await f.damageAll('corrupt');
   await f.store.registers.dropRegisters(NUMBERS.map((n) => ({ key: getKey(n), accepted: ballot(1) })));
-  expect([f.store.bodies.mayLackBodies(true), f.store.totals().missingShards]).toEqual([false, 0]);
+  expect([f.store.bodyRepair.mayLackBodies(true), f.store.totals().missingShards]).toEqual([false, 0]);
 });
 
 test('a new copy repairs an inline body', async () => {

@@ -175,7 +175,7 @@ describe('the shard of a small body', () => {
     const f = await Fixture.create();
     await putShard(f.store, KEY, ID, 1);
     const summary = assertDefined(peek(f.store).getSummary(KEY), 'a register');
-    expect(await describeCorruptRecord(f.store.bodies, KEY, summary)).toMatchObject({
+    expect(await describeCorruptRecord(f.store.bodyRepair, KEY, summary)).toMatchObject({
       body: { bodyId: ID, size: BODY.length, dataShards: 2, where: 'file' },
     });
   });
@@ -258,7 +258,7 @@ describe('a link to an inline shard', () => {
     await f.verify();
     expect(await f.store.bodies.linkBody(OTHER_KEY, KEY, ID, LINK)).toBe('stored');
     expect([peek(f.store).hasBody(OTHER_KEY, LINK), await f.read(OTHER_KEY, LINK)]).toEqual([false, null]);
-    const remains = await f.store.bodies.readDamagedChunk(OTHER_KEY, LINK, 0, SHARD_BYTES);
+    const remains = await f.store.bodyRepair.readDamagedChunk(OTHER_KEY, LINK, 0, SHARD_BYTES);
     expect(remains).toMatchObject({ bytes: getShard(), shard: SHARD, checksum: null });
   });
 
@@ -267,8 +267,8 @@ describe('a link to an inline shard', () => {
     await putShard(f.store, KEY, ID, 1);
     if (state === 'pinned') await f.remove();
     const { body } = buildCodedRecord(1, LINK);
-    expect(await f.store.bodies.linkIdenticalBody(OTHER_KEY, body, 'replica', 'files')).toBe(false);
-    expect(await f.store.bodies.linkIdenticalBody(OTHER_KEY, body, 'replica', 'all')).toBe(true);
+    expect(await f.store.bodyRepair.linkIdenticalBody(OTHER_KEY, body, 'replica', 'files')).toBe(false);
+    expect(await f.store.bodyRepair.linkIdenticalBody(OTHER_KEY, body, 'replica', 'all')).toBe(true);
     expect(await f.read(OTHER_KEY, LINK)).toEqual(INTACT);
   });
 });
@@ -282,31 +282,31 @@ describe('a damaged inline shard', () => {
     const f = await Fixture.create({ bodies: { ...BODIES, damageMarksMax: marks === 'memory' ? 10 : 0 } });
     await putShard(f.store, KEY, ID, 1);
     if (damage === 'corrupt') f.flipBit();
-    else await f.store.registers.hold(KEY, () => f.store.bodies.markWrongShard(KEY, ID));
+    else await f.store.registers.hold(KEY, () => f.store.bodyRepair.markWrongShard(KEY, ID));
     expect([await f.verify(), await f.read(), f.store.totals().missingShards]).toEqual([false, null, 1]);
     await f.restart('checkpoint');
     expect([peek(f.store).hasBody(KEY, ID), await f.verify()]).toEqual([false, false]);
     await stageShard(f.store, KEY, ID, SLOT, 'shard');
     await f.restart();
-    expect([await f.read(), await f.verify(), f.store.bodies.mayLackBodies(true)]).toEqual([INTACT, true, false]);
+    expect([await f.read(), await f.verify(), f.store.bodyRepair.mayLackBodies(true)]).toEqual([INTACT, true, false]);
     expect(f.countFiles()).toBe(0);
   });
 
   test('keeps its mark while it is pinned, and loses it with the pin', async () => {
     const f = await Fixture.create();
     await putShard(f.store, KEY, ID, 1);
-    await f.store.registers.hold(KEY, () => f.store.bodies.markWrongShard(KEY, ID));
+    await f.store.registers.hold(KEY, () => f.store.bodyRepair.markWrongShard(KEY, ID));
     await f.remove();
     await f.restart();
     expect([await f.read(), peek(f.store).hasPartialBody(KEY, ID)]).toEqual([null, true]);
     await f.store.pins.releasePin(KEY, ID, 'delete');
-    expect(f.store.bodies.mayLackBodies(true)).toBe(false);
+    expect(f.store.bodyRepair.mayLackBodies(true)).toBe(false);
   });
 });
 
 describe('an inline shard of another slot (C8)', () => {
   const readDisplaced = (f: Fixture, id = ID): Promise<unknown> =>
-    f.store.bodies.readDisplacedShard(id, SLOT, SHARD_BYTES, 0, 99);
+    f.store.bodyRepair.readDisplacedShard(id, SLOT, SHARD_BYTES, 0, 99);
 
   test.each(['a rebuild', 'a partial copy'])('is displaced by %s', async (method) => {
     const f = await Fixture.create();
@@ -331,7 +331,7 @@ describe('an inline shard of another slot (C8)', () => {
     await assignSlot(f.store, 0);
     // The shard that replaces another slot's is a file.
     for (const index of [1, 0]) await stageShard(f.store, OTHER_KEY, LINK, index, 'shard');
-    expect(await f.store.bodies.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body)).toBe(false);
+    expect(await f.store.bodyRepair.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body)).toBe(false);
     expect(await f.read()).toEqual(INTACT);
   });
 

@@ -88,7 +88,7 @@ describe('a shard file', () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
     expect(await read(store)).toEqual(INTACT);
-    expect(await store.bodies.describeBody(KEY, ID)).toEqual(buildCodedRecord(1, ID).body);
+    expect(await store.bodyRepair.describeBody(KEY, ID)).toEqual(buildCodedRecord(1, ID).body);
     expect(peek(store).getSummary(KEY)).toMatchObject({ size: BODY.length, dataShards: 2 });
     expect(await verify(store)).toBe(true);
     expect(store.totals()).toMatchObject({ bodyBytes: SHARD_BYTES, missingShards: 0 });
@@ -105,8 +105,8 @@ describe('a shard file', () => {
     expect(await store.bodies.readBody(KEY, ID, SHARD_BYTES - 1, 1)).not.toBeNull();
     await store.registers.dropRegisters([{ key: OTHER_KEY, accepted: ballot(1) }]);
     await waitTicks(2);
-    await store.registers.hold(KEY, () => store.bodies.invalidateBodyHandle(KEY, ID));
-    await store.registers.hold(OTHER_KEY, () => store.bodies.invalidateBodyHandle(OTHER_KEY, LINK));
+    await store.registers.hold(KEY, () => store.bodyRepair.invalidateBodyHandle(KEY, ID));
+    await store.registers.hold(OTHER_KEY, () => store.bodyRepair.invalidateBodyHandle(OTHER_KEY, LINK));
     expect([await read(store), await read(store, OTHER_KEY, LINK), listFiles(disk)]).toEqual([null, INTACT, []]);
   });
 
@@ -135,14 +135,14 @@ describe('a shard file', () => {
     const store = await restart(disk, first, from);
     for (const id of [ID, bodyId(2)]) destroyFooter(disk, getBodyPath(DIRECTORY, id));
     expect([await read(store), await read(store, OTHER_KEY, bodyId(2))]).toEqual([INTACT, INTACT]);
-    expect((await store.bodies.readDamagedChunk(KEY, ID, 0, CHUNK_BYTES))?.shard).toEqual(SHARD);
+    expect((await store.bodyRepair.readDamagedChunk(KEY, ID, 0, CHUNK_BYTES))?.shard).toEqual(SHARD);
     expect([
       peek(store).hasBody(KEY, ID),
       await store.registers.hold(KEY, () => store.pins.pinShard(KEY, KEY, ID)),
       store.totals().missingShards,
     ]).toEqual([false, null, 1]);
     const summary = peek(store).getSummary(KEY);
-    expect(summary && (await describeCorruptRecord(store.bodies, KEY, summary))).toMatchObject({
+    expect(summary && (await describeCorruptRecord(store.bodyRepair, KEY, summary))).toMatchObject({
       body: { size: BODY.length, dataShards: 2 },
     });
     await stageShard(store, KEY, ID, SLOT, 'shard');
@@ -172,7 +172,10 @@ describe('a shard file', () => {
     for (let bit = 0; bit < 8 * BODY_FOOTER_BYTES; bit++) {
       const flip = (): void => disk.flipBit(PATH, FILE_BYTES - 1 - (bit >> 3), bit & 7);
       flip();
-      expect([await read(store), (await store.bodies.readDamagedChunk(KEY, ID, 0, 1))?.shard]).toEqual([INTACT, SHARD]);
+      expect([await read(store), (await store.bodyRepair.readDamagedChunk(KEY, ID, 0, 1))?.shard]).toEqual([
+        INTACT,
+        SHARD,
+      ]);
       flip();
     }
   });
@@ -218,7 +221,7 @@ describe('a shard file', () => {
       await stageShard(store, OTHER_KEY, LINK, 0);
       if (method === 'a write without hard links') disk.failNext('link', 'EMLINK');
       isReplacing = true;
-      if (method.startsWith('a link')) await store.bodies.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
+      if (method.startsWith('a link')) await store.bodyRepair.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
       else await stageShard(store, KEY, ID, 0, 'shard');
       await Promise.all(reads);
       expect([reports, peek(store).hasBody(KEY, ID)]).toEqual([[], true]);
@@ -231,7 +234,7 @@ describe('a shard file', () => {
     if (kind === 'a copy') disk.failNext('link', 'EMLINK');
     expect(await store.bodies.linkBody(OTHER_KEY, KEY, ID, LINK)).toBe('stored');
     expect(await read(store, OTHER_KEY, LINK)).toEqual(INTACT);
-    expect(await store.bodies.describeBody(OTHER_KEY, LINK)).toEqual(buildCodedRecord(1, LINK).body);
+    expect(await store.bodyRepair.describeBody(OTHER_KEY, LINK)).toEqual(buildCodedRecord(1, LINK).body);
     expect(store.diskBytes() - store.totals().logBytes).toBe(SHARD_BYTES * (kind === 'a copy' ? 2 : 1));
   });
 
@@ -239,12 +242,12 @@ describe('a shard file', () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
     const body = buildCodedRecord(1, LINK).body;
-    expect(await store.bodies.linkIdenticalBody(OTHER_KEY, { bodyId: LINK, ...CONTENT })).toBe(false);
-    expect(await store.bodies.linkIdenticalBody(OTHER_KEY, { ...body, dataShards: 3 })).toBe(false);
+    expect(await store.bodyRepair.linkIdenticalBody(OTHER_KEY, { bodyId: LINK, ...CONTENT })).toBe(false);
+    expect(await store.bodyRepair.linkIdenticalBody(OTHER_KEY, { ...body, dataShards: 3 })).toBe(false);
     await assignSlot(store, 0);
-    expect(await store.bodies.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
+    expect(await store.bodyRepair.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
     await assignSlot(store);
-    expect(await store.bodies.linkIdenticalBody(OTHER_KEY, body)).toBe(true);
+    expect(await store.bodyRepair.linkIdenticalBody(OTHER_KEY, body)).toBe(true);
     expect(await read(store, OTHER_KEY, LINK)).toEqual(INTACT);
   });
 });
@@ -270,20 +273,20 @@ describe('two files of one shard that differ despite their checksums', () => {
   test('allow the one that is known to be wrong to be replaced, but not with the same bytes', async () => {
     const store = await createWrongAndRight();
     const { body } = buildCodedRecord(1, LINK);
-    await store.registers.hold(OTHER_KEY, () => store.bodies.markWrongShard(OTHER_KEY, LINK));
-    expect([await store.bodies.linkIdenticalBody(OTHER_KEY, body), await read(store, OTHER_KEY, LINK)]).toEqual([
+    await store.registers.hold(OTHER_KEY, () => store.bodyRepair.markWrongShard(OTHER_KEY, LINK));
+    expect([await store.bodyRepair.linkIdenticalBody(OTHER_KEY, body), await read(store, OTHER_KEY, LINK)]).toEqual([
       true,
       INTACT,
     ]);
     await stageShard(store, KEY, deriveLinkId(ID, '2'.repeat(16)));
-    await store.registers.hold(OTHER_KEY, () => store.bodies.markWrongShard(OTHER_KEY, LINK));
-    expect(await store.bodies.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
+    await store.registers.hold(OTHER_KEY, () => store.bodyRepair.markWrongShard(OTHER_KEY, LINK));
+    expect(await store.bodyRepair.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
   });
 });
 
 describe('a displaced shard', () => {
   const readDisplaced = (store: LocalStore): Promise<unknown> =>
-    store.bodies.readDisplacedShard(ID, SLOT, SHARD_BYTES, 0, 99);
+    store.bodyRepair.readDisplacedShard(ID, SLOT, SHARD_BYTES, 0, 99);
 
   test.each([
     ['a write', 'intact'],
@@ -311,7 +314,7 @@ describe('a displaced shard', () => {
     await stageShard(second, OTHER_KEY, LINK, 0);
     if (method === 'a write without hard links') disk.failNext('link', 'EMLINK');
     if (method === 'a new link') await second.bodies.linkBody(KEY, OTHER_KEY, LINK, ID);
-    else if (method.startsWith('a link')) await second.bodies.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
+    else if (method.startsWith('a link')) await second.bodyRepair.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
     else await stageShard(second, KEY, ID, 0, 'shard');
     // A crash may keep a name that was never synced.
     expect(disk.takeSnapshot().files.filter(([path]) => path.includes('.shard-'))).toHaveLength(1);
@@ -331,7 +334,7 @@ describe('a displaced shard', () => {
     }
     const store = await restart(disk, first);
     const reads = [0, CHUNK_BYTES].map((offset) =>
-      store.bodies.readDisplacedShard(ID, SLOT, SHARD_BYTES, offset, CHUNK_BYTES),
+      store.bodyRepair.readDisplacedShard(ID, SLOT, SHARD_BYTES, offset, CHUNK_BYTES),
     );
     expect(Buffer.concat((await Promise.all(reads)).flatMap((cell) => cell?.bytes ?? []))).toEqual(getShard());
   });
@@ -345,7 +348,7 @@ describe('a displaced shard', () => {
     const range = { shardBytes: SHARD_BYTES, offset: 0, length: CHUNK_BYTES };
     const request = buildChunkFetch({ key: KEY, bodyId: ID, ...range, wantsDamaged: true, preferredIndex: SLOT });
     const body = getShard().subarray(0, CHUNK_BYTES);
-    expect(await serveChunkFetch(deps, request)).toMatchObject({
+    expect(await store.registers.hold(KEY, () => serveChunkFetch(deps, request))).toMatchObject({
       state: 'damaged',
       checksum: null,
       shard: SHARD,
@@ -361,7 +364,7 @@ describe('a displaced shard', () => {
     expect(await store.unreferenced.shareRemains({ key: null, bodyId: ID }, link)).toBe(true);
     await store.unreferenced.dropUnreferenced([{ key: KEY, bodyId: ID }], 0);
     for (const index of [0, SLOT])
-      expect(await store.bodies.readDisplacedShard(link.bodyId, index, SHARD_BYTES, 0, 1)).toMatchObject({
+      expect(await store.bodyRepair.readDisplacedShard(link.bodyId, index, SHARD_BYTES, 0, 1)).toMatchObject({
         shard: { index },
       });
   });
@@ -370,9 +373,9 @@ describe('a displaced shard', () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
     await stageShard(store, KEY, ID, SLOT, 'shard');
-    await store.registers.hold(KEY, () => store.bodies.markWrongShard(KEY, ID));
+    await store.registers.hold(KEY, () => store.bodyRepair.markWrongShard(KEY, ID));
     await stageShard(store, KEY, ID, 0, 'shard');
-    expect(await store.bodies.listDisplacedShards(ID)).toEqual([]);
+    expect(await store.bodyRepair.listDisplacedShards(ID)).toEqual([]);
   });
 });
 

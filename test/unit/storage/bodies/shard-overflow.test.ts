@@ -141,8 +141,10 @@ describe('displaced shards', () => {
     const f = await createDisplaced();
     if (restarts) await f.restart('log');
     for (const n of NUMBERS) {
-      expect(await f.store.bodies.listDisplacedShards(getId(n))).toEqual([SLOT]);
-      expect((await f.store.bodies.readDisplacedShard(getId(n), SLOT, SHARD_BYTES, 0, 99))?.bytes).toEqual(getShard());
+      expect(await f.store.bodyRepair.listDisplacedShards(getId(n))).toEqual([SLOT]);
+      expect((await f.store.bodyRepair.readDisplacedShard(getId(n), SLOT, SHARD_BYTES, 0, 99))?.bytes).toEqual(
+        getShard(),
+      );
     }
     // Half of them stay, like those of lost bodies, and must not hide the others.
     for (let pass = 0; pass < NUMBERS.length; pass++) {
@@ -182,6 +184,6 @@ describe('displaced shards', () => {
   test('do not count as absent if their directory cannot be listed', async () => {
     const { store, disk } = await createDisplaced();
     disk.failNext('list', 'ESTALE');
-    await expect(store.bodies.listDisplacedShards(getId(NUMBERS.length))).rejects.toThrow('failed to read');
+    await expect(store.bodyRepair.listDisplacedShards(getId(NUMBERS.length))).rejects.toThrow('failed to read');
   });
 });

@@ -92,11 +92,12 @@ describe('a discard of more shards than may be retained', () => {
 
 test('the scan for suspect bodies returns only missing, damaged, foreign and outnumbered shards', async () => {
   const store = await createStore(2);
-  const listSuspects = async (): Promise<readonly string[]> => (await store.bodies.scanSuspectBodies(null, 10)).keys;
+  const listSuspects = async (): Promise<readonly string[]> =>
+    (await store.bodyRepair.scanSuspectBodies(null, 10)).keys;
   expect(await listSuspects()).toEqual([1, 2].map(getKey));
   await rejoin(store, []);
-  expect(await store.bodies.scanSuspectBodies(null, 1)).toEqual({ keys: [], next: getKey(1) });
-  await store.registers.hold(getKey(2), () => store.bodies.markWrongShard(getKey(2), bodyId(2)));
+  expect(await store.bodyRepair.scanSuspectBodies(null, 1)).toEqual({ keys: [], next: getKey(1) });
+  await store.registers.hold(getKey(2), () => store.bodyRepair.markWrongShard(getKey(2), bodyId(2)));
   await store.registers.accept(getKey(3), 'name', ballot(1), buildCodedRecord(1, bodyId(3)));
   expect(await listSuspects()).toEqual([2, 3].map(getKey));
   await assignSlot(store, 0);

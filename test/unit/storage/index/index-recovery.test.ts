@@ -152,7 +152,7 @@ describe('while a discarded register still has its row', () => {
     const store = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
     await assignSlot(store);
     await putShard(store, key, bodyId(1), 1);
-    await store.registers.hold(key, () => store.bodies.markWrongShard(key, bodyId(1)));
+    await store.registers.hold(key, () => store.bodyRepair.markWrongShard(key, bodyId(1)));
     await checkpoint(store);
     blockRemoval();
     await assignSlot(store, SLOT, [WHOLE_RING]);

@@ -59,14 +59,14 @@ describe('a large index', () => {
     const store = await openStoreOrThrow(createTestDisk('bodies').boot(), SHARD_OPTIONS);
     const key = makeKey(1);
     await store.registers.accept(key, 'name', ballot(1), buildLiveRecord(ballot(1), bodyId(1), 5));
-    expect(store.bodies.mayLackBodies()).toBe(true);
+    expect(store.bodyRepair.mayLackBodies()).toBe(true);
     await store.bodies.stage(key, bodyId(2), Buffer.alloc(5));
     await store.registers.accept(key, 'name', ballot(2), buildLiveRecord(ballot(2), bodyId(2), 5));
-    expect(store.bodies.mayLackBodies()).toBe(false);
+    expect(store.bodyRepair.mayLackBodies()).toBe(false);
     await assignSlot(store);
     await putShard(store, key, bodyId(3), 3);
     await assignSlot(store, 0);
-    expect([peek(store).hasBody(key, bodyId(3)), store.bodies.mayLackBodies()]).toEqual([false, true]);
+    expect([peek(store).hasBody(key, bodyId(3)), store.bodyRepair.mayLackBodies()]).toEqual([false, true]);
     await store.close();
   });
 });

@@ -521,7 +521,7 @@ test('a large log without an index is indexed in scratch space, which is then re
 test('the rewritten log keeps a damage mark that is in the index', async () => {
   const write = async (store: LocalStore): Promise<void> => {
     await put(store, 7, 'large', LARGE);
-    await store.registers.hold(toKey('large'), () => store.bodies.markWrongShard(toKey('large'), bodyId(7)));
+    await store.registers.hold(toKey('large'), () => store.bodyRepair.markWrongShard(toKey('large'), bodyId(7)));
     await writeHistory(store);
   };
   const files = await createFiles(write, false, { bodies: { ...storeOptions.bodies, damageMarksMax: 0 } });
