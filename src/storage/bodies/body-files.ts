@@ -43,10 +43,9 @@ import {
   getPrefixDirectory,
   getRepairDirectory,
   listLinkIds,
-  type BodyFileMetadata,
 } from './body-format.ts';
 import { BodyDirectories } from './body-directories.ts';
-import { BodyHandles, type BodyRead } from './body-handles.ts';
+import { BodyHandles } from './body-handles.ts';
 import { BodyFileWriter } from './body-writer.ts';
 import type { BodyCheck, BodyContent, BodyWriter, LinkOutcome, WriteOrigin } from '../io/store.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
@@ -127,6 +126,7 @@ export const DIRECTORY_REMOVAL_DELAY_MS = 5_000;
 export const MAX_UNSYNCED_DIRECTORIES = 256;
 
 export class BodyFiles {
+  readonly handles: BodyHandles;
   readonly #deps: BodyFilesDeps;
   readonly #options: BodyFilesOptions;
   /** Null while a writer is opening or a link is being created. */
@@ -143,7 +143,6 @@ export class BodyFiles {
   readonly #pendingOrphans = new Map<BodyId, Promise<void>>();
   /** Orphans whose unlink only waits for a writer to close. */
   readonly #deferredUnlinks = new Set<BodyId>();
-  readonly #handles: BodyHandles;
   readonly #directories: BodyDirectories;
   /** Abandoned staging files and unreferenced body files. */
   readonly #orphans = new Map<BodyId, Orphan>();
@@ -160,7 +159,7 @@ export class BodyFiles {
   constructor(deps: BodyFilesDeps, options: BodyFilesOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#handles = new BodyHandles(deps, { ...options.bodies, directory: options.directory });
+    this.handles = new BodyHandles(deps, { ...options.bodies, directory: options.directory });
     this.#directories = new BodyDirectories(deps.disk, getBodiesDirectory(options.directory));
     this.#gcTimer = this.#scheduleGc();
   }
@@ -335,7 +334,7 @@ export class BodyFiles {
     } finally {
       await removeIfExists(disk, path);
     }
-    this.#handles.invalidate(bodyId);
+    this.handles.invalidate(bodyId);
     await this.syncDirectory(getBodyDirectory(directory, bodyId));
     await this.syncDirectory(getRepairDirectory(directory));
     if (request.onCommit === null) return true;
@@ -368,32 +367,7 @@ export class BodyFiles {
     this.#keptUnderPressure.delete(bodyId);
     this.#pendingOrphans.delete(bodyId);
     this.#deferredUnlinks.delete(bodyId);
-    this.#handles.invalidate(bodyId);
-  }
-
-  /** Returns null if the file is missing or its footer is corrupt. Disk errors propagate. */
-  readMetadata(bodyId: BodyId): Promise<BodyFileMetadata | null> {
-    return this.#handles.readMetadata(bodyId);
-  }
-
-  /** See `BodyHandles.expectRead`. */
-  expectRead(bodyId: BodyId): void {
-    this.#handles.expectRead(bodyId);
-  }
-
-  /** Makes the next read reopen the file. See `BodyHandles.distrust`. */
-  invalidateHandle(bodyId: BodyId): void {
-    this.#handles.distrust(bodyId);
-  }
-
-  /** Returns whether the body's file is unlinked but still readable through an open handle. */
-  isUnlinkedButOpen(bodyId: BodyId): boolean {
-    return this.#handles.isUnlinkedButOpen(bodyId);
-  }
-
-  /** Reads bytes [offset, offset + length). Disk errors propagate. */
-  read(bodyId: BodyId, offset: number, length: number, expectedSize?: number): Promise<BodyRead> {
-    return this.#handles.read(bodyId, offset, length, expectedSize);
+    this.handles.invalidate(bodyId);
   }
 
   /** Unlinks the files of unreferenced bodies once `whenDurable` resolves. */
@@ -405,7 +379,7 @@ export class BodyFiles {
         continue;
       }
       this.#unlinksInFlight.add(bodyId);
-      const task: Promise<void> = Promise.all([whenDurable, this.#handles.markUnlinked(bodyId)])
+      const task: Promise<void> = Promise.all([whenDurable, this.handles.markUnlinked(bodyId)])
         .then(() => this.#unlink(bodyId))
         .catch(() => undefined)
         .finally(() => {
@@ -542,7 +516,7 @@ export class BodyFiles {
     this.#removalTimer?.cancel();
     for (const writer of [...this.#writers.values()]) await writer?.abort('keep');
     while (this.#backgroundTasks.size > 0) await Promise.all(this.#backgroundTasks);
-    await this.#handles.close();
+    await this.handles.close();
   }
 
   /** Has the body's directory synced, and removed if it is empty. */
@@ -627,7 +601,7 @@ export class BodyFiles {
 
   async #removeFiles(bodyId: BodyId): Promise<void> {
     // A cached handle would keep the file's space allocated.
-    await this.#handles.markUnlinked(bodyId);
+    await this.handles.markUnlinked(bodyId);
     for (const getPath of [getStagedPath, getChecksumsPath, getBodyPath])
       await removeIfExists(this.#deps.disk, getPath(this.#options.directory, bodyId));
   }

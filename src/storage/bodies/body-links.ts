@@ -188,7 +188,7 @@ export class BodyLinks {
     const mark = this.#deps.marks.get(key, bodyId);
     const isWrong = mark?.kind === 'mismatch';
     if (!isWrong && !this.#deps.bodies.has(key, bodyId)) return true;
-    const own = await catchUnreadable(this.#deps.files.readMetadata(bodyId));
+    const own = await catchUnreadable(this.#deps.files.handles.readMetadata(bodyId));
     return own === null || own.table.equals(source.table) !== isWrong;
   }
 
@@ -255,7 +255,7 @@ export class BodyLinks {
       return this.#deps.bodies.inline.link({ key: sourceKey, bodyId: sourceId }, { key, bodyId }, 'upload', origin);
     const { size, shard } = location;
     const sourceMark = this.#deps.marks.get(sourceKey, sourceId);
-    const metadata = await readWithRetry(() => this.#deps.files.readMetadata(sourceId));
+    const metadata = await readWithRetry(() => this.#deps.files.handles.readMetadata(sourceId));
     const digest = isSameShard(metadata?.shard, shard) ? metadata?.digest : undefined;
     // A download may have finished meanwhile, and its file must not be replaced.
     if (this.#deps.bodies.locate(key, bodyId) !== null) return 'stored';
@@ -277,7 +277,7 @@ export class BodyLinks {
     const outcome = digest === undefined ? ((await catchUnreadable(linking)) ?? 'missing') : await linking;
     if (outcome === 'missing' || digest === undefined) {
       // A read records the damage of the source, without which no replica would accept the link.
-      this.#deps.files.invalidateHandle(sourceId);
+      this.#deps.files.handles.distrust(sourceId);
       await readWithRetry(() => this.#deps.bodies.read(sourceKey, sourceId, 0, 1));
     }
     if (outcome !== 'unsupported') return outcome;

@@ -293,7 +293,7 @@ export class LocalBodies {
     knownSize?: number,
   ): Promise<BodyBytes | null> {
     const { state } = this.#deps;
-    if (this.files.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, null, offset, length);
+    if (this.files.handles.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, null, offset, length);
     const size =
       knownSize ?? (state.bodies.isReplaced(key, bodyId) ? undefined : state.bodies.getBodySize(key, bodyId));
     // The log may have been rebuilt, or an operator may have put the file back.
@@ -468,7 +468,7 @@ export class LocalBodies {
 
   async #readAndReport(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
     const location = this.locate(key, bodyId);
-    const result = await this.files.read(bodyId, offset, length, location?.size);
+    const result = await this.files.handles.read(bodyId, offset, length, location?.size);
     // The file of another replica has valid checksums too. Its footer tells what it holds.
     if (result.kind === 'read' && result.isTrailerIntact && isSameShard(result.shard, location?.shard)) return result;
     // The body may have been replaced and unlinked during the read, which is not corruption.
@@ -535,7 +535,7 @@ export class LocalBodies {
     // Only the other shards can verify this one.
     if (shard !== undefined && mark?.kind === 'mismatch') return false;
     // A cached handle would hide a deleted file or a damaged footer.
-    this.files.invalidateHandle(bodyId);
+    this.files.handles.distrust(bodyId);
     // Repair verifies a corrupt file before every attempt, so start where it failed.
     if (mark !== undefined && (await readIntact(mark.offset)) === null)
       return this.#deps.state.bodies.isReplaced(key, bodyId);

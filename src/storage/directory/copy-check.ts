@@ -56,7 +56,7 @@ export async function* findSuspectKeys(deps: CopyCheckDeps): AsyncGenerator<Obje
   async function* checkFiles(): AsyncGenerator<ObjectKey, void, void> {
     for (const { key, bodyId } of files.splice(0)) {
       await throttle();
-      if ((await bodies.files.readMetadata(bodyId).catch(() => null)) !== null) continue;
+      if ((await bodies.files.handles.readMetadata(bodyId).catch(() => null)) !== null) continue;
       hasIncompleteFile = true;
       yield key;
     }

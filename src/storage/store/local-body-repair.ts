@@ -37,7 +37,7 @@ export class LocalBodyRepair implements BodyRepairStore {
     if (location === null) return null;
     const { at, size, shard } = location;
     if (at === BODY_IN_FILE) {
-      const metadata = await bodies.files.readMetadata(bodyId);
+      const metadata = await bodies.files.handles.readMetadata(bodyId);
       if (metadata === null || !isSameShard(metadata.shard, shard)) return null;
       // A shard that was inline has lost the size of its body along with the digest.
       if (shard !== undefined && metadata.digest === UNKNOWN_DIGEST) return null;
@@ -113,7 +113,7 @@ export class LocalBodyRepair implements BodyRepairStore {
 
   /** Keeps the handle of a replaced body, because a download in progress could not reopen its file. */
   invalidateBodyHandle(key: ObjectKey, bodyId: BodyId): void {
-    if (this.#deps.bodies.locate(key, bodyId) !== null) this.#deps.bodies.files.invalidateHandle(bodyId);
+    if (this.#deps.bodies.locate(key, bodyId) !== null) this.#deps.bodies.files.handles.distrust(bodyId);
   }
 
   markWrongShard(key: ObjectKey, bodyId: BodyId): void {

@@ -85,7 +85,7 @@ export class LocalBodyStore implements BodyStore {
   }
 
   expectBodyRead(bodyId: BodyId): void {
-    this.#deps.bodies.files.expectRead(bodyId);
+    this.#deps.bodies.files.handles.expectRead(bodyId);
   }
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer, origin: WriteOrigin = 'replica'): Promise<void> {
