@@ -108,6 +108,18 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/body-files.ts', FULL_VOLUME, [
     ['a file does not wait for compaction', 'MAX_SPACE_WAITS = 3', 'MAX_SPACE_WAITS = 0'],
   ]),
+  ...createMutants(
+    'src/storage/space/space-ledger.ts',
+    ['test/unit/storage/space/space-ledger.test.ts'],
+    [
+      ['files take large steps near the floors', 'leftBytes >= 2 * floorBytes', 'true'],
+      [
+        'a step of files outlasts its sample',
+        'this.#sample = sample; this.#fileStepEnd = -Infinity;',
+        'this.#sample = sample;',
+      ],
+    ],
+  ),
   ...createMutants('src/storage/space/ballast.ts', FULL_VOLUME, [
     ['the whole ballast is released at once', 'RELEASE_FRACTION = 1 / 16', 'RELEASE_FRACTION = 1'],
   ]),

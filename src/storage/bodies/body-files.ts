@@ -199,10 +199,7 @@ export class BodyFiles {
           directories: this.#directories,
           onFailure: this.#deps.onFailure,
           ensureSpace: (bytes) => this.#ensureSpace(origin, bytes),
-          onWrite: (bytes) => {
-            this.#deps.space.ledger.recordFileWrite(bytes);
-            return this.#deps.paceUpload();
-          },
+          onWrite: (bytes) => (this.#deps.space.ledger.recordFileWrite(bytes) ? null : this.#deps.paceUpload()),
           onOutOfSpace: (detail) => this.#deps.space.recordRejection(detail),
           beforeReplace: (shard) => this.#deps.beforeReplace(key, bodyId, shard),
           onCommit: async (content) => {

@@ -36,7 +36,7 @@ import type { Random } from '../../common/ports/random.ts';
 import { toDiskFullError, isOutOfSpace, isResourceExhausted } from '../io/disk-errors.ts';
 import type { WriteOrigin } from '../io/store.ts';
 import { Ballast, BALLAST_DIVISOR, getMaxBallastBytes } from './ballast.ts';
-import { SpaceLedger, type SpaceSample, type StoreUsage } from './space-ledger.ts';
+import { FILE_STEP_BYTES, SpaceLedger, type SpaceSample, type StoreUsage } from './space-ledger.ts';
 
 export interface SpaceGuardDeps {
   readonly disk: Disk;
@@ -112,7 +112,7 @@ const REJECTION_REPORT_TTL_MS = 600_000;
 /** After this many intervals without a write, an ample volume is sampled only once in as many. */
 const IDLE_INTERVALS = 5;
 /** How long, and for how many written bytes, uploads rely on one sample. Others may use the volume too. */
-const FILE_SAMPLE = { maxAgeMs: 1000, maxBytes: 16 * MIB };
+const FILE_SAMPLE = { maxAgeMs: 1000, maxBytes: FILE_STEP_BYTES };
 /** Inodes that body files leave for log segments, checkpoints and the files that a start creates. */
 const RESERVE_INODES = 16;
 

@@ -70,6 +70,9 @@ const MARGIN_FACTOR = 3;
 /** The part of their floors that uploads may borrow against garbage. */
 const CREDIT_FRACTION = 1 / 2;
 
+/** What body files may write between two checks for a shortage, while space is ample. */
+export const FILE_STEP_BYTES = 16 * 2 ** 20;
+
 const NO_USAGE: StoreUsage = {
   appendedPosition: 0,
   durablePosition: 0,
@@ -93,6 +96,8 @@ export class SpaceLedger {
   /** Cumulative. */
   #fileBytes = 0;
   #copiedBytes = 0;
+  /** Where the step of body files ends, in `unsampledBytes`. */
+  #fileStepEnd = -Infinity;
   /** Where the step of deletes ends, in `usedBytes`. */
   #stepEndBytes = Infinity;
   /** The most that deletes have had since reclamation last caught up. */
@@ -124,6 +129,7 @@ export class SpaceLedger {
   recordSample(sample: SpaceSample): void {
     const { usedBytes, headroomBytes, backlogBytes, mergeBytes } = this.#usage;
     this.#sample = sample;
+    this.#fileStepEnd = -Infinity;
     // With many objects, the index outgrows its half of the reserve.
     const indexBytes = this.#nodeCount * (headroomBytes + backlogBytes) - sample.reserveBytes / 2;
     this.#committedBytes = Math.max(0, sample.ballastTargetBytes - sample.ballastBytes) + Math.max(0, indexBytes);
@@ -135,9 +141,18 @@ export class SpaceLedger {
     this.#peakBytes = Math.max(this.#peakBytes, availableBytes);
   }
 
-  /** Counts bytes that have been written to a body file. */
-  recordFileWrite(bytes: number): void {
+  /**
+   * Counts bytes that have been written to a body file. Returns false if the writer must check for a shortage. A step
+   * of writes needs no such check if it leaves twice the floors, even if the other nodes of the volume write as much.
+   */
+  recordFileWrite(bytes: number): boolean {
     this.#fileBytes += bytes;
+    if (this.unsampledBytes <= this.#fileStepEnd) return true;
+    const stepEnd = this.unsampledBytes + FILE_STEP_BYTES;
+    const floorBytes = Math.max(this.#getFloor('upload'), this.#getFloor('transfer') + FILE_STEP_BYTES);
+    const leftBytes = this.#sample.freeBytes - this.#grantedBytes - this.#nodeCount * stepEnd;
+    if (leftBytes >= 2 * floorBytes) this.#fileStepEnd = stepEnd;
+    return false;
   }
 
   /** Counts an `inline-copy`, which raises the floor of later ones. */
@@ -196,6 +211,7 @@ export class SpaceLedger {
       this.#grantedBytes -= returnedBytes;
     };
     this.#grantedBytes += bytes;
+    this.#fileStepEnd = -Infinity;
     return { isCovered: () => this.getSpareBytes('reclaim') >= 0, consume, release: () => consume(Infinity) };
   }
 

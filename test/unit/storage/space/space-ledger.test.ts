@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { computeFloor, type Purpose } from '../../../../src/storage/space/floors.ts';
-import { SpaceLedger, type SpaceSample } from '../../../../src/storage/space/space-ledger.ts';
+import { FILE_STEP_BYTES, SpaceLedger, type SpaceSample } from '../../../../src/storage/space/space-ledger.ts';
 
 const MIB = 2 ** 20;
 
@@ -51,6 +51,39 @@ test('with the default sizes, each purpose can use space that the one before it 
     1024, 512, 384, 64, 48, 32,
   ]);
   expect(compute('inline-copy', 'delete', 'priority-delete')).toEqual([160, 16, 4]);
+});
+
+describe('the step of body files', () => {
+  /** Twice the floor of `transfer` and one step. */
+  const AMPLE_BYTES = 160 * MIB;
+
+  /** Writes 1 MiB at a time, and returns the numbers of the writes that need a check. */
+  const listChecks = (ledger: SpaceLedger, count: number): number[] =>
+    Array.from({ length: count }, (_, i) => i).filter(() => !ledger.recordFileWrite(MIB));
+
+  test('needs one check while space is ample, and still counts every write', () => {
+    const { ledger } = createLedger(1024 * MIB);
+    expect([listChecks(ledger, 40), ledger.unsampledBytes]).toEqual([[0, 17, 34], 40 * MIB]);
+  });
+
+  test('gives way to a check of every write near the floors', () => {
+    const { ledger } = createLedger(AMPLE_BYTES + FILE_STEP_BYTES + MIB);
+    expect(listChecks(ledger, 20)).toEqual([0, 17, 18, 19]);
+  });
+
+  test('leaves as much to each other node of the volume', () => {
+    const { ledger } = createLedger(AMPLE_BYTES + 2 * FILE_STEP_BYTES, 2);
+    expect(listChecks(ledger, 3)).toEqual([0, 1, 2]);
+  });
+
+  test.each(['a sample', 'a grant', 'the log'])('ends early because of %s', (cause) => {
+    const { ledger, usage, sample } = createLedger(AMPLE_BYTES + 2 * FILE_STEP_BYTES);
+    expect(listChecks(ledger, 2)).toEqual([0]);
+    if (cause === 'a sample') sample({ freeBytes: AMPLE_BYTES });
+    else if (cause === 'a grant') ledger.tryReserve(FILE_STEP_BYTES);
+    else usage.appendedPosition += FILE_STEP_BYTES;
+    expect(listChecks(ledger, 2)).toEqual([0, 1]);
+  });
 });
 
 test('writes count against the free space until a sample includes them', () => {
