@@ -152,7 +152,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['an upload may use up the reserve', "'file-copy' : 'transfer'", "'file-copy' : 'file-copy'"],
   ]),
   ...createMutants('src/storage/local-store.ts', FULL_VOLUME, [
-    ['segments do not fit the volume', "space.fitSize('segment', options.segmentBytes)", 'options.segmentBytes'],
+    [
+      'segments do not fit the volume',
+      "space.fitSize('segment', this.#options.segmentBytes)",
+      'this.#options.segmentBytes',
+    ],
   ]),
   ...createMutants('src/storage/maintenance/segment-usage.ts', FULL_VOLUME, [
     ['compaction counts its own overhead as a gain', 'MOVE_RECORD_BYTES = 64', 'MOVE_RECORD_BYTES = 0'],

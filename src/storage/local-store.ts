@@ -32,11 +32,11 @@ import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './index/bulk-
 import { findInlineBodies, LocalBodies } from './bodies/local-bodies.ts';
 import { findSuspectKeys } from './directory/copy-check.ts';
 import { isIdentityPresent } from './directory/identity-file.ts';
-import { WriteAheadLog } from './log/write-ahead-log.ts';
+import { WriteAheadLog, type LogOptions } from './log/write-ahead-log.ts';
 import { getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
 import { closeRecovered, type OlderIndex } from './directory/store-recovery.ts';
 import type { TableSet } from './tables/table-set.ts';
-import { LogMaintenance, type LogMaintenanceTuning } from './maintenance/log-maintenance.ts';
+import { LogMaintenance, type LogMaintenanceDeps, type LogMaintenanceTuning } from './maintenance/log-maintenance.ts';
 import type { ScrubTarget } from './maintenance/scrub.ts';
 import type { Store, StoreTotals } from './io/store.ts';
 import { PromiseCeiling } from './index/promise-ceiling.ts';
@@ -128,6 +128,8 @@ export type OpenOutcome =
   /** `addresses` lists the member addresses that could still be read from the corrupt directory. */
   | (Extract<OpenFailure, { kind: 'corrupt' }> & { readonly addresses: readonly string[] });
 
+type OpenStoreDeps = LocalStoreDeps & { readonly disk: RetainingDisk; readonly space: SpaceGuard };
+
 /** Of `stagedBodiesMax`. A displaced shard takes more memory, and two turns of the overflow are as large again. */
 const DISPLACED_FRACTION = 1 / 4;
 
@@ -139,6 +141,11 @@ function reportOnce(onFailure: LocalStoreDeps['onFailure']): LocalStoreDeps['onF
     hasFailed = true;
     onFailure(error);
   };
+}
+
+function describeLog({ identity, logDirectory }: StoreDirectory): Omit<LogOptions, 'segmentBytes'> {
+  const { nodeId, keyBits, logSalt } = identity;
+  return { directory: logDirectory, nodeId, keyBits, salt: Buffer.from(logSalt, 'hex') };
 }
 
 export class LocalStore implements Store {
@@ -154,7 +161,7 @@ export class LocalStore implements Store {
   readonly space: SpaceGuard;
   readonly maintenance: LogMaintenance;
   readonly backup: LocalBackup;
-  readonly #deps: LocalStoreDeps;
+  readonly #deps: OpenStoreDeps;
   readonly #options: LocalStoreOptions;
   readonly #state: StoreState;
   readonly #lock: DiskLock;
@@ -207,11 +214,8 @@ export class LocalStore implements Store {
         },
         { ...options.space, directory: options.directory },
       );
-      const storeDeps = { ...deps, disk, onFailure: reportOnce(deps.onFailure) };
-      return {
-        kind: 'opened',
-        store: new LocalStore(storeDeps, options, outcome.opened, listing, corruptInline, space),
-      };
+      const storeDeps = { ...deps, disk, space, onFailure: reportOnce(deps.onFailure) };
+      return { kind: 'opened', store: new LocalStore(storeDeps, options, outcome.opened, listing, corruptInline) };
     } catch (error) {
       await closeRecovered(recovered);
       await lock.release();
@@ -220,128 +224,43 @@ export class LocalStore implements Store {
   }
 
   private constructor(
-    deps: LocalStoreDeps & { readonly disk: RetainingDisk },
+    deps: OpenStoreDeps,
     options: LocalStoreOptions,
-    storeDirectory: StoreDirectory,
+    opened: StoreDirectory,
     listing: StartupListing,
     corruptInline: readonly BodyReference[],
-    space: SpaceGuard,
   ) {
-    const { identity, lock, logDirectory, recovered } = storeDirectory;
-    const { state, segments, end } = recovered;
-    const salt = Buffer.from(identity.logSalt, 'hex');
+    const { identity, logDirectory, recovered } = opened;
+    const { state } = recovered;
     this.#deps = deps;
     this.#options = options;
     this.#state = state;
+    this.#lock = opened.lock;
     this.scanner = state.scanner;
-    this.#lock = lock;
+    this.space = deps.space;
     this.#logEndFile = new LogEndFile(deps.disk, options.directory, identity);
     this.#ownership = new OwnershipMonitor(deps, options.directory, identity);
-    const verifyOwnership = (): Promise<void> => this.#ownership.verifyOwnership();
-    this.space = space;
-    const recordCache = new LogCache(options.recordCacheBytes);
     this.#promiseCeiling = new PromiseCeiling(state.node, identity.nodeId);
-    this.#log = new WriteAheadLog(
-      {
-        disk: deps.disk,
-        onFailure: deps.onFailure,
-        onSeal: () => {
-          this.node.appendPeerPositions();
-          this.#changes.onSeal();
-        },
-        onDurable: () => {
-          this.#onDurable();
-        },
-        retryUntilSpace: (write) => space.retryUntilSpace(write),
-        verifyOwnership,
-      },
-      {
-        directory: logDirectory,
-        nodeId: identity.nodeId,
-        keyBits: identity.keyBits,
-        salt,
-        segmentBytes: space.fitSize('segment', options.segmentBytes),
-      },
-      segments,
-      end,
-    );
+    this.#log = this.#createLog(opened);
+    const logDeps = { ...deps, operatorLog: deps.log, log: this.#log, state, directory: options.directory };
+    const recordCache = new LogCache(options.recordCacheBytes);
     this.bulkReader = new BulkReader(
-      { ...deps, index: state.index, log: this.#log, cache: recordCache, space },
+      { ...logDeps, index: state.index, cache: recordCache },
       { ...(options.bulkRead ?? BULK_READ_TUNING), directory: logDirectory, bootCount: identity.bootCount },
     );
-    const logDeps = { ...deps, operatorLog: deps.log, log: this.#log, state, space, directory: options.directory };
-    this.identity = new IdentityWriter(
-      { ...logDeps, ownership: this.#ownership, retryMs: options.space.retryMs },
-      identity,
-    );
+    const { retryMs } = options.space;
+    this.identity = new IdentityWriter({ ...logDeps, ownership: this.#ownership, retryMs }, identity);
     const onBodyUnlinked = (bodyId: BodyId): void => this.#bodies.files.recordUnlink(bodyId);
     this.backup = new LocalBackup({ ...logDeps, identity: this.identity, onBodyUnlinked });
-    this.maintenance = new LogMaintenance(
-      { ...logDeps, backup: this.backup, syncUnlinks: () => this.#bodies.files.syncUnlinks() },
-      {
-        ...options.maintenance,
-        directory: logDirectory,
-        nodeId: identity.nodeId,
-        keyBits: identity.keyBits,
-        salt,
-        memtableBytesMax: space.fitSize('memtable', getMemtableLimit(options)),
-        memtableBudgetBytes: getMemtableLimit(options),
-      },
-      recovered.checkpoint,
-    );
-    this.#bodies = new LocalBodies(
-      {
-        disk: deps.disk,
-        clock: deps.clock,
-        log: deps.log,
-        random: deps.random.fork('inventory'),
-        state,
-        self: identity.nodeId,
-        onFailure: deps.onFailure,
-        space,
-        onCorruption: deps.onCorruption,
-        onBodyDamaged: (bodyId) => deps.onBodyDamaged?.(bodyId),
-        onInventoryComplete: () => deps.onInventoryComplete?.(),
-        paceUpload: () => this.maintenance.paceUpload('file'),
-        checkBacklog: () => this.maintenance.checkpointer.checkBacklog('replica'),
-        clearTornWrite: () => this.identity.update({ hasTornWrite: undefined }),
-        mayHaveShards: () => this.identity.current.isCoded === true && (options.rules?.keepPrevious ?? true),
-        readLog: (position, length) => this.#log.read(position, length),
-        logMark: async (record) => {
-          this.#changes.apply(record, null, 'none');
-          await this.#log.commit();
-        },
-        logShard: (record, bytes, origin, isDeferred) =>
-          isDeferred
-            ? this.#changes.defer(record, bytes, origin)
-            : this.#changes.commit(record, bytes, record.key, origin),
-        logBodyFile: (record, isDeferred) =>
-          isDeferred ? this.#changes.defer(record) : this.#changes.commit(record, null, record.key),
-      },
-      {
-        directory: options.directory,
-        bodies: options.bodies,
-        cacheBytes: options.bodyCacheBytes,
-        hasTornWrite: identity.hasTornWrite === true,
-        displacedBodiesMax: options.stagedBodiesMax * DISPLACED_FRACTION,
-        keepsDisplaced: options.rules?.keepDisplaced ?? true,
-      },
-    );
-    this.admission = new Admission({ space, maintenance: this.maintenance, state, keyBits: options.keyBits });
-    const shared = {
-      ...logDeps,
-      bodies: this.#bodies,
-      admission: this.admission,
-      recordCache,
-      promiseCeiling: this.#promiseCeiling,
-      options,
-    };
-    const onLayoutAdopted = (): void => {
-      this.backup.onLayoutAdopted();
-      this.#discardCleaner.start();
-    };
+    this.maintenance = this.#createMaintenance({ ...logDeps, backup: this.backup }, opened);
+    this.#bodies = this.#createBodies(opened);
+    this.admission = new Admission({ ...logDeps, maintenance: this.maintenance, keyBits: options.keyBits });
+
+    const engine = { bodies: this.#bodies, admission: this.admission, promiseCeiling: this.#promiseCeiling };
+    const shared = { ...logDeps, ...engine, recordCache, options, self: identity.nodeId, rules: options.rules };
+    const onLayoutAdopted = (): void => this.#onLayoutAdopted();
     this.#changes = new ChangeWriter({ ...shared, maintenance: this.maintenance, onLayoutAdopted });
-    const partDeps = { ...shared, changes: this.#changes, self: identity.nodeId, rules: options.rules };
+    const partDeps = { ...shared, changes: this.#changes };
     this.#discardCleaner = new DiscardCleaner(partDeps);
     this.node = new LocalNodeState({ ...partDeps, identity: this.identity });
     this.registers = new LocalRegisters(partDeps);
@@ -351,13 +270,77 @@ export class LocalStore implements Store {
     const bodyParts = { bodyStore: this.bodies, bodyRepair: this.bodyRepair };
     this.unreferenced = new UnreferencedBodies({ ...partDeps, ...bodyParts, logName: identity.logName });
     const replayedFrom = recovered.checkpoint?.position ?? 0;
-    const copyDeps = { ...logDeps, index: state.index, bodies: this.#bodies, directory: logDirectory, replayedFrom };
-    const wasClosed = end.position === (identity.logEnd ?? 0);
+    const copyDeps = { ...shared, index: state.index, directory: logDirectory, replayedFrom };
+    const wasClosed = recovered.end.position === (identity.logEnd ?? 0);
     this.findSuspectKeys = wasClosed ? undefined : (throttle) => findSuspectKeys({ ...copyDeps, throttle });
+
     this.#startIndex();
     this.maintenance.checkpointer.deleteLeftovers();
     this.whenInventoryEnds = this.#bodies.start(listing, corruptInline);
     this.#discardCleaner.start();
+  }
+
+  #createLog(opened: StoreDirectory): WriteAheadLog {
+    const { disk, onFailure, space } = this.#deps;
+    return new WriteAheadLog(
+      {
+        disk,
+        onFailure,
+        onSeal: () => {
+          this.node.appendPeerPositions();
+          this.#changes.onSeal();
+        },
+        onDurable: () => this.#onDurable(),
+        retryUntilSpace: (write) => space.retryUntilSpace(write),
+        verifyOwnership: () => this.#ownership.verifyOwnership(),
+      },
+      { ...describeLog(opened), segmentBytes: space.fitSize('segment', this.#options.segmentBytes) },
+      opened.recovered.segments,
+      opened.recovered.end,
+    );
+  }
+
+  #createMaintenance(deps: Omit<LogMaintenanceDeps, 'syncUnlinks'>, opened: StoreDirectory): LogMaintenance {
+    const memtableBudgetBytes = getMemtableLimit(this.#options);
+    const memtableBytesMax = this.space.fitSize('memtable', memtableBudgetBytes);
+    return new LogMaintenance(
+      { ...deps, syncUnlinks: () => this.#bodies.files.syncUnlinks() },
+      { ...this.#options.maintenance, ...describeLog(opened), memtableBytesMax, memtableBudgetBytes },
+      opened.recovered.checkpoint,
+    );
+  }
+
+  #createBodies({ identity }: StoreDirectory): LocalBodies {
+    const { directory, bodies, bodyCacheBytes, stagedBodiesMax, rules } = this.#options;
+    return new LocalBodies(
+      {
+        ...this.#deps,
+        random: this.#deps.random.fork('inventory'),
+        state: this.#state,
+        self: identity.nodeId,
+        paceUpload: () => this.maintenance.paceUpload('file'),
+        checkBacklog: () => this.maintenance.checkpointer.checkBacklog('replica'),
+        clearTornWrite: () => this.identity.update({ hasTornWrite: undefined }),
+        mayHaveShards: () => this.identity.current.isCoded === true && (rules?.keepPrevious ?? true),
+        readLog: (position, length) => this.#log.read(position, length),
+        logMark: async (record) => {
+          this.#changes.apply(record, null, 'none');
+          await this.#log.commit();
+        },
+        logBody: (record, bytes, isDeferred, origin) =>
+          isDeferred
+            ? this.#changes.defer(record, bytes, origin)
+            : this.#changes.commit(record, bytes, record.key, origin),
+      },
+      {
+        directory,
+        bodies,
+        cacheBytes: bodyCacheBytes,
+        hasTornWrite: identity.hasTornWrite === true,
+        displacedBodiesMax: stagedBodiesMax * DISPLACED_FRACTION,
+        keepsDisplaced: rules?.keepDisplaced ?? true,
+      },
+    );
   }
 
   #startIndex(): void {
@@ -374,6 +357,11 @@ export class LocalStore implements Store {
       onDamage: (detail, isLost) =>
         this.#deps.onCorruption(isLost ? `${detail}; see docs/operations/salvage.md` : detail, null),
     });
+  }
+
+  #onLayoutAdopted(): void {
+    this.backup.onLayoutAdopted();
+    this.#discardCleaner.start();
   }
 
   #onDurable(): void {

@@ -54,7 +54,7 @@ export interface BodyInventoryDeps {
   readonly onMissing: (key: ObjectKey | null, bodyId: BodyId) => void;
   readonly onUnreadable: (key: ObjectKey | null, bodyId: BodyId) => void;
   /** Called once every missing file has been reported. */
-  readonly onInventoryComplete: () => void;
+  readonly onInventoryComplete?: () => void;
   /** Durably clears `Identity.hasTornWrite`. */
   readonly clearTornWrite: () => Promise<void>;
 }
@@ -337,7 +337,7 @@ export class BodyInventory {
     if (this.#isComplete) return;
     this.#isComplete = true;
     this.#confirmed.clear();
-    this.#deps.onInventoryComplete();
+    this.#deps.onInventoryComplete?.();
   }
 
   /** Delays the retry for as long as the gap lasts, because it would find nothing new. */

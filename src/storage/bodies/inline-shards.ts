@@ -53,11 +53,11 @@ export interface InlineShardsDeps {
     readonly references: Pick<BodyReferences, 'find'>;
   };
   /** Resolves when the record is durable, or at once if it is deferred to the log's next commit. */
-  readonly logShard: (
-    record: Extract<LogRecord, { kind: 'stage' | 'stage-link' }>,
+  readonly logBody: (
+    record: Extract<LogRecord, { kind: 'stage' | 'stage-link' | 'body-file' }>,
     bytes: Buffer | null,
-    origin: WriteOrigin,
     isDeferred: boolean,
+    origin?: WriteOrigin,
   ) => Promise<void>;
 }
 
@@ -120,12 +120,12 @@ export class InlineShards {
     check: 'upload' | 'shard',
     origin: WriteOrigin,
   ): Promise<LinkOutcome> {
-    const { bodies, logShard } = this.#deps;
+    const { bodies, logBody } = this.#deps;
     const location = bodies.locate(source.key, source.bodyId);
     const isIntact = this.#deps.marks.get(source.key, source.bodyId) === undefined;
     if (location?.shard !== undefined && isIntact && !this.#mayHaveFile(target, check)) {
       const { at, size, shard } = location;
-      await logShard({ kind: 'stage-link', ...target, at, size, shard }, null, origin, check !== 'shard');
+      await logBody({ kind: 'stage-link', ...target, at, size, shard }, null, check !== 'shard', origin);
       this.#deps.state.staged.markShared(source.bodyId);
       return 'stored';
     }
@@ -191,7 +191,7 @@ export class InlineShards {
 
   async #store(target: BodyReference, body: WholeBody, check: BodyCheck, origin: WriteOrigin): Promise<LinkOutcome> {
     const { key, bodyId } = target;
-    const { bodies, logShard } = this.#deps;
+    const { bodies, logBody } = this.#deps;
     const { bytes, shard, isDamaged = false } = body;
     const previous = bodies.locate(key, bodyId);
     const isRepair = isInlineShard(previous) && isSameShard(previous?.shard, shard) && bodies.files.isSettled(bodyId);
@@ -199,7 +199,7 @@ export class InlineShards {
       await this.moveToFile(target);
       return await this.#writeFile(target, body, origin);
     }
-    await logShard({ kind: 'stage', key, bodyId, shard }, bytes, origin, check !== 'shard' && !isRepair);
+    await logBody({ kind: 'stage', key, bodyId, shard }, bytes, check !== 'shard' && !isRepair, origin);
     if (isRepair) this.#deps.marks.clear(key, bodyId);
     return 'stored';
   }

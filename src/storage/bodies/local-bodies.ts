@@ -16,9 +16,6 @@ import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { BodyHasher, matchesDigest } from '../../common/encoding/body-digest.ts';
-import type { Clock } from '../../common/ports/clock.ts';
-import type { Disk } from '../../common/ports/disk.ts';
-import type { Log } from '../../common/ports/log.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles, type BodyFilesDeps, type BodyWriteRequest } from './body-files.ts';
 import { listLinkIds } from './body-format.ts';
@@ -32,7 +29,6 @@ import { DisplacedShards } from './displaced-shards.ts';
 import { InlineShards, type InlineShardsDeps } from './inline-shards.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
-import type { LogRecord } from '../log/log-record.ts';
 import { parseAcceptedRecord } from '../log/stored-record.ts';
 import type {
   BodyBytes,
@@ -52,22 +48,13 @@ import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../i
 export interface LocalBodiesDeps
   extends
     Pick<BodyFilesDeps, 'space' | 'paceUpload' | 'onFailure' | 'mayHaveShards'>,
-    Pick<InlineShardsDeps, 'logShard'>,
+    Pick<InlineShardsDeps, 'logBody'>,
     Pick<DamageMarksDeps, 'onCorruption' | 'onBodyDamaged' | 'logMark'>,
-    Pick<BodyInventoryDeps, 'random' | 'onInventoryComplete' | 'clearTornWrite'> {
-  readonly disk: Disk;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly state: StoreState;
+    Pick<BodyInventoryDeps, 'disk' | 'clock' | 'log' | 'state' | 'random' | 'onInventoryComplete' | 'clearTornWrite'> {
   readonly self: NodeId;
   /** Returns an error while the index cannot take further changes. */
   readonly checkBacklog: () => DhtError | null;
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
-  /**
-   * Appends a log record stating that the body file is at its final path. Resolves when the record is durable, or at
-   * once if it is deferred to the log's next commit.
-   */
-  readonly logBodyFile: (record: Extract<LogRecord, { kind: 'body-file' }>, isDeferred: boolean) => Promise<void>;
 }
 
 export interface LocalBodiesOptions extends BodyInventoryOptions {
@@ -195,10 +182,8 @@ export class LocalBodies {
   #logFile(key: ObjectKey, bodyId: BodyId, { size, digest, shard }: BodyContent, isDeferred = false): Promise<void> {
     const fileSize = getShardSize(size, shard?.dataShards);
     this.inventory.markConfirmed(bodyId);
-    const commit = this.#deps.logBodyFile(
-      { kind: 'body-file', key, bodyId, size: fileSize, digest, shard },
-      isDeferred,
-    );
+    const record = { kind: 'body-file', key, bodyId, size: fileSize, digest, shard } as const;
+    const commit = this.#deps.logBody(record, null, isDeferred);
     this.marks.trackIfCorruptShard(key, bodyId);
     return commit;
   }
