@@ -23,6 +23,7 @@ import type {
   BodyCheck,
   BodyContent,
   BodyIdentity,
+  BodyRepairStore,
   BodyStore,
   BodyWriter,
   LinkOutcome,
@@ -32,32 +33,31 @@ import { readWithRetry } from '../io/unreadable.ts';
 import type { BodyFiles } from './body-files.ts';
 import type { BodyInventory } from './body-inventory.ts';
 import type { BodyReference, BodyReferences } from './body-references.ts';
-import type { DamageMark } from './damage-marks.ts';
+import type { DamageMarks } from './damage-marks.ts';
 
 /** The methods of `LocalBodies` that both kinds of links need. */
 export interface BodyAccess {
   readonly locate: (key: ObjectKey, bodyId: BodyId) => BodyLocation | null;
-  readonly getMark: (key: ObjectKey, bodyId: BodyId) => DamageMark | undefined;
-  readonly clearMark: (key: ObjectKey, bodyId: BodyId) => void;
   readonly has: BodyStore['hasBody'];
   readonly read: BodyStore['readBody'];
 }
 
 export interface InlineShardsDeps {
   readonly state: StoreState;
+  readonly marks: DamageMarks;
   readonly bodies: BodyAccess & {
-    readonly readDamaged: BodyStore['readDamagedChunk'];
+    readonly readDamaged: BodyRepairStore['readDamagedChunk'];
     readonly openFile: (...args: [ObjectKey, BodyId, BodyCheck, WriteOrigin]) => ReturnType<BodyStore['openBody']>;
     readonly files: Pick<BodyFiles, 'isSettled'>;
     readonly inventory: Pick<BodyInventory, 'mayBeUnknownOrphan' | 'hasLeftover'>;
     readonly references: Pick<BodyReferences, 'find'>;
   };
   /** Resolves when the record is durable, or at once if it is deferred to the log's next commit. */
-  readonly logShard: (
-    record: Extract<LogRecord, { kind: 'stage' | 'stage-link' }>,
+  readonly logBody: (
+    record: Extract<LogRecord, { kind: 'stage' | 'stage-link' | 'body-file' }>,
     bytes: Buffer | null,
-    origin: WriteOrigin,
     isDeferred: boolean,
+    origin?: WriteOrigin,
   ) => Promise<void>;
 }
 
@@ -120,12 +120,12 @@ export class InlineShards {
     check: 'upload' | 'shard',
     origin: WriteOrigin,
   ): Promise<LinkOutcome> {
-    const { bodies, logShard } = this.#deps;
+    const { bodies, logBody } = this.#deps;
     const location = bodies.locate(source.key, source.bodyId);
-    const isIntact = bodies.getMark(source.key, source.bodyId) === undefined;
+    const isIntact = this.#deps.marks.get(source.key, source.bodyId) === undefined;
     if (location?.shard !== undefined && isIntact && !this.#mayHaveFile(target, check)) {
       const { at, size, shard } = location;
-      await logShard({ kind: 'stage-link', ...target, at, size, shard }, null, origin, check !== 'shard');
+      await logBody({ kind: 'stage-link', ...target, at, size, shard }, null, check !== 'shard', origin);
       this.#deps.state.staged.markShared(source.bodyId);
       return 'stored';
     }
@@ -191,7 +191,7 @@ export class InlineShards {
 
   async #store(target: BodyReference, body: WholeBody, check: BodyCheck, origin: WriteOrigin): Promise<LinkOutcome> {
     const { key, bodyId } = target;
-    const { bodies, logShard } = this.#deps;
+    const { bodies, logBody } = this.#deps;
     const { bytes, shard, isDamaged = false } = body;
     const previous = bodies.locate(key, bodyId);
     const isRepair = isInlineShard(previous) && isSameShard(previous?.shard, shard) && bodies.files.isSettled(bodyId);
@@ -199,8 +199,8 @@ export class InlineShards {
       await this.moveToFile(target);
       return await this.#writeFile(target, body, origin);
     }
-    await logShard({ kind: 'stage', key, bodyId, shard }, bytes, origin, check !== 'shard' && !isRepair);
-    if (isRepair) bodies.clearMark(key, bodyId);
+    await logBody({ kind: 'stage', key, bodyId, shard }, bytes, check !== 'shard' && !isRepair, origin);
+    if (isRepair) this.#deps.marks.clear(key, bodyId);
     return 'stored';
   }
 
@@ -232,7 +232,7 @@ export class InlineShards {
     if (location === null) return null;
     const { size } = location;
     const intact = await readWithRetry(() => bodies.read(key, bodyId, 0, size));
-    const isDamaged = intact === null || bodies.getMark(key, bodyId) !== undefined;
+    const isDamaged = intact === null || this.#deps.marks.get(key, bodyId) !== undefined;
     const found = intact ?? (await bodies.readDamaged(key, bodyId, 0, size));
     if (found?.bytes.length !== size) return null;
     const { bytes, shard } = found;

@@ -2,9 +2,8 @@
  * Locates, reads and deletes the object bodies stored on this node. Small bodies are inline in the write-ahead log, and
  * large bodies have their own files. StoreState alone determines whether a body is stored.
  *
- * Damage is reported to `onCorruption`, and the body no longer counts as stored. The object's metadata is kept and the
- * node keeps running. A corrupt body stays in place and serves its intact chunks, which may be the last ones, until a
- * rebuilt one replaces it or its record is replaced. The rebuilt file also replaces the corrupt file's other links.
+ * Damage goes to `DamageMarks`. The object's metadata is kept and the node keeps running. A rebuilt file also replaces
+ * the other links of the corrupt one.
  *
  * Unless stated otherwise, the caller must hold the keys that it passes until the call settles.
  *
@@ -15,26 +14,21 @@ import { getShardSize, isSameShard, type ShardId } from '../../common/domain/bod
 import type { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import { UNKNOWN_DIGEST, type RecordBody } from '../../common/domain/registers/stored-object.ts';
-import { BodyHasher, computeBodyDigest, matchesDigest } from '../../common/encoding/body-digest.ts';
-import type { Clock } from '../../common/ports/clock.ts';
-import type { Disk } from '../../common/ports/disk.ts';
-import type { Log } from '../../common/ports/log.ts';
-import type { IndexEntry } from '../index/entry-format.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
+import { BodyHasher, matchesDigest } from '../../common/encoding/body-digest.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles, type BodyFilesDeps, type BodyWriteRequest } from './body-files.ts';
-import { getWholeSize, listLinkIds } from './body-format.ts';
+import { listLinkIds } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
 import { BodyInventory, type BodyInventoryDeps, type BodyInventoryOptions } from './body-inventory.ts';
 import type { StartupListing } from './body-listing.ts';
 import { BodyReferences, type BodyReference } from './body-references.ts';
 import { BodyLinks } from './body-links.ts';
-import { CORRUPT, DamageMarks, MARKS, type DamageMark } from './damage-marks.ts';
+import { CORRUPT, DamageMarks, MISMATCH, type DamageMarksDeps } from './damage-marks.ts';
 import { DisplacedShards } from './displaced-shards.ts';
 import { InlineShards, type InlineShardsDeps } from './inline-shards.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
-import type { DamageKind, LogRecord } from '../log/log-record.ts';
 import { parseAcceptedRecord } from '../log/stored-record.ts';
 import type {
   BodyBytes,
@@ -53,31 +47,14 @@ import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../i
 
 export interface LocalBodiesDeps
   extends
-    Pick<BodyFilesDeps, 'space' | 'paceUpload'>,
-    Pick<InlineShardsDeps, 'logShard'>,
-    Pick<BodyInventoryDeps, 'random' | 'onInventoryComplete' | 'clearTornWrite'> {
-  readonly disk: Disk;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly state: StoreState;
+    Pick<BodyFilesDeps, 'space' | 'paceUpload' | 'onFailure' | 'mayHaveShards'>,
+    Pick<InlineShardsDeps, 'logBody'>,
+    Pick<DamageMarksDeps, 'onCorruption' | 'onBodyDamaged' | 'logMark'>,
+    Pick<BodyInventoryDeps, 'disk' | 'clock' | 'log' | 'state' | 'random' | 'onInventoryComplete' | 'clearTornWrite'> {
   readonly self: NodeId;
-  /** Called when an fsync fails. The process must exit. */
-  readonly onFailure: (error: unknown) => void;
-  readonly onCorruption: (detail: string, key: ObjectKey | null, cause?: 'body') => void;
-  /** See `LocalStoreDeps`. */
-  readonly onBodyDamaged: (bodyId: BodyId) => void;
-  /** See `BodyFilesDeps`. */
-  readonly mayHaveShards: () => boolean;
   /** Returns an error while the index cannot take further changes. */
   readonly checkBacklog: () => DhtError | null;
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
-  /**
-   * Appends a log record stating that the body file is at its final path. Resolves when the record is durable, or at
-   * once if it is deferred to the log's next commit.
-   */
-  readonly logBodyFile: (record: Extract<LogRecord, { kind: 'body-file' }>, isDeferred: boolean) => Promise<void>;
-  /** Applies the record at once, unless the store rejects new changes. Resolves when it is durable. */
-  readonly logMark: (record: Extract<LogRecord, { kind: 'mark-body' }>) => Promise<void>;
 }
 
 export interface LocalBodiesOptions extends BodyInventoryOptions {
@@ -118,22 +95,17 @@ export class LocalBodies {
   readonly links: BodyLinks;
   readonly inventory: BodyInventory;
   readonly references: BodyReferences;
+  readonly marks: DamageMarks;
   readonly #deps: LocalBodiesDeps;
   readonly #cache: LogCache;
   readonly #directory: string;
   readonly #sharedFiles = new SharedFiles();
-  readonly #marks: DamageMarks;
-  readonly #marksMax: number;
   readonly #storedFiles: StoredFileReader;
   /** For each link that is damaged on some replica, the local bodies with the same data. */
   readonly #remains = new LRUCache<BodyId, readonly BodyReference[]>({
     maxSize: MAX_SHARED_REMAINS,
     sizeCalculation: ({ length }) => length,
   });
-  /** The inline bodies with a mark in memory. */
-  readonly #corruptInline = new Map<ObjectKey, BodyId>();
-  /** The shards that have been marked in memory. `countCorruptShards` removes those that no longer are. */
-  readonly #corruptShards = new Set<BodyId>();
   /** The body ID and offset of each read whose last attempt failed with EIO. */
   readonly #readErrors = new LRUCache<string, true>({ max: MAX_READ_ERRORS });
 
@@ -141,8 +113,7 @@ export class LocalBodies {
     this.#deps = deps;
     const beforeReplace = async (key: ObjectKey | null, bodyId: BodyId, incoming: ShardId): Promise<void> => {
       // Without its mark, a file with wrong bytes would be served again.
-      const mark = key === null ? this.#marks.get(bodyId) : this.getMark(key, bodyId);
-      if (mark?.kind === 'mismatch' || !options.keepsDisplaced) return;
+      if (this.marks.get(key, bodyId)?.kind === 'mismatch' || !options.keepsDisplaced) return;
       await this.displaced.keep(key, bodyId, incoming, key === null ? undefined : this.locate(key, bodyId)?.shard);
     };
     const mayBeUnknownOrphan = (id: BodyId): boolean => this.inventory.mayBeUnknownOrphan(id);
@@ -153,8 +124,9 @@ export class LocalBodies {
     this.#cache = new LogCache(options.cacheBytes);
     this.#directory = options.directory;
     const { chunkBytes } = options.bodies;
-    this.#marks = new DamageMarks(deps.disk, options.directory);
-    this.#marksMax = options.bodies.damageMarksMax;
+    const locate = this.locate.bind(this);
+    const forgetVerified = (bodyId: BodyId): void => this.links.forgetVerified(bodyId);
+    this.marks = new DamageMarks({ ...deps, locate, forgetVerified }, options.directory, options.bodies.damageMarksMax);
     this.#storedFiles = new StoredFileReader(deps.disk, chunkBytes);
     const syncDirectory = (path: string): Promise<void> => this.files.syncDirectory(path);
     this.displaced = new DisplacedShards(
@@ -163,12 +135,12 @@ export class LocalBodies {
       chunkBytes,
       options.displacedBodiesMax,
     );
-    this.inline = new InlineShards({ ...deps, bodies: this }, options.bodies);
+    this.inline = new InlineShards({ ...deps, marks: this.marks, bodies: this }, options.bodies);
     this.links = new BodyLinks({
       ...deps,
       chunkBytes,
       files: this.files,
-      marks: this.#marks,
+      marks: this.marks,
       sharedFiles: this.#sharedFiles,
       bodies: this,
       logFile: (key, bodyId, content) => this.#logFile(key, bodyId, content),
@@ -185,8 +157,7 @@ export class LocalBodies {
     };
     const onUnreadable = (key: ObjectKey | null, bodyId: BodyId): void => {
       this.inventory.recordDamage();
-      if (key === null) this.#addMark(null, bodyId, CORRUPT);
-      else this.#markCorrupt(key, bodyId, CORRUPT, 'is unreadable');
+      this.marks.markFile(key, bodyId, CORRUPT, 'is unreadable');
     };
     const deps = { ...this.#deps, files: this.files, sharedFiles: this.#sharedFiles, onMissing, onUnreadable };
     return new BodyInventory(deps, options);
@@ -203,133 +174,23 @@ export class LocalBodies {
     const location = this.locate(key, bodyId);
     return (
       location !== null &&
-      this.getMark(key, bodyId) === undefined &&
+      this.marks.get(key, bodyId) === undefined &&
       !state.bodies.isForeignShard(self, key, location.shard)
     );
-  }
-
-  getMark(key: ObjectKey, bodyId: BodyId): DamageMark | undefined {
-    const mark = this.#marks.get(bodyId);
-    const damage = this.#findIndexedDamage(key, bodyId);
-    return damage === undefined || (mark !== undefined && damage !== 'mismatch') ? mark : MARKS[damage];
-  }
-
-  clearMark(key: ObjectKey, bodyId: BodyId): void {
-    if (this.#findIndexedDamage(key, bodyId) !== undefined) void this.#logMark(key, bodyId, null);
-    this.#marks.delete(bodyId);
-  }
-
-  #findIndexedDamage(key: ObjectKey, bodyId: BodyId): DamageKind | undefined {
-    const { state } = this.#deps;
-    // A staged copy is read instead of the one that the entry describes.
-    if (state.index.totals.missingBodies === 0 || this.locate(key, bodyId) === state.staged.peek(bodyId))
-      return undefined;
-    const entry = state.index.findStored(key);
-    return entry?.bodyId === bodyId ? entry.damage : undefined;
-  }
-
-  /** The caller need not await the result. */
-  #logMark(key: ObjectKey, bodyId: BodyId, damage: DamageKind | null): Promise<void> {
-    const commit = this.#deps.logMark({ kind: 'mark-body', key, bodyId, damage });
-    commit.catch(() => undefined);
-    return commit;
-  }
-
-  /** Moves the body's mark to the index if there are too many in memory. If that fails, the next scrub tries again. */
-  #moveExcessMark(key: ObjectKey, bodyId: BodyId): void {
-    const { state } = this.#deps;
-    const kind = this.#marks.get(bodyId) && this.getMark(key, bodyId)?.kind;
-    if (kind === undefined || state.staged.peek(bodyId) !== null || !state.bodies.hasAcceptedBody(key, bodyId)) return;
-    // A mismatch in the index makes every link suspect (`BodyLinks.mayMismatch`), so those get more room.
-    if (this.#marks.size <= this.#marksMax * (kind === 'mismatch' ? 2 : 1) && !this.#findIndexedDamage(key, bodyId))
-      return;
-    const commit = this.#logMark(key, bodyId, kind);
-    if (this.#findIndexedDamage(key, bodyId) !== kind) return;
-    this.links.forgetVerified(bodyId);
-    this.#marks.delete(bodyId, commit);
-    this.#corruptShards.delete(bodyId);
-    if (this.#corruptInline.get(key) === bodyId) this.#corruptInline.delete(key);
-  }
-
-  #takeStagedMarks(): void {
-    const { state } = this.#deps;
-    if (state.stagedMarks.size === 0) return;
-    for (const [bodyId, { key, damage }] of state.stagedMarks) {
-      const at = state.staged.peek(bodyId)?.at;
-      if (at !== undefined) this.#marks.add(bodyId, MARKS[damage]);
-      if (at !== undefined && at !== BODY_IN_FILE) this.#corruptInline.set(key, bodyId);
-    }
-    state.stagedMarks.clear();
-  }
-
-  /** See `BodyStore.scanSuspectBodies`. Needs no hold. */
-  isSuspect(key: ObjectKey, { bodyId, bodyAt, size, shard, damage }: IndexEntry): boolean {
-    const { state, self } = this.#deps;
-    if (bodyId === null || size === 0) return false;
-    if (damage !== undefined) return true;
-    if (bodyAt === 0 || this.#marks.get(bodyId) !== undefined || state.staged.peek(bodyId) !== null) return true;
-    const memberCount = state.node.layout?.members.length ?? Infinity;
-    return shard !== undefined && (shard.dataShards > memberCount || state.bodies.isForeignShard(self, key, shard));
-  }
-
-  /** Returns whether any body is known to be corrupt or missing. */
-  hasDamage(): boolean {
-    return this.#marks.size > 0 || this.#deps.state.index.totals.missingBodies > 0;
-  }
-
-  /** Counts the shards of accepted records that are known to be corrupt. A deleted shard loses its mark. */
-  countCorruptShards(): number {
-    let count = 0;
-    for (const bodyId of this.#corruptShards) {
-      if (this.#marks.get(bodyId) === undefined) this.#corruptShards.delete(bodyId);
-      else if (this.#deps.state.staged.peek(bodyId) === null) count++;
-    }
-    return count;
-  }
-
-  #trackIfCorruptShard(key: ObjectKey, bodyId: BodyId): void {
-    if (this.#marks.get(bodyId) !== undefined && this.locate(key, bodyId)?.shard !== undefined)
-      this.#corruptShards.add(bodyId);
   }
 
   #logFile(key: ObjectKey, bodyId: BodyId, { size, digest, shard }: BodyContent, isDeferred = false): Promise<void> {
     const fileSize = getShardSize(size, shard?.dataShards);
     this.inventory.markConfirmed(bodyId);
-    const commit = this.#deps.logBodyFile(
-      { kind: 'body-file', key, bodyId, size: fileSize, digest, shard },
-      isDeferred,
-    );
-    this.#trackIfCorruptShard(key, bodyId);
+    const record = { kind: 'body-file', key, bodyId, size: fileSize, digest, shard } as const;
+    const commit = this.#deps.logBody(record, null, isDeferred);
+    this.marks.trackIfCorruptShard(key, bodyId);
     return commit;
-  }
-
-  hasPartial(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.getMark(key, bodyId) !== undefined && this.locate(key, bodyId) !== null;
   }
 
   /** Returns null if the body is not on this node. A corrupt file still has a location. */
   locate(key: ObjectKey, bodyId: BodyId): BodyLocation | null {
     return this.#deps.state.bodies.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
-  }
-
-  /** Returns null if the body is not stored or is corrupt. Disk errors propagate. */
-  async describe(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
-    const location = this.locate(key, bodyId);
-    if (location === null) return null;
-    const { at, size, shard } = location;
-    if (at === BODY_IN_FILE) {
-      const metadata = await this.files.readMetadata(bodyId);
-      if (metadata === null || !isSameShard(metadata.shard, shard)) return null;
-      // A shard that was inline has lost the size of its body along with the digest.
-      if (shard !== undefined && metadata.digest === UNKNOWN_DIGEST) return null;
-      const coding = shard && { size: getWholeSize(metadata), dataShards: shard.dataShards };
-      return { bodyId, size, digest: metadata.digest, where: 'file', chunkCrcs: [], ...coding };
-    }
-    const stored = shard === undefined ? await this.read(key, bodyId, 0, size) : null;
-    if (stored === null) return null;
-    // Only the record tells the algorithm of an inline body.
-    const digest = computeBodyDigest('SHA256', stored.bytes);
-    return { bodyId, size, digest, where: 'inline', chunkCrcs: [] };
   }
 
   /** Caches a newly written inline body, which is likely to be read soon. */
@@ -352,7 +213,7 @@ export class LocalBodies {
   ): Promise<BodyBytes | null> {
     const location = this.locate(key, bodyId);
     if (location === null && this.#deps.state.bodies.hasEmptyBody(key, bodyId)) return EMPTY_BODY;
-    if (this.getMark(key, bodyId)?.kind === 'mismatch') {
+    if (this.marks.get(key, bodyId)?.kind === 'mismatch') {
       // Nothing but the other shards could show that another file of this shard is not just as wrong.
       const isCopy = location?.at === BODY_IN_FILE && location.shard === undefined;
       return isCopy ? this.#readOtherFiles(key, bodyId, location, offset, length) : null;
@@ -363,7 +224,7 @@ export class LocalBodies {
     const cached = this.#cache.read(at, offset, offset + length);
     if (cached !== null) return { bytes: cached, size, ...(shard && { shard }) };
     const report = (problem: string): void => {
-      if (this.#markInline(key, bodyId, at, CORRUPT))
+      if (this.marks.markInline(key, bodyId, at, CORRUPT))
         this.#deps.onCorruption(`${problem} in the body at log position ${at}`, key);
     };
     const stored = await readOrReport(
@@ -402,7 +263,7 @@ export class LocalBodies {
       const fileId = await this.files.getFileId(bodyId);
       if (fileId !== null && fileId === (await this.files.getFileId(link.bodyId))) return false;
     }
-    const mark = this.getMark(key, bodyId);
+    const mark = this.marks.get(key, bodyId);
     const own = mark?.kind === 'mismatch' ? null : { logged: this.locate(key, bodyId)?.shard };
     await this.displaced.inherit(link, bodyId, own);
     this.#remains.set(link.bodyId, [...listSources(), source]);
@@ -417,7 +278,7 @@ export class LocalBodies {
     knownSize?: number,
   ): Promise<BodyBytes | null> {
     const { state } = this.#deps;
-    if (this.files.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, null, offset, length);
+    if (this.files.handles.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, null, offset, length);
     const size =
       knownSize ?? (state.bodies.isReplaced(key, bodyId) ? undefined : state.bodies.getBodySize(key, bodyId));
     // The log may have been rebuilt, or an operator may have put the file back.
@@ -448,14 +309,14 @@ export class LocalBodies {
     if (state.getSummary(key)?.bodyId !== bodyId) return null;
     const linkIds = (await readWithRetry(() => listLinkIds(disk, this.#directory, bodyId))) ?? [];
     // A mark names one link, but the others may share its file.
-    if (linkIds.length === 0 || linkIds.some((id) => this.links.mayMismatch(id))) return null;
+    if (linkIds.length === 0 || linkIds.some((id) => this.marks.mayMismatch(id))) return null;
     const { recordAt = 0, recordBytes = 0 } = state.index.find(key) ?? {};
     const stored = recordBytes === 0 ? null : await readWithRetry(() => readLog(recordAt, recordBytes));
     const record = stored && parseAcceptedRecord(stored, recordBytes)?.record;
     return record?.kind === 'object' && record.body.bodyId === bodyId ? { linkIds, digest: record.body.digest } : null;
   }
 
-  /** See `BodyStore.readDamagedChunk`. */
+  /** See `BodyRepairStore.readDamagedChunk`. */
   async readDamaged(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
     const location = this.locate(key, bodyId);
     if (location === null || location.at === BODY_IN_FILE) {
@@ -501,7 +362,7 @@ export class LocalBodies {
   ): Promise<BodyWriter | 'busy'> {
     const { key, check } = request;
     // The scrub may have just cleared the mark, and the links must still follow the new file.
-    const isReplacement = this.#marks.get(bodyId) !== undefined || this.locate(key, bodyId) !== null;
+    const isReplacement = this.marks.get(null, bodyId) !== undefined || this.locate(key, bodyId) !== null;
     const corruptFileId = isReplacement ? await this.files.getFileId(bodyId) : null;
     return this.files.openWriter(bodyId, {
       ...request,
@@ -510,11 +371,11 @@ export class LocalBodies {
         // The index entries of the other links keep their shard number.
         const mayReplaceLinks = isSameShard(shard, this.locate(key, bodyId)?.shard ?? shard);
         this.#sharedFiles.remove(bodyId);
-        if (check !== 'partial' || this.getMark(key, bodyId)?.kind === 'mismatch') this.clearMark(key, bodyId);
-        if (check === 'partial') this.#marks.add(bodyId, CORRUPT);
+        if (check !== 'partial' || this.marks.get(key, bodyId)?.kind === 'mismatch') this.marks.clear(key, bodyId);
+        if (check === 'partial') this.marks.add(bodyId, CORRUPT);
         if (check === 'SHA256' || check === 'BLAKE3' || check === 'shard') this.links.setVerified(bodyId);
         // After a crash, a partial copy without its mark would count as a replica.
-        if (check === 'partial') await this.#marks.flush();
+        if (check === 'partial') await this.marks.flush();
         // A new body counts only once its pin (C1) or accept (R6) is durable, and that commit covers this record.
         const isNew = !isReplacement && this.#deps.state.bodies.isReplaced(key, bodyId);
         await this.#logFile(key, bodyId, content, isNew && (check === 'upload' || check === 'single-chunk'));
@@ -536,7 +397,7 @@ export class LocalBodies {
   /** Restores what is known about damage, and starts the inventory. See `BodyInventory.run` for the result. */
   start(listing: StartupListing, corruptInline: readonly BodyReference[]): Promise<void> {
     this.#deps.state.onBodyReference = (key, bodyId) => {
-      this.#takeStagedMarks();
+      this.marks.takeStaged();
       this.references.onReference(key, bodyId);
       this.inventory.onReference(key, bodyId);
     };
@@ -544,59 +405,18 @@ export class LocalBodies {
     // After a failure, the next shard or the next start tries again.
     const moveExcess = (): void => void this.inline.moveExcess().catch(() => undefined);
     this.#deps.state.onExcessShard = moveExcess;
-    this.#deps.state.onInlineShardDrop = (bodyId) => this.#marks.delete(bodyId);
+    this.#deps.state.onInlineShardDrop = (bodyId) => this.marks.clear(null, bodyId);
     moveExcess();
     this.displaced.restore(listing.repairFiles);
-    const marks = new Map(listing.marks);
-    for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);
-    this.#takeStagedMarks();
-    for (const { key, bodyId } of corruptInline) {
-      marks.delete(bodyId);
-      this.#marks.add(bodyId, CORRUPT);
-      this.#reportMarkedInline(key, bodyId);
-    }
-    return this.inventory.run(listing, () => this.#resolveMarks(marks));
-  }
-
-  /** Reports the records of the marks that an earlier process has left, and removes the marks that have no body. */
-  async #resolveMarks(marks: StartupListing['marks']): Promise<void> {
-    if (marks.size === 0) return;
-    const { state } = this.#deps;
-    // A search that has hit a gap is repeated, and then takes this path.
-    const hasGap = state.index.tables.hasLostRows;
-    const deleteUnlessStaged = (bodyId: BodyId): void => {
-      // The search skips discarded registers, whose bodies have yet to become staged.
-      if (hasGap || state.index.discards.spans.length > 0) return;
-      const isUnchanged = this.#marks.get(bodyId) === marks.get(bodyId);
-      const staged = state.staged.peek(bodyId);
-      if (isUnchanged && staged?.at !== BODY_IN_FILE && !isInlineShard(staged)) this.#marks.delete(bodyId);
-    };
-    const references = hasGap
-      ? await this.references.findReadable(marks)
-      : await this.references.find(Array.from(marks.keys(), (bodyId) => ({ bodyId, key: null })));
-    if (this.inventory.isStopped) return;
-    const referenced = new Set(references.map(({ bodyId }) => bodyId));
-    for (const bodyId of marks.keys()) if (!referenced.has(bodyId)) deleteUnlessStaged(bodyId);
-    for (const { key, bodyId } of references)
-      await state.index.hold(key, () => {
-        if (this.inventory.isStopped || this.#marks.get(bodyId) === undefined) return;
-        if (!state.bodies.hasAcceptedBody(key, bodyId)) return deleteUnlessStaged(bodyId);
-        this.#trackIfCorruptShard(key, bodyId);
-        if (!state.bodies.isBodyAt(key, bodyId, BODY_IN_FILE)) this.#reportMarkedInline(key, bodyId);
-        else this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
-        this.#moveExcessMark(key, bodyId);
-      });
-  }
-
-  #reportMarkedInline(key: ObjectKey, bodyId: BodyId): void {
-    this.#corruptInline.set(key, bodyId);
-    this.#deps.onCorruption(`checksum mismatch in the inline body ${bodyId}`, key);
+    const marks = this.marks.restore(listing.marks, corruptInline);
+    const isStopped = (): boolean => this.inventory.isStopped;
+    return this.inventory.run(listing, () => this.marks.resolve(marks, this.references, isStopped));
   }
 
   async close(): Promise<void> {
     this.inventory.stop();
     await this.files.close();
-    await this.#marks.flush();
+    await this.marks.flush();
   }
 
   /** @param location - Null for a file that is unlinked but still open. */
@@ -613,7 +433,7 @@ export class LocalBodies {
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       this.#recordReadError(key, bodyId, offset);
-      const isCorrupt = location !== null && this.getMark(key, bodyId) !== undefined;
+      const isCorrupt = location !== null && this.marks.get(key, bodyId) !== undefined;
       const other = isCorrupt ? await this.#readOtherFiles(key, bodyId, location, offset, length) : null;
       if (other === null) throw error;
       return other;
@@ -627,19 +447,19 @@ export class LocalBodies {
   /** A single EIO may be transient. When the caller's retry fails too, repair need not wait for the scrub. */
   #recordReadError(key: ObjectKey, bodyId: BodyId, offset: number): void {
     const read = `${bodyId} ${offset}`;
-    if (this.#readErrors.has(read)) this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
+    if (this.#readErrors.has(read)) this.marks.markFile(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
     else this.#readErrors.set(read, true);
   }
 
   async #readAndReport(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
     const location = this.locate(key, bodyId);
-    const result = await this.files.read(bodyId, offset, length, location?.size);
+    const result = await this.files.handles.read(bodyId, offset, length, location?.size);
     // The file of another replica has valid checksums too. Its footer tells what it holds.
     if (result.kind === 'read' && result.isTrailerIntact && isSameShard(result.shard, location?.shard)) return result;
     // The body may have been replaced and unlinked during the read, which is not corruption.
     if (this.locate(key, bodyId)?.at === BODY_IN_FILE && !this.#isReplacingShard(key, bodyId, location)) {
       if (result.kind === 'missing') this.#markFileMissing(key, bodyId);
-      else this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is corrupt');
+      else this.marks.markFile(key, bodyId, { kind: 'corrupt', offset }, 'is corrupt');
     }
     if (result.kind !== 'read' || result.isTrailerIntact) return result;
     return { ...result, shard: result.shard ?? this.#findUnchangedShard(key, bodyId, location) };
@@ -659,19 +479,6 @@ export class LocalBodies {
     return isSameShard(before?.shard, this.locate(key, bodyId)?.shard) ? before?.shard : undefined;
   }
 
-  /** Keeps the handle of a replaced body, because a download in progress could not reopen its file. */
-  invalidateHandle(key: ObjectKey, bodyId: BodyId): void {
-    if (this.locate(key, bodyId) !== null) this.files.invalidateHandle(bodyId);
-  }
-
-  markWrongShard(key: ObjectKey, bodyId: BodyId): void {
-    const mark = { kind: 'mismatch', offset: 0 } as const;
-    const at = this.locate(key, bodyId)?.at ?? BODY_IN_FILE;
-    if (at === BODY_IN_FILE) this.#markCorrupt(key, bodyId, mark, 'does not match the other shards');
-    else if (this.#markInline(key, bodyId, at, mark))
-      this.#deps.onCorruption(`the body at log position ${at} does not match the other shards`, key);
-  }
-
   /** Reads the whole body from disk and checks its digest, or a shard's CRCs. Decides whether it counts as stored. */
   async verify(key: ObjectKey, recordBody: RecordBody, throttle: (bytes?: number) => Promise<void>): Promise<boolean> {
     const { bodyId, digest } = recordBody;
@@ -684,13 +491,13 @@ export class LocalBodies {
     const body = stored === null ? null : verifyInlineBody(stored, size);
     if (this.locate(key, bodyId)?.at !== at) return true;
     // Only the other shards can verify this one.
-    if (shard !== undefined && this.getMark(key, bodyId)?.kind === 'mismatch') return false;
+    if (shard !== undefined && this.marks.get(key, bodyId)?.kind === 'mismatch') return false;
     if (body !== null && (shard !== undefined || matchesDigest(body, digest))) {
-      this.clearMark(key, bodyId);
+      this.marks.clear(key, bodyId);
       return true;
     }
     this.#cache.delete(at);
-    if (this.#markInline(key, bodyId, at, body === null ? CORRUPT : { kind: 'mismatch', offset: 0 }))
+    if (this.marks.markInline(key, bodyId, at, body === null ? CORRUPT : MISMATCH))
       this.#deps.onCorruption(
         `the body at log position ${at} ${stored === null ? 'is unreadable' : 'has a checksum mismatch'}`,
         null,
@@ -705,15 +512,15 @@ export class LocalBodies {
     const size = getShardSize(body.size, shard?.dataShards);
     const readIntact = async (offset: number): Promise<Buffer | null> => {
       const read = await readWithRetry(() => this.#readAndReport(key, bodyId, offset, VERIFY_CHUNK_BYTES), throttle);
-      if (read === null) this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
+      if (read === null) this.marks.markFile(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
       return read?.kind === 'read' && read.isTrailerIntact && isSameShard(read.shard, shard) ? read.bytes : null;
     };
-    this.#moveExcessMark(key, bodyId);
-    const mark = this.getMark(key, bodyId);
+    this.marks.moveIfExcess(key, bodyId);
+    const mark = this.marks.get(key, bodyId);
     // Only the other shards can verify this one.
     if (shard !== undefined && mark?.kind === 'mismatch') return false;
     // A cached handle would hide a deleted file or a damaged footer.
-    this.files.invalidateHandle(bodyId);
+    this.files.handles.distrust(bodyId);
     // Repair verifies a corrupt file before every attempt, so start where it failed.
     if (mark !== undefined && (await readIntact(mark.offset)) === null)
       return this.#deps.state.bodies.isReplaced(key, bodyId);
@@ -725,15 +532,15 @@ export class LocalBodies {
       await throttle(bytes.length);
     }
     if (size > 0 && hasher !== null && hasher.digest() !== digest) {
-      this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'has a digest mismatch');
+      this.marks.markFile(key, bodyId, MISMATCH, 'has a digest mismatch');
       return false;
     }
     // Another version may have been rebuilt while this file counted as corrupt. Shards wait for the scrub.
-    if (mark !== undefined && shard === undefined && this.getMark(key, bodyId) === mark)
+    if (mark !== undefined && shard === undefined && this.marks.get(key, bodyId) === mark)
       await this.links.linkIdentical(key, body, false).catch(() => false);
     if (mark === undefined) await this.links.shareRebuiltFile(key, body).catch(() => undefined);
-    if (this.getMark(key, bodyId) === mark) this.clearMark(key, bodyId);
-    return this.getMark(key, bodyId) === undefined;
+    if (this.marks.get(key, bodyId) === mark) this.marks.clear(key, bodyId);
+    return this.marks.get(key, bodyId) === undefined;
   }
 
   #dropExpired(): readonly BodyId[] {
@@ -746,65 +553,9 @@ export class LocalBodies {
     for (const bodyId of unreferenced) {
       this.inventory.markDeleted(bodyId);
       this.#sharedFiles.remove(bodyId);
-      this.#marks.delete(bodyId);
+      this.marks.clear(null, bodyId);
     }
     return unreferenced;
-  }
-
-  #markCorrupt(key: ObjectKey, bodyId: BodyId, mark: DamageMark, problem: string): void {
-    if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return;
-    this.links.forgetVerified(bodyId);
-    const isNew = this.#addMark(key, bodyId, mark);
-    this.#trackIfCorruptShard(key, bodyId);
-    if (isNew) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
-  }
-
-  /** Returns whether the damage is new. A staged full copy is dropped instead, because no record needs its bytes. */
-  #markInline(key: ObjectKey, bodyId: BodyId, at: number, mark: DamageMark): boolean {
-    const { state } = this.#deps;
-    const location = this.locate(key, bodyId);
-    if (location?.at !== at) return false;
-    if (location.shard === undefined && state.index.find(key)?.bodyAt !== at) {
-      state.markBodyLost(key, bodyId, at);
-      return true;
-    }
-    const isNew = this.#addMark(key, bodyId, mark);
-    if (this.#marks.get(bodyId) !== undefined) this.#corruptInline.set(key, bodyId);
-    this.#trackIfCorruptShard(key, bodyId);
-    return isNew;
-  }
-
-  /** Returns whether the damage is new. */
-  #addMark(key: ObjectKey | null, bodyId: BodyId, mark: DamageMark): boolean {
-    const damage = key === null ? undefined : this.#findIndexedDamage(key, bodyId);
-    const isIndexed = damage === mark.kind || damage === 'mismatch';
-    const isNew = !isIndexed && this.#marks.add(bodyId, mark) && damage === undefined;
-    if (key !== null) this.#moveExcessMark(key, bodyId);
-    if (isNew) this.#deps.onBodyDamaged(bodyId);
-    return isNew;
-  }
-
-  /** Call it after a log record has been applied. It may have given a marked body an index entry. */
-  updateMarks(record: LogRecord): void {
-    if (this.#marks.size === 0 && this.#corruptInline.size === 0) return;
-    this.#updateInlineMarks(record);
-    if (record.kind === 'body-file') this.#moveExcessMark(record.key, record.bodyId);
-    if (record.kind === 'accept' && record.record.kind === 'object')
-      this.#moveExcessMark(record.key, record.record.body.bodyId);
-  }
-
-  /** Removes the marks of the inline bodies that the record has replaced or deleted. */
-  #updateInlineMarks(record: LogRecord): void {
-    if (record.kind === 'stage') this.#marks.delete(record.bodyId);
-    if (this.#corruptInline.size === 0) return;
-    const hasKey = record.kind === 'accept' || record.kind === 'discard-body';
-    const keys = hasKey ? [record.key] : record.kind === 'drop-registers' ? record.keys : [];
-    for (const key of keys) {
-      const bodyId = this.#corruptInline.get(key);
-      if (bodyId === undefined || this.hasPartial(key, bodyId)) continue;
-      this.#corruptInline.delete(key);
-      this.#marks.delete(bodyId);
-    }
   }
 
   #markFileMissing(key: ObjectKey | null, bodyId: BodyId, cause?: 'body'): void {
@@ -813,7 +564,7 @@ export class LocalBodies {
     const isExpected = isStaged && this.inventory.isUnconfirmed(key, bodyId);
     this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
     this.#sharedFiles.remove(bodyId);
-    this.#marks.delete(bodyId);
+    this.marks.clear(null, bodyId);
     if (isExpected) return;
     this.inventory.recordDamage();
     this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key, cause);
