@@ -7,7 +7,7 @@
  * @see Hoang et al., "Online Authenticated-Encryption and its Nonce-Reuse Misuse-Resistance", section 7
  */
 import { createDecipheriv } from 'node:crypto';
-import { freeBuffer } from '../../common/domain/bodies/body-memory.ts';
+import { allocateBuffer, freeBody, freeBuffer } from '../../common/domain/bodies/body-memory.ts';
 import type { DigestAlgorithm, Digests } from '../../common/domain/bodies/digests.ts';
 import { assert } from '../../common/domain/errors/assert.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
@@ -124,120 +124,97 @@ export function decryptRange(
   return new DecryptingReader(key, open, size, range);
 }
 
+/**
+ * Returns one buffer for each buffer of the source, because a socket write for every chunk costs more than the
+ * decryption. The plaintext replaces the ciphertext, which is freed at once, so the source's memory budget covers it.
+ */
 class DecryptingReader implements BodyReader {
   /** Left to the garbage collector, the plaintext of many concurrent downloads takes hundreds of MiB. */
-  readonly free = freeBuffer;
+  readonly free = freeBody;
   readonly #key: Buffer;
   readonly #size: number;
   readonly #range: ByteRange;
   readonly #reader: BodyReader;
-  readonly #input: BufferedSource;
-  readonly #endIndex: number;
-  #index: number;
+  /** In the ciphertext. */
+  readonly #end: number;
+  #offset: number;
+  /** Collects a chunk that spans several buffers of the source. */
+  #splitChunk: Buffer | null = null;
   #failure: Error | null = null;
 
   constructor(key: Buffer, open: (range: ByteRange) => BodyReader, size: number, range: ByteRange) {
     this.#key = key;
     this.#size = size;
     this.#range = range;
-    this.#index = Math.floor(range.offset / PLAINTEXT_CHUNK_BYTES);
-    this.#endIndex = countChunks(range.offset + range.length, PLAINTEXT_CHUNK_BYTES);
-    const offset = this.#index * CIPHERTEXT_CHUNK_BYTES;
-    const end = Math.min(this.#endIndex * CIPHERTEXT_CHUNK_BYTES, getCiphertextSize(size));
-    this.#reader = open({ offset, length: end - offset });
-    this.#input = new BufferedSource(this.#reader);
+    const endIndex = countChunks(range.offset + range.length, PLAINTEXT_CHUNK_BYTES);
+    this.#offset = Math.floor(range.offset / PLAINTEXT_CHUNK_BYTES) * CIPHERTEXT_CHUNK_BYTES;
+    this.#end = Math.min(endIndex * CIPHERTEXT_CHUNK_BYTES, getCiphertextSize(size));
+    this.#reader = open({ offset: this.#offset, length: this.#end - this.#offset });
   }
 
   async next(): Promise<Buffer | null> {
-    if (this.#failure !== null) throw this.#failure;
-    if (this.#index === this.#endIndex) return null;
-    try {
-      const plaintext = await this.#readChunk(this.#index++);
-      return plaintext.length === 0 ? null : plaintext;
-    } catch (error) {
-      throw this.#fail(error as Error);
+    while (this.#failure === null) {
+      let ciphertext: Buffer | null = null;
+      try {
+        ciphertext = await this.#reader.next();
+        if (this.#failure !== null) break;
+        if (ciphertext === null && this.#offset === this.#end) return null;
+        if (ciphertext === null || this.#offset + ciphertext.length > this.#end) throw createTamperingError();
+        const plaintext = this.#decrypt(ciphertext);
+        if (plaintext.length > 0) return plaintext;
+      } catch (error) {
+        this.#fail(error as Error);
+      } finally {
+        if (ciphertext !== null) this.#reader.free?.(ciphertext);
+      }
     }
+    throw this.#failure;
   }
 
   cancel(): void {
     this.#fail(new Error('The read was canceled.'));
   }
 
-  async #readChunk(index: number): Promise<Buffer> {
-    const start = index * PLAINTEXT_CHUNK_BYTES;
-    const length = Math.min(PLAINTEXT_CHUNK_BYTES, this.#size - start);
-    const chunk = await this.#input.read(length + TAG_BYTES);
-    // Reading to the end lets the underlying reader release its resources.
-    const isLast = index + 1 === this.#endIndex;
-    if (chunk.length < length + TAG_BYTES || (isLast && !(await this.#input.isAtEnd()))) throw createTamperingError();
-    const plaintext = decryptChunk(this.#key, createNonce(index, start + length === this.#size), chunk);
-    if (isLast) this.#input.close();
-    const { offset, length: rangeLength } = this.#range;
-    return plaintext.subarray(Math.max(offset - start, 0), offset + rangeLength - start);
+  /** Returns the plaintext, within the range, of the chunks that `ciphertext` completes. */
+  #decrypt(ciphertext: Buffer): Buffer {
+    const first = Math.floor(this.#offset / CIPHERTEXT_CHUNK_BYTES);
+    const isLast = this.#offset + ciphertext.length === this.#end;
+    const endIndex = isLast ? Infinity : Math.floor((this.#offset + ciphertext.length) / CIPHERTEXT_CHUNK_BYTES);
+    const start = Math.max(first * PLAINTEXT_CHUNK_BYTES, this.#range.offset);
+    const end = Math.min(endIndex * PLAINTEXT_CHUNK_BYTES, this.#range.offset + this.#range.length);
+    const output = allocateBuffer(Math.max(0, end - start));
+    let filled = 0;
+    for (let index = first, rest = ciphertext; rest.length > 0; index++) {
+      const before = this.#offset;
+      const chunk = this.#takeChunk(index, rest);
+      rest = rest.subarray(this.#offset - before);
+      if (chunk === null) break;
+      const isFinal = index + 1 === countChunks(this.#size, PLAINTEXT_CHUNK_BYTES);
+      const plaintext = decryptChunk(this.#key, createNonce(index, isFinal), chunk);
+      filled += plaintext.copy(output, filled, Math.max(0, start - index * PLAINTEXT_CHUNK_BYTES));
+      freeBuffer(plaintext);
+    }
+    if (isLast && this.#splitChunk !== null) freeBuffer(this.#splitChunk);
+    return output.subarray(0, filled);
   }
 
-  /** Returns the first failure, which every later `next` repeats, so that no chunk can be skipped. */
-  #fail(error: Error): Error {
-    if (this.#failure !== null) return this.#failure;
+  /** Consumes the part of chunk `index` with which `bytes` starts. Returns the chunk once it is complete. */
+  #takeChunk(index: number, bytes: Buffer): Buffer | null {
+    const start = index * CIPHERTEXT_CHUNK_BYTES;
+    const length = Math.min(CIPHERTEXT_CHUNK_BYTES, this.#end - start);
+    const heldBytes = this.#offset - start;
+    const part = bytes.subarray(0, length - heldBytes);
+    this.#offset += part.length;
+    if (part.length === length) return part;
+    part.copy((this.#splitChunk ??= Buffer.allocUnsafeSlow(CIPHERTEXT_CHUNK_BYTES)), heldBytes);
+    return heldBytes + part.length === length ? this.#splitChunk.subarray(0, length) : null;
+  }
+
+  /** Every later `next` repeats the first failure, so that no chunk can be skipped. */
+  #fail(error: Error): void {
+    if (this.#failure !== null) return;
     this.#failure = error;
     this.#reader.cancel();
-    this.#input.close();
-    return error;
-  }
-}
-
-/** Reads exact lengths from a source, whose chunks may have any length, and frees them once they are consumed. */
-class BufferedSource {
-  readonly #source: BodySource;
-  #buffer = Buffer.alloc(0);
-  #chunk: Buffer | null = null;
-  #offset = 0;
-  #isEnded = false;
-
-  constructor(source: BodySource) {
-    this.#source = source;
-  }
-
-  /** Returns `length` bytes, or fewer at the end. They are valid until the next `read` or `close`. */
-  async read(length: number): Promise<Buffer> {
-    if (this.#buffer.length < length) this.#buffer = Buffer.allocUnsafeSlow(length);
-    let filled = 0;
-    while (filled < length) {
-      const chunk = await this.#peek();
-      if (chunk === null) break;
-      const copied = chunk.copy(this.#buffer, filled, this.#offset, this.#offset + length - filled);
-      filled += copied;
-      this.#offset += copied;
-      if (this.#offset === chunk.length) this.#freeChunk();
-    }
-    return this.#buffer.subarray(0, filled);
-  }
-
-  async isAtEnd(): Promise<boolean> {
-    return (await this.#peek()) === null;
-  }
-
-  /** Frees all memory. A pending `read` returns early. */
-  close(): void {
-    this.#isEnded = true;
-    this.#freeChunk();
-    freeBuffer(this.#buffer);
-    this.#buffer = Buffer.alloc(0);
-  }
-
-  async #peek(): Promise<Buffer | null> {
-    while (this.#chunk === null && !this.#isEnded) {
-      this.#chunk = await this.#source.next();
-      this.#isEnded ||= this.#chunk === null;
-      if (this.#isEnded || this.#chunk?.length === 0) this.#freeChunk();
-    }
-    return this.#chunk;
-  }
-
-  #freeChunk(): void {
-    if (this.#chunk !== null) this.#source.free?.(this.#chunk);
-    this.#chunk = null;
-    this.#offset = 0;
   }
 }
 

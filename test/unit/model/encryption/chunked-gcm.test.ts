@@ -83,9 +83,19 @@ test.each<readonly [string, Buffer, number, number]>([
 ])('detects %s and returns only the chunks before it', async (_name, ciphertext, size, intactChunks) => {
   expect(() => decryptBytes(KEY, ciphertext)).toThrow('failed authentication');
   const chunks: Buffer[] = [];
-  const reader = decryptRange(KEY, createOpener(ciphertext), size, { offset: 0, length: size });
+  const reader = decryptRange(KEY, createOpener(ciphertext, STORED_CHUNK), size, { offset: 0, length: size });
   await expect(readAll(reader, chunks)).rejects.toMatchObject(DAMAGED);
   expect(Buffer.concat(chunks).equals(PLAINTEXT.subarray(0, intactChunks * CHUNK))).toBe(true);
+  await expect(reader.next()).rejects.toMatchObject(DAMAGED);
+});
+
+test('returns nothing of a buffer of the source in which a later chunk is modified', async () => {
+  const reader = decryptRange(KEY, createOpener(flipBit(2 * STORED_CHUNK)), PLAINTEXT.length, WHOLE);
+  await expect(reader.next()).rejects.toMatchObject(DAMAGED);
+});
+
+test('rejects a source that returns more than the range', async () => {
+  const reader = decryptRange(KEY, () => createReader(CIPHERTEXT), PLAINTEXT.length, { offset: 0, length: 10 });
   await expect(reader.next()).rejects.toMatchObject(DAMAGED);
 });
 
@@ -104,10 +114,10 @@ test('reads ahead by at most one chunk of the source, and frees each once', asyn
   expect(free).toHaveBeenCalledTimes(4);
 });
 
-test('a decrypted chunk is released when it is freed', async () => {
+test('the chunks in one buffer of the source are returned together, and released when they are freed', async () => {
   const reader = decryptRange(KEY, createOpener(CIPHERTEXT), PLAINTEXT.length, WHOLE);
   const chunk = (await reader.next()) as Buffer;
-  expect(chunk.length).toBe(CHUNK);
+  expect(chunk.length).toBe(PLAINTEXT.length);
   reader.free?.(chunk);
   expect(chunk.length).toBe(0);
 });
