@@ -33,6 +33,8 @@ export class ResponseBody {
     this.#clock = clock;
     this.#reader = reader;
     this.#isDisconnected = res.closed;
+    // The reader may hold a prefetch, and no event would release it.
+    if (res.closed) this.cancel();
     res.once('close', () => {
       this.#isDisconnected = true;
       if (!this.#isFinished) this.cancel();

@@ -1,4 +1,4 @@
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import type { MonotonicMs } from '../../../../../src/common/domain/instant.ts';
@@ -49,6 +49,13 @@ async function simulateDownload(
 
 test('each TLS write to a slow client completes within the 100 s stall timeout', async () => {
   expect((await simulateDownload(5_000, 6, { encrypted: true })).longestMs).toBeLessThan(100_000);
+});
+
+test('cancels the reader if the client has already disconnected', () => {
+  const res = Object.assign(new EventEmitter(), { closed: true }) as unknown as ServerResponse;
+  const reader = { next: () => Promise.resolve(null), cancel: jest.fn() };
+  expect(new ResponseBody(res, reader, {} as Clock).isDisconnected).toBe(true);
+  expect(reader.cancel).toHaveBeenCalledTimes(1);
 });
 
 test('a plaintext client gets each chunk in one write', async () => {
