@@ -16,8 +16,8 @@ export const SMALL_BODY_LIMITS: BodyLimits = { ...BODY_LIMITS, inlineBytesMax: 1
 export const KEY = objectKey('n', 48);
 
 /** Creates nodes a to d, of which a, b and c are the replicas. */
-export const createLargeBodyCluster = (): ReplicaCluster =>
-  new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, SMALL_BODY_LIMITS);
+export const createLargeBodyCluster = (limits = SMALL_BODY_LIMITS): ReplicaCluster =>
+  new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, limits);
 
 export function generateBytes(length: number, salt = 1): Buffer {
   return Buffer.from(Array.from({ length }, (_, i) => (i * 7 + salt * 13 + (i >> 5)) & 255));

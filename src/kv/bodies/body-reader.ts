@@ -26,6 +26,20 @@ export class ReadAheadBudget {
     this.#availableBytes = maxBytes;
   }
 
+  get availableBytes(): number {
+    return this.#availableBytes;
+  }
+
+  /** Takes bytes that are known to be available. Returns a function whose first call releases them. */
+  reserve(bytes: number): () => void {
+    let heldBytes = bytes;
+    this.#availableBytes -= bytes;
+    return () => {
+      this.release(heldBytes);
+      heldBytes = 0;
+    };
+  }
+
   /** @param isGrowth - Leaves half of the budget, so that grown windows cannot starve other streams. */
   tryAcquire(bytes: number, isGrowth = false): boolean {
     if (bytes > this.#availableBytes - (isGrowth ? this.#maxBytes / 2 : 0)) return false;
@@ -143,13 +157,13 @@ export class RemoteBodyReader implements BodyReader {
     this.#end = Math.min(task.range.offset + task.range.length, task.size);
   }
 
-  /** Starts to read ahead before the first `next`, if the budget allows. */
-  prefetch(): void {
-    this.#fillWindow({ isReaderWaiting: false });
-  }
-
-  /** Waits for the fetches of `prefetch`, and returns whether they have supplied the whole range. Never rejects. */
-  async awaitPrefetch(): Promise<boolean> {
+  /**
+   * Reads ahead before the first `next`. Resolves to whether that has supplied the whole range. Never rejects.
+   *
+   * @param isAwaited - Fetches the first chunk even if the budget is exhausted.
+   */
+  async prefetch(isAwaited: boolean): Promise<boolean> {
+    this.#fillWindow({ isReaderWaiting: isAwaited });
     return this.#offset === this.#end && !(await Promise.all(this.#window.map(({ bytes }) => bytes))).includes(null);
   }
 

@@ -47,7 +47,7 @@ export interface CellFetcherTask {
   readonly isWrong?: WrongCellTest | undefined;
   /** If absent, every cell is fetched from its node. */
   readonly directReader?: DirectReader | undefined;
-  /** Calls with a `range`. They serve the first fetch, if that is for the same range. */
+  /** They replace the first fetch's calls to the same nodes, if that is for the same range. */
   readonly sentAhead?: SentCalls | undefined;
 }
 
@@ -63,16 +63,14 @@ export interface CellRequest {
   /** Fills up with bytes whose checksum is lost, once every node has been asked. A probe accepts a damaged file. */
   readonly acceptsUnverified?: boolean;
   readonly isCanceled?: () => boolean;
-  /** Calls for this range that have already been sent. Each replaces the call to its node. */
-  readonly sent?: SentCalls | undefined;
 }
 
 export interface SentCalls {
   readonly calls: ReadonlyMap<NodeId, Promise<CallOutcome<'chunk-fetch'>>>;
   /** No call was sent before this. */
   readonly createdAt: MonotonicMs;
-  /** In the shard files. Null for probes and whole shards. */
-  readonly range: ByteRange | null;
+  /** In the shard files. */
+  readonly range: ByteRange;
 }
 
 export interface CellResult {
@@ -97,6 +95,7 @@ interface Candidate {
 
 interface Round {
   readonly request: CellRequest;
+  readonly sent: SentCalls | undefined;
   /** Best first. */
   readonly untried: Candidate[];
   /** The hedge timer of each call in flight, or null once the call is overdue. */
@@ -114,9 +113,6 @@ const RANKS = { healthy: 0, slow: 1, failed: 2, withoutSlot: 3, unreachable: 4 }
 const FAILURE_MEMORY_MS = 10_000;
 /** After this many hedge delays, or half its timeout, a call counts as hung and is hedged regardless of the limit. */
 const MAX_HEDGE_DELAYS = 5;
-
-/** Up to this k, decoding a cell costs clearly less than receiving one from another host. */
-const MAX_SHARDS_FOR_LOCAL_PARITY = 4;
 
 export class CellFetcher {
   readonly body: BodyIdentity;
@@ -140,20 +136,12 @@ export class CellFetcher {
     this.#latencies = deps.latencies ?? new PeerLatencies(deps.sleeper.clock);
   }
 
-  get directReader(): DirectReader | undefined {
-    return this.#task.directReader;
-  }
-
   /** Never rejects. */
   fetch(request: CellRequest): Promise<CellResult> {
     const sent = this.#sentAhead;
     // A reply must have only one owner.
     this.#sentAhead = undefined;
-    const isSent = sent?.range?.offset === request.offset && sent.range.length === request.length;
-    return this.#fetch(isSent ? { ...request, sent } : request);
-  }
-
-  #fetch(request: CellRequest): Promise<CellResult> {
+    const isSent = sent?.range.offset === request.offset && sent.range.length === request.length;
     const isUnwanted = ({ index }: Candidate): number => Number(!request.wanted.includes(index ?? -1));
     const slow = this.#latencies.listSlow(request.wanted.length < this.dataShards);
     const getLatency = ({ nodeId }: Candidate): number => slow.get(nodeId) ?? 0;
@@ -163,6 +151,7 @@ export class CellFetcher {
     return new Promise((resolve) => {
       const round: Round = {
         request,
+        sent: isSent ? sent : undefined,
         untried,
         calls: new Map(),
         cells: new Map(),
@@ -191,16 +180,6 @@ export class CellFetcher {
       return cells ?? [];
     });
     return (await Promise.all(fetches)).flat();
-  }
-
-  /** Returns the k shards that supply a whole stripe at the lowest cost. */
-  selectShards(): readonly number[] {
-    const { dataShards } = this;
-    const indexes = Array.from({ length: dataShards }, (_, index) => index);
-    const view = this.#deps.views.current();
-    if (view === null || this.#task.directReader !== undefined || dataShards > MAX_SHARDS_FOR_LOCAL_PARITY)
-      return indexes;
-    return indexes.with(-1, Math.max(dataShards - 1, this.#findSets(view).slots?.get(view.self) ?? 0));
   }
 
   /** Estimates how many distinct shards exist. A new replica counts only once it has supplied a cell. */
@@ -271,7 +250,7 @@ export class CellFetcher {
     const startedAt = clock.monotonicNow();
     round.untried.splice(round.untried.indexOf(candidate), 1);
     round.calls.set(candidate, isAwaited ? this.#scheduleHedge(round, candidate, startedAt) : null);
-    void this.#call(candidate, round.request).then((reply) => {
+    void this.#call(candidate, round.request, round.sent).then((reply) => {
       round.calls.get(candidate)?.cancel();
       round.calls.delete(candidate);
       const index = this.#validate(reply, round.request);
@@ -328,11 +307,11 @@ export class CellFetcher {
     return { nodeId, advertise: (layout && findMember(layout, nodeId)?.advertise) ?? '' };
   }
 
-  async #call(candidate: Candidate, request: CellRequest): Promise<ChunkFetchReply | null> {
-    const sent = candidate.isDisplaced === true ? undefined : request.sent?.calls.get(candidate.nodeId);
-    const name = sent && request.length === 0 ? this.#findName(candidate) : undefined;
-    if (sent && request.sent && name !== undefined) this.#task.directReader?.adopt(name, sent, request.sent.createdAt);
-    const outcome = await (sent ?? this.#send(candidate, request));
+  async #call(candidate: Candidate, request: CellRequest, sent?: SentCalls): Promise<ChunkFetchReply | null> {
+    const call = candidate.isDisplaced === true ? undefined : sent?.calls.get(candidate.nodeId);
+    const name = call && request.length === 0 ? this.#findName(candidate) : undefined;
+    if (call && sent && name !== undefined) this.#task.directReader?.adopt(name, call, sent.createdAt);
+    const outcome = await (call ?? this.#send(candidate, request));
     this.hasSeenOverload ||= isOverloaded(outcome);
     return getReply(outcome, 'chunk-fetch-reply');
   }

@@ -26,6 +26,7 @@ import {
 } from '../../storage/bodies/body-format.ts';
 import { readVerified } from '../../storage/bodies/body-range.ts';
 import { DriveThreads } from './drive-threads.ts';
+import { isShortRange } from './read-plan.ts';
 
 /** How long the reply to a probe permits direct reads. */
 export const LEASE_MS = 1000;
@@ -38,11 +39,6 @@ const MAX_CELLS_PER_READ = 8;
 export const DIRECT_READ_RESULTS = ['direct', 'fallback'] as const;
 
 type Outcome = CallOutcome<'chunk-fetch'>;
-
-/** Whether sending a range costs less than opening its file for a direct read. */
-export function isShortRange(chunkBytes: number, { length }: ByteRange): boolean {
-  return length > 0 && length <= chunkBytes / 4;
-}
 
 /** The state that all streams of a node share. */
 export class DirectReads {

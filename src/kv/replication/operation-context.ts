@@ -25,6 +25,7 @@ import type { DirectReads } from '../bodies/direct-reads.ts';
 import type { PeerLatencies } from '../bodies/peer-latencies.ts';
 import { buildOutOfSpaceRejection } from '../bodies/rejection.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { ReadInputs } from '../bodies/read-plan.ts';
 import type { BodySourceDeps } from '../bodies/small-body-source.ts';
 import type { RegisterStore } from '../../storage/io/store.ts';
 import type { AcceptedBallots } from './accepted-ballots.ts';
@@ -122,6 +123,13 @@ export interface OperationContext {
 
 export function getBodySourceDeps({ caller, timers, options }: OperationContext): BodySourceDeps {
   return { caller, clock: timers, hedgeDelayMs: options.readHedgeDelayMs };
+}
+
+export function getReadInputs({ options, largeBodies, directReads }: OperationContext): ReadInputs {
+  const { inlineBytesMax, chunkBytes } = options.bodies;
+  const { fetchBytes } = options.streams;
+  const { availableBytes } = largeBodies.readAheadBudget;
+  return { inlineBytesMax, chunkBytes, fetchBytes, availableBytes, hasSiblings: directReads !== undefined };
 }
 
 /** Orders the replicas as healthy, slow, then unreachable, keeping preference order within each group. */

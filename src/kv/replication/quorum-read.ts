@@ -7,10 +7,9 @@
  * queried. If they still disagree after another `readHedgeDelayMs`, a write-back re-proposes the highest value in a
  * full Paxos round. Without a quorum, the read backs off and restarts.
  *
- * The shards of a small coded body arrive with the ballots (small-coded-read.ts).
- *
- * A body that did not arrive with the record is fetched from a replica that reported the record. If no replica has the
- * body, the read restarts, and fails once the same body has repeatedly been missing on every replica.
+ * A body that did not arrive with the record is looked up on the replicas (body-lookup.ts), and the first calls for its
+ * shards may travel with the ballots (shard-prefetch.ts). If no replica has the body, the read restarts, and fails once
+ * the same body has repeatedly been missing on every replica.
  * Source: protocol#reads, R8.
  */
 import { assertNever } from '../../common/domain/errors/assert.ts';
@@ -23,7 +22,7 @@ import {
 } from '../../common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { GetOutcome, GetRequest } from '../../common/domain/registers/object-operation.ts';
+import type { ByteRange, GetOutcome, GetRequest } from '../../common/domain/registers/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { Timer } from '../../common/ports/clock.ts';
@@ -36,13 +35,13 @@ import { isLostRecord, RECORD_LOST, RECORD_UNAVAILABLE } from '../../common/doma
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { findReplicasOfName, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
-import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
-import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener, type BodyOpener } from './large-body.ts';
+import { matchesBody } from '../bodies/small-body-source.ts';
+import { locateBody, toLocatedBody, type LocatedBody } from './body-lookup.ts';
+import { createPieces } from './body-pieces.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import {
   rankReplicas,
   takeBackoffDelayMs,
-  getBodySourceDeps,
   shortenDeadline,
   isUnreachable,
   shortenDeadlineIfUnreachable,
@@ -50,7 +49,7 @@ import {
   type OperationContext,
 } from './operation-context.ts';
 import type { QuorumWriteResult } from './quorum-write.ts';
-import { ShardPrefetch } from './small-coded-read.ts';
+import { createShardPrefetch, type ShardPrefetch } from './shard-prefetch.ts';
 
 export interface QuorumReadOptions {
   readonly wantBody: boolean;
@@ -102,8 +101,7 @@ export class QuorumRead {
   readonly #context: OperationContext;
   readonly #name: string;
   readonly #wantBody: boolean;
-  readonly #readsWhole: boolean;
-  readonly #predictRange: GetRequest['predictRange'];
+  readonly #predictRange: (size: number, record?: LiveRecord) => ByteRange | null;
   readonly #copiesBody: boolean;
   readonly #stopsAtCorruption: boolean;
   readonly #startedAt: MonotonicMs;
@@ -131,8 +129,7 @@ export class QuorumRead {
     this.#context = context;
     this.#name = name;
     this.#wantBody = wantBody;
-    this.#readsWhole = readsWhole;
-    this.#predictRange = predictRange;
+    this.#predictRange = readsWhole ? (length) => ({ offset: 0, length }) : (predictRange ?? (() => null));
     this.#copiesBody = copiesBody;
     this.#stopsAtCorruption = stopsAtCorruption;
     this.#startedAt = context.clock.monotonicNow();
@@ -155,9 +152,10 @@ export class QuorumRead {
     const { layout } = view;
     const sets = findReplicasOfName(layout, this.#name);
     const queriesAll = sets.isMoving || this.#attempt > 0;
-    const hints = { readsWhole: this.#readsWhole, predictRange: this.#predictRange };
     const prefetch =
-      this.#wantBody && !queriesAll ? ShardPrefetch.plan(this.#context, view, this.#name, sets, hints) : null;
+      this.#wantBody && !queriesAll
+        ? createShardPrefetch(this.#context, view, this.#name, sets, this.#predictRange)
+        : null;
     const holders = prefetch?.holders ?? NO_HOLDERS;
     const order = this.#rankReplicas(view, sets, holders);
     const quorum = queriesAll ? order.length : Math.max(majoritySize(order.length), holders.length);
@@ -380,12 +378,12 @@ export class QuorumRead {
   }
 
   #needsBody(value: AcceptedValue | null): boolean {
-    return (
-      this.#wantBody &&
-      value?.record.kind === 'object' &&
-      value.record.body.size > 0 &&
-      value.record.body.where === 'inline'
-    );
+    const record = value?.record;
+    return this.#wantBody && record?.kind === 'object' && record.body.size > 0 && this.#travelsWithRecord(record);
+  }
+
+  #travelsWithRecord({ body }: LiveRecord): boolean {
+    return body.where === 'inline' && body.size <= this.#context.options.bodies.inlineBytesMax;
   }
 
   /**
@@ -410,6 +408,7 @@ export class QuorumRead {
 
   #endRound(round: Round): void {
     round.hedgeTimer?.cancel();
+    round.prefetch?.releaseBudget();
     this.#round = null;
   }
 
@@ -437,10 +436,12 @@ export class QuorumRead {
       1,
       Math.min(options.callTimeoutMs, Math.floor(getRemainingMs(this.#context, this.#deadline) / 4)),
     );
-    void locateBody(this.#context, this.#name, record, holders, timeoutMs).then((located) => {
-      if (located === null) this.#deliver(round, highest, holders);
-      else this.#startWriteBack(round);
-    });
+    void locateBody(this.#context, { name: this.#name, body: record.body, holders }, null, timeoutMs).then(
+      (located) => {
+        if (located === null) this.#deliver(round, highest, holders);
+        else this.#startWriteBack(round);
+      },
+    );
   }
 
   #startWriteBack(round: Round): void {
@@ -462,48 +463,23 @@ export class QuorumRead {
     }
     const { record } = value;
     if (isLostRecord(record)) return this.#onComplete({ kind: 'unavailable', ...RECORD_LOST, lostRecord: record });
-    const bytes = record.body.where === 'inline' && round.bodyReplicaId !== null ? takeInlineBody(round, record) : null;
-    if (bytes !== null) return this.#completeInline(record, bytes);
-    if (!this.#wantBody) {
-      this.#completeStreamed(record, createReplicaBodyOpener(this.#context, this.#name, record.body, holders));
-      return;
-    }
-    if (record.body.where === 'file') {
-      this.#deliverLargeBody(round, record, holders);
-      return;
-    }
-    const others = round.sets.all.filter((id) => !holders.includes(id));
-    void fetchBody(
-      { ...getBodySourceDeps(this.#context), onMissing: (id) => round.bodyMisses.push(id) },
-      round.view.layout,
-      this.#name,
-      record.body,
-      [...holders, ...others],
-      this.#getCallTimeoutMs(),
-    ).then((fetchedBytes) => {
-      if (fetchedBytes !== null) this.#completeInline(record, fetchedBytes);
-      else this.#retryUnlessBodyLost(round, record);
-    });
-  }
-
-  /** Completes only if a replica still has the body. Otherwise the object was replaced, and the read restarts. */
-  #deliverLargeBody(round: Round, record: LiveRecord, holders: readonly NodeId[]): void {
-    const prefetch = round.prefetch?.isFor(record.body) === true ? round.prefetch : null;
-    const bytes = prefetch?.take() ?? null;
-    if (bytes !== null) return this.#completeInline(record, bytes);
-    const { callTimeoutMs, streams } = this.#context.options;
-    const remainingMs = Math.max(1, getRemainingMs(this.#context, this.#deadline));
-    const timeoutMs = Math.min(callTimeoutMs, remainingMs);
-    const wholeFetchTimeoutMs = this.#readsWhole ? Math.min(streams.callTimeoutMs, remainingMs) : undefined;
-    const { size } = record.body;
-    const range = this.#readsWhole ? { offset: 0, length: size } : this.#predictRange?.(size, record);
+    const { body } = record;
+    const bytes =
+      this.#travelsWithRecord(record) && round.bodyReplicaId !== null ? takeInlineBody(round, record) : null;
+    if (bytes !== null) return this.#complete(record, toLocatedBody(bytes));
+    const task = { name: this.#name, body, holders };
+    if (!this.#wantBody)
+      return this.#complete(record, { body: null, open: (range) => createPieces(this.#context, task).open(range) });
+    const prefetch = round.prefetch?.bodyId === body.bodyId ? round.prefetch : undefined;
+    // Shards that have been requested whole serve any range, even if the record changes the prediction.
+    const range = prefetch?.plan.kind === 'fetch' ? prefetch.plan.range : this.#predictRange(body.size, record);
     const onMissing = (id: NodeId): number => round.bodyMisses.push(id);
-    const options = { onMissing, range, wholeFetchTimeoutMs, sent: prefetch ?? undefined };
-    void locateBody(this.#context, this.#name, record, holders, timeoutMs, options).then((located) => {
-      if (located === null) this.#retryUnlessBodyLost(round, record);
-      else if (located.body === undefined) this.#completeStreamed(record, located.open, located.isDamaged);
-      else this.#completeInline(record, located.body);
-    });
+    void locateBody(this.#context, { ...task, prefetch, onMissing }, range, this.#getCallTimeoutMs()).then(
+      (located) => {
+        if (located === null) this.#retryUnlessBodyLost(round, record);
+        else this.#complete(record, located);
+      },
+    );
   }
 
   #retryUnlessBodyLost(round: Round, { body: { bodyId, dataShards = 1 } }: LiveRecord): void {
@@ -518,14 +494,9 @@ export class QuorumRead {
     this.#onComplete({ kind: 'unavailable', code: 'DHT_ERR_DATA_LOST', detail });
   }
 
-  #completeStreamed(record: LiveRecord, open: BodyOpener, isDamaged = false): void {
+  #complete(record: LiveRecord, { body, open, isDamaged = false }: LocatedBody): void {
     this.#context.retries.recordSuccess();
-    this.#onComplete({ kind: 'found', record, body: null, open, isDamaged });
-  }
-
-  #completeInline(record: LiveRecord, body: Buffer): void {
-    this.#context.retries.recordSuccess();
-    this.#onComplete({ kind: 'found', record, body, open: createMemoryBodyOpener(body) });
+    this.#onComplete({ kind: 'found', record, body, open, isDamaged });
   }
 
   #onStaleEpoch(round: Round, id: NodeId, reply: StaleEpochReply, resend: () => void): void {

@@ -168,7 +168,7 @@ export type GetOutcome =
   | {
       readonly kind: 'found';
       readonly record: LiveRecord;
-      /** The inline body. Null if it was not requested or the body is large. */
+      /** Null if the body was not requested or is larger than `inlineBytesMax`. */
       readonly body: Buffer | null;
       /** Returns a reader for a byte range of a large body. Never throws, and does no I/O until the first `next`. */
       readonly open: (range: ByteRange) => BodyReader;

@@ -2,9 +2,11 @@
  * Shards that arrive with the ballots of a quorum read.
  * Source: docs/internals/erasure-coding/writes.md#small-bodies.
  */
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
+import type { BodyReader } from '../../../../src/common/domain/registers/object-operation.ts';
+import { ReadAheadBudget } from '../../../../src/kv/bodies/body-reader.ts';
 import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';
 import { commitBody, readText, stageText } from '../../../support/staged-writes.ts';
 import { flipEverywhere } from '../../harness/body-damage.ts';
@@ -47,25 +49,57 @@ test('every replica reads a small body without a second round', () =>
     expect(kinds).toEqual(replicas.map(() => 'shard-read'));
   }));
 
-test('a body of one chunk takes no second round if it is read whole, and can be opened again', () =>
-  run(async ({ scenario, replicas, write }) => {
-    const text = generateText('photo', BODY_LIMITS.chunkBytes - 1);
-    await write(replicas[0], text);
+test.each([BODY_LIMITS.chunkBytes - 1, 400_001, 2 * BODY_LIMITS.chunkBytes])(
+  'one stripe of %i bytes takes no second round if it is read whole, and can be opened again',
+  (size) =>
+    run(async ({ scenario, replicas, write }) => {
+      const text = generateText('photo', size);
+      await write(replicas[0], text);
+      await scenario.waitUntilComplete('x');
+      await scenario.sleep(1_000);
+      let fetchCount = 0;
+      scenario.hold(({ kind }) => kind === 'chunk-fetch' && ++fetchCount < 0);
+      for (const node of replicas) {
+        fetchCount = 0;
+        const request = { name: 'x', wantBody: true, readsWhole: true } as const;
+        const outcome = await scenario.getInstance(node).service.objects.get(request);
+        if (outcome.kind !== 'found') throw new Error(outcome.kind);
+        const reader = outcome.open({ offset: 0, length: text.length });
+        const chunk = assertDefined(await reader.next(), 'the chunk');
+        expect([String(chunk) === text, fetchCount]).toEqual([true, 0]);
+        reader.free?.(chunk);
+        expect(String(await outcome.open({ offset: 5, length: 100 }).next())).toBe(text.slice(5, 105));
+      }
+    }),
+);
+
+test('whole stripes stay within the read-ahead budget, and return it however the read ends', () =>
+  run(async ({ scenario, replicas: [node], write }) => {
+    const text = generateText('photo', 400_001);
+    await write(node, text);
     await scenario.waitUntilComplete('x');
     await scenario.sleep(1_000);
-    let fetchCount = 0;
-    scenario.hold(({ kind }) => kind === 'chunk-fetch' && ++fetchCount < 0);
-    for (const node of replicas) {
-      fetchCount = 0;
-      const request = { name: 'x', wantBody: true, readsWhole: true } as const;
-      const outcome = await scenario.getInstance(node).service.objects.get(request);
+    const reserve = jest.spyOn(ReadAheadBudget.prototype, 'reserve');
+    const open = async (): Promise<() => BodyReader> => {
+      const outcome = await scenario
+        .getInstance(node)
+        .service.objects.get({ name: 'x', wantBody: true, readsWhole: true });
       if (outcome.kind !== 'found') throw new Error(outcome.kind);
-      const reader = outcome.open({ offset: 0, length: text.length });
-      const chunk = assertDefined(await reader.next(), 'the chunk');
-      expect([String(chunk) === text, fetchCount]).toEqual([true, 0]);
-      reader.free?.(chunk);
-      expect(String(await outcome.open({ offset: 5, length: 100 }).next())).toBe(text.slice(5, 105));
-    }
+      return () => outcome.open({ offset: 0, length: text.length });
+    };
+    const [read, canceled, unopened] = [(await open())(), (await open())(), await open()];
+    const budget = reserve.mock.contexts[0] as ReadAheadBudget;
+    reserve.mockRestore();
+    const maxBytes = budget.availableBytes + 3 * text.length;
+    expect([String(await read.next()) === text, await read.next()]).toEqual([true, null]);
+    read.cancel();
+    canceled.cancel();
+    expect(budget.availableBytes).toBe(maxBytes - text.length);
+    await scenario.sleep(2_000);
+    expect(budget.availableBytes).toBe(maxBytes);
+    budget.reserve(maxBytes);
+    for (const reader of [unopened(), (await open())()]) expect((await reader.next())?.length).toBe(200_001);
+    expect(budget.availableBytes).toBe(0);
   }));
 
 test('a replica that missed an overwrite does not return the shards of its own record', () =>

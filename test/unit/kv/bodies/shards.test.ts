@@ -8,7 +8,6 @@ import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { ReadAheadBudget, RemoteBodyReader } from '../../../../src/kv/bodies/body-reader.ts';
 import { BodyDownloads } from '../../../../src/kv/bodies/download.ts';
 import { CellFetcher } from '../../../../src/kv/bodies/cell-fetcher.ts';
-import { MultiStripeSource } from '../../../../src/kv/bodies/multi-stripe-source.ts';
 import { StripeSource } from '../../../../src/kv/bodies/stripe-source.ts';
 import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { RequestOf } from '../../../../src/rpc/protocol/message.ts';
@@ -83,8 +82,7 @@ class Cluster {
   /** Returns the bytes, or the error code. */
   read(offset = 0, length = Infinity, { budget = this.budget, stripesPerFetch = 1 } = {}): Promise<Buffer | string> {
     const { deps, body } = this.#connect(OUTSIDER);
-    const stripes = new StripeSource(new CellFetcher(deps, { key: KEY, body }), OPTIONS);
-    const source = new MultiStripeSource(stripes, undefined, K, CHUNK);
+    const source = new StripeSource(new CellFetcher(deps, { key: KEY, body }), { ...OPTIONS, usesBatches: true });
     const options = { ...OPTIONS, fetchBytes: (stripesPerFetch * K * CHUNK) / 2 };
     const task = { source, size: body.size, range: { offset, length }, isInFile: true };
     const reader = new RemoteBodyReader({ ...deps, readAheadBudget: budget }, options, task);

@@ -227,6 +227,64 @@ describe('a caller that reads the whole body', () => {
   });
 });
 
+describe('a logged copy that is too large to travel with its record', () => {
+  const LOGGED = generateBytes(SMALL_BODY_LIMITS.chunkBytes);
+  const WHOLE = { offset: 0, length: LOGGED.length };
+  const PART = { offset: 5, length: 4 };
+
+  async function createCluster(): Promise<ReplicaCluster> {
+    const limits = { ...SMALL_BODY_LIMITS, inlineBytesMax: LOGGED.length };
+    const cluster = createLargeBodyCluster(limits);
+    await putBytes(cluster, cluster.node(0), LOGGED);
+    await flushMicrotasks();
+    limits.inlineBytesMax = SMALL_BODY_LIMITS.inlineBytesMax;
+    return cluster;
+  }
+
+  test.each([
+    [null, WHOLE],
+    [null, PART],
+    [PART, PART],
+  ])('is fetched by the lookup, and outlasts an overwrite (predicted %j, opened %j)', async (predicted, range) => {
+    const cluster = await createCluster();
+    const request = { name: 'n', wantBody: true, predictRange: () => predicted };
+    const outcome = await cluster.clock.runUntilSettled(cluster.node(3).coordinator.get(request));
+    if (outcome.kind !== 'found') throw new Error(outcome.kind);
+    expect([outcome.body, outcome.record.body.where]).toEqual([null, 'inline']);
+    await putBytes(cluster, cluster.node(0), generateBytes(4));
+    expect(await readAll(cluster, outcome.open(range))).toEqual(
+      LOGGED.subarray(range.offset).subarray(0, range.length),
+    );
+    const lengths = cluster.calls.flatMap(({ request }) => (request.kind === 'chunk-fetch' ? request.length : []));
+    expect(lengths).toEqual([(predicted ?? WHOLE).length]);
+  });
+
+  test.each(['lose-reply', 'hang'] as const)('fails over on %s, and can be read again', async (fault) => {
+    const cluster = await createCluster();
+    cluster.injectFault = (_from, to, { kind }) =>
+      to === cluster.node(0).id && kind === 'chunk-fetch' ? fault : undefined;
+    const { open } = await getExisting(cluster, cluster.node(0));
+    for (let i = 0; i < 2; i++) expect(await readAll(cluster, open(WHOLE))).toEqual(LOGGED);
+  });
+
+  test('can be copied', async () => {
+    const cluster = await createCluster();
+    const { coordinator } = cluster.node(3);
+    const { record } = await getExisting(cluster, cluster.node(3));
+    const copying = coordinator.copyBody({
+      name: 'copy',
+      sourceName: 'n',
+      source: record,
+      bytes: null,
+      freesSpace: false,
+    });
+    expect(await cluster.clock.runUntilSettled(copying)).toMatchObject({
+      kind: 'staged',
+      body: { descriptor: { size: LOGGED.length, digest: record.body.digest } },
+    });
+  });
+});
+
 describe('replica failure during a read', () => {
   const OFFSETS = Array.from(
     { length: Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes) },
