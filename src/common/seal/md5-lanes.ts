@@ -34,7 +34,7 @@ interface Range {
 const BLOCK_BYTES = 64;
 /** 2 MiB, which is as much as one turn of the event loop reads from a socket. */
 const MAX_STREAM_CHUNKS = 8;
-const MAX_TOTAL_CHUNKS = 64;
+const MAX_TOTAL_CHUNKS = 48;
 
 /** Loaded on first use. Null if the kernel is unavailable or faulty. */
 let lanes: Lanes | null | undefined;

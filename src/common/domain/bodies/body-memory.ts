@@ -43,8 +43,8 @@ export type ExportedChunk = { readonly slot: number; readonly length: number } |
 export const MIN_UNSHARED_BUFFER_BYTES = 32 * 1024;
 /** Alignment of addresses, offsets and lengths for direct I/O. */
 export const PAGE_BYTES = 4096;
-/** 48 MiB: 16 for the chunks that wait for MD5, and 32 for those on their way to a socket or a file. */
-const POOL_CHUNKS = 192;
+/** 40 MiB: 12 for the chunks that wait for MD5, and the rest for those on their way to a socket or a file. */
+const POOL_CHUNKS = 160;
 /** Limit on freed buffers kept for reuse. Each is at most `MAX_SPARE_BYTES`. */
 const MAX_SPARES = 16;
 const MAX_SPARE_BYTES = 4 * CHUNK_BYTES + PAGE_BYTES;

@@ -73,7 +73,7 @@ test('the stream that finishes first advances seven others', () => {
 
 test.each([
   [1, 100, 8],
-  [100, 5, 64],
+  [100, 5, 48],
 ])('%d stalled streams of %d chunks hold at most %d chunks', (streamCount, chunkCount, limit) => {
   const allocatedCount = countAllocatedChunks();
   const streams = Array.from({ length: streamCount }, startMd5);
