@@ -24,6 +24,8 @@ export interface MembershipOptions {
   readonly bootCount: number;
   /** The highest peer protocol version that this node negotiates. */
   readonly versionMax: number;
+  /** The lowest one. No member is removed automatically while the layout requires less. */
+  readonly versionMin: number;
   readonly zone: string;
   readonly machine: string;
   readonly weight: number;

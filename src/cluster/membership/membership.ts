@@ -20,7 +20,6 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutDelta } from '../../common/domain/cluster/layout.ts';
 import { isNewerLayout } from '../layout/adoption.ts';
-import { getMinVersion } from '../../common/domain/cluster/protocol-versions.ts';
 import type { DownMember, RemovalDecision } from '../layout/automatic-removal.ts';
 import { applyLayoutDelta } from './layout-delta.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -137,7 +136,7 @@ export class Membership {
       {
         ...commonDeps,
         isUp,
-        versionMin: getMinVersion(options.ring),
+        versionMin: options.versionMin,
         versionMax: options.versionMax,
         getDrives: options.getDrives,
         getStoredBytes: options.getStoredBytes,

@@ -345,7 +345,7 @@ export class BodyDownloads {
     const { store } = this.#deps;
     const { bodyId, size, digest } = task.body;
     const writer = await store.bodies
-      .openBody(task.key, bodyId, 'shard', getOrigin(task), size)
+      .openBody(task.key, bodyId, 'shard', getOrigin(task), { size, dataShards: shard.dataShards })
       .catch(() => 'busy' as const);
     if (writer === 'busy') {
       transfer.stream.cancel();

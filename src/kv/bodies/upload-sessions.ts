@@ -178,7 +178,8 @@ export class UploadSessions {
     if (store.bodies.hasBody(key, bodyId)) return;
     const rejection = store.admission.checkCapacity('client');
     if (rejection !== null) throw rejection;
-    const writer = await store.bodies.openBody(key, bodyId, 'single-chunk', 'replica', size);
+    const coded = { size, dataShards: shard.dataShards };
+    const writer = await store.bodies.openBody(key, bodyId, 'single-chunk', 'replica', coded);
     if (writer === 'busy') return;
     // `finish` reports a failed write, once the writer is closed.
     writer.append(body).catch(() => undefined);
@@ -304,11 +305,11 @@ export class UploadSessions {
     return session;
   }
 
-  async #openWriter(session: Session, { bodyId, freesSpace, end }: StageRequest): Promise<void> {
+  async #openWriter(session: Session, { bodyId, freesSpace, offset, end }: StageRequest): Promise<void> {
     const { store } = this.#deps;
     const origin = freesSpace ? 'frees-space' : 'client';
-    // The shard of a small body arrives in one request.
-    const codedSize = end?.shard ? end.size : undefined;
+    // A shard of one chunk usually arrives in one request.
+    const coded = offset === 0 && end?.shard ? { size: end.size, dataShards: end.shard.dataShards } : undefined;
     // A body that was admitted must not fail because it has filled the disk itself.
     const writeOrigin = origin === 'client' ? 'replica' : origin;
     const open = async (): Promise<Session['writer']> => {
@@ -317,7 +318,7 @@ export class UploadSessions {
       if (store.bodies.hasBody(session.key, bodyId)) return 'stored';
       return (
         store.admission.checkCapacity(origin) ??
-        (await store.bodies.openBody(session.key, bodyId, 'upload', writeOrigin, codedSize))
+        (await store.bodies.openBody(session.key, bodyId, 'upload', writeOrigin, coded))
       );
     };
     session.writer = await store.registers.hold(session.key, open).catch(requireDhtError);

@@ -10,6 +10,7 @@ import { getMinCodedBytes, hasInlineShards } from '../../common/domain/bodies/bo
 import type { BodyAlgorithm } from '../../common/domain/bodies/digests.ts';
 import { getDataShardsFor } from '../../common/domain/cluster/domain-survival.ts';
 import { getNamePosition } from '../../common/domain/cluster/hasher.ts';
+import { getMinVersion } from '../../common/domain/cluster/protocol-versions.ts';
 import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { CHUNK_BYTES, MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
@@ -408,7 +409,9 @@ export class BodyStager {
       const origin = { linkSource: { name: sourceName, body: source.body, holders: link.holders }, freesSpace };
       return toStaged(name, new StagedFile(this.#fileDeps, { name, body, hasSpareShard: true, ...link }, origin));
     };
-    const isInlineShard = body.dataShards !== undefined && hasInlineShards(body.size, options.bodies);
+    const { size, dataShards } = body;
+    const isInlineShard =
+      dataShards !== undefined && hasInlineShards({ size, dataShards }, options.bodies, getMinVersion(view.layout));
     if (isInlineShard && this.#planPreparedShards(name) !== null) {
       const discard = (): void => this.#abortOnReplicas(name, bodyId);
       return stageLink({ holders: [], discard, shards: createLinkedShards(linkRequest) });

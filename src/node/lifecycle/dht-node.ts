@@ -10,6 +10,7 @@
  * - A disk failure terminates the node as `failed`.
  * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
+import { getWantedVersion } from '../../common/domain/bodies/body-limits.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { DriveServiceJson } from '../../common/domain/http/drive-types.ts';
 import type { UnusedSpaceJson } from '../../common/domain/http/fsck-types.ts';
@@ -273,7 +274,7 @@ export class DhtNode implements NodeService {
     const layout = store.node.layout();
     this.#commands.joinAtStartup(layout);
     if (layout !== null) repair.resume(layout);
-    if (layout !== null) this.versionGate.enableEventually(this.#options.versions.min);
+    if (layout !== null) this.#raiseMinVersion(layout);
     this.standby.wake();
     this.#monitor.start();
   }
@@ -731,9 +732,16 @@ export class DhtNode implements NodeService {
     this.#components.discovery.onLayoutChanged();
     this.#components.clockMonitor.onLayout();
     this.#components.drives?.onLayout();
-    this.versionGate.enableEventually(this.#options.versions.min);
+    this.#raiseMinVersion(layout);
     this.#monitor.onLayout();
     this.standby.wake();
+  }
+
+  /** Two requests, because a member that lacks the newer version must not hold up the older one. */
+  #raiseMinVersion({ code }: Layout): void {
+    const { versions, tuning } = this.#options;
+    this.versionGate.enableEventually(versions.min);
+    this.versionGate.enableEventually(getWantedVersion(code, tuning.bodies, versions));
   }
 
   #terminate(termination: NodeTermination): void {

@@ -1,6 +1,6 @@
 /**
- * Stores the shard of a small body in the log, where a full copy of that body would be too. That saves a file and its
- * two fsyncs. Such an *inline* shard is pinned, accepted, swept and compacted like any inline body.
+ * Stores a shard of at most one chunk in the log. That saves a file and its two fsyncs.
+ * Such an *inline* shard is pinned, accepted, swept and compacted like any inline body.
  *
  * An inline shard replaces no file, and only the same shard replaces it. Whatever else needs its bytes, such as a
  * partial copy or a displaced shard, first moves it to a file, so that the rules for files apply unchanged.
@@ -9,8 +9,9 @@
  *
  * Source: docs/internals/erasure-coding/writes.md#small-bodies.
  */
-import { hasInlineShards, type BodyLimits } from '../../common/domain/bodies/body-limits.ts';
+import { hasInlineShards, type BodyLimits, type CodedSize } from '../../common/domain/bodies/body-limits.ts';
 import { getShardSize, isSameShard } from '../../common/domain/bodies/erasure-code.ts';
+import { getMinVersion } from '../../common/domain/cluster/protocol-versions.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
@@ -77,9 +78,9 @@ export class InlineShards {
     this.#limits = limits;
   }
 
-  /** Whether the shards of a body of `size` bytes belong in the log instead of in files. */
-  isEnabledFor(size: number): boolean {
-    return hasInlineShards(size, this.#limits);
+  /** The directory has the format that the layout's version requires before it has that layout. */
+  isEnabledFor(body: CodedSize): boolean {
+    return hasInlineShards(body, this.#limits, getMinVersion(this.#deps.state.node.layout));
   }
 
   /** Returns a writer that collects a shard in memory, and holds the key by itself to store it. */
@@ -142,8 +143,9 @@ export class InlineShards {
    */
   async linkIdentical(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin): Promise<boolean | 'busy'> {
     const { state, bodies } = this.#deps;
-    const { bodyId, dataShards } = body;
-    if (dataShards === undefined || !this.isEnabledFor(body.size) || bodies.locate(key, bodyId) !== null) return false;
+    const { bodyId, size, dataShards } = body;
+    if (dataShards === undefined || !this.isEnabledFor({ size, dataShards }) || bodies.locate(key, bodyId) !== null)
+      return false;
     const sources = [...(await bodies.references.find([{ key, bodyId }], 'all'))];
     const prefix = getLinkPrefix(bodyId);
     // All links to one body are at the same ring position, so any of their keys tells the slot.

@@ -10,12 +10,15 @@
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
 import { LRUCache } from 'lru-cache';
+import { freeBody } from '../../common/domain/bodies/body-memory.ts';
 import { getShardSize, isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { BodyHasher, matchesDigest } from '../../common/encoding/body-digest.ts';
+import { copyToPooledBuffer } from '../../common/encoding/bytes.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles, type BodyFilesDeps, type BodyWriteRequest } from './body-files.ts';
 import { listLinkIds } from './body-format.ts';
@@ -193,9 +196,9 @@ export class LocalBodies {
     return this.#deps.state.bodies.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
   }
 
-  /** Caches a newly written inline body, which is likely to be read soon. */
+  /** Caches an inline body that is likely to be read soon. A larger shard would displace too many others. */
   cacheBody(at: number, body: Buffer): void {
-    this.#cache.put(at, body);
+    if (body.length <= MAX_INLINE_BODY_BYTES) this.#cache.put(at, body);
   }
 
   isCached(key: ObjectKey, bodyId: BodyId): boolean {
@@ -236,8 +239,13 @@ export class LocalBodies {
       report('checksum mismatch');
       return null;
     }
-    this.#cache.put(at, body);
-    return { bytes: body.subarray(offset, offset + length), size, ...(shard && { shard }) };
+    this.cacheBody(at, body);
+    const range = body.subarray(offset, offset + length);
+    // Nobody frees a short range, so it must not keep the whole buffer from being reused.
+    const isShort = size > MAX_INLINE_BODY_BYTES && range.length <= MAX_INLINE_BODY_BYTES;
+    const bytes = isShort ? copyToPooledBuffer(range) : range;
+    if (isShort) freeBody(stored);
+    return { bytes, size, ...(shard && { shard }) };
   }
 
   /** Like `read`, but falls back on the full copies that `shareRemains` has offered for this body. */

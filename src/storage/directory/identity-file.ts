@@ -23,11 +23,13 @@ import { readWithRetry } from '../io/unreadable.ts';
 import { isOlderCheckpoint } from '../maintenance/checkpoint-format.ts';
 import { parseSegmentName } from '../log/log-format.ts';
 
-/** The format version that this release writes. Release 0.7.0 accepts it, and earlier ones refuse it. */
-export const FORMAT_VERSION = 13;
+/** The newest format version. A directory gets it with a layout that requires it, because release 0.7.0 refuses it. */
+export const FORMAT_VERSION = 14;
+/** The format version of any other directory. Release 0.7.0 accepts it, and earlier ones refuse it. */
+export const UNGATED_FORMAT_VERSION = 13;
 /** The first format version whose index is in tables. */
 const INDEX_TABLES_FORMAT_VERSION = 12;
-/** Written instead of `FORMAT_VERSION` while `hasOlderObjects` is set. Every earlier release refuses it. */
+/** Written instead of those while `hasOlderObjects` is set. Every earlier release refuses it. */
 const OLDER_OBJECTS_FORMAT_VERSION = 10;
 /** The lowest `layoutFormat`, which is the format version that the layouts in the log need. */
 const BASE_FORMAT_VERSION = 3;
@@ -220,7 +222,7 @@ function encodeFormat({ olderFormat, hasOlderObjects, minVersion, isCoded }: Ide
   // Release 0.3.0 sets `legacyFormat` to 1 or 2 until it has migrated the objects, and treats both alike.
   if (olderFormat !== undefined) return { format: olderFormat, ...(hasOlderObjects && { legacyFormat: 2 }) };
   return {
-    format: hasOlderObjects ? OLDER_OBJECTS_FORMAT_VERSION : FORMAT_VERSION,
+    format: hasOlderObjects ? OLDER_OBJECTS_FORMAT_VERSION : Math.max(UNGATED_FORMAT_VERSION, minVersion ?? 0),
     layoutFormat: minVersion ?? (isCoded ? CODED_FORMAT_VERSION : BASE_FORMAT_VERSION),
   };
 }

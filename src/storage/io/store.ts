@@ -14,6 +14,7 @@
  *
  * Source: protocol#registers, protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */
+import type { CodedSize } from '../../common/domain/bodies/body-limits.ts';
 import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { BodyAlgorithm } from '../../common/domain/bodies/digests.ts';
 import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
@@ -461,7 +462,7 @@ export interface BodyStore {
    * Starts or resumes writing a large body. The body counts as stored only once `finish` resolves with `stored`.
    * Returns `busy` if another writer has the body open.
    *
-   * @param codedSize - The size of the whole body, if the writer gets one of its shards. A small one may be inline.
+   * @param coded - Set if the writer gets a whole shard of this body, which may then be inline.
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
   openBody(
@@ -469,7 +470,7 @@ export interface BodyStore {
     bodyId: BodyId,
     check: BodyCheck,
     origin?: WriteOrigin,
-    codedSize?: number,
+    coded?: CodedSize,
   ): Promise<BodyWriter | 'busy'>;
   /**
    * Returns whether the body is staged, or stored for the accepted record, and is not known to be corrupt. Await

@@ -9,7 +9,7 @@
  *
  * Source: protocol#log-recovery, protocol#salvage.
  */
-import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
+import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { computeBodyDigest } from '../../common/encoding/body-digest.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
@@ -239,7 +239,7 @@ function findLengthCorrection(payload: Buffer, start: number, headerBytes: numbe
     for (; byte < 256; byte++) {
       payload[offset] = byte;
       const end = getFrameEnd(payload, start, headerBytes);
-      const isPlausible = end !== null && (headerBytes !== BODY_PREFIX_BYTES || end - dataAt <= MAX_INLINE_BODY_BYTES);
+      const isPlausible = end !== null && (headerBytes !== BODY_PREFIX_BYTES || end - dataAt <= CHUNK_BYTES);
       if (isPlausible && computeSyndrome(payload, start, end) === 0) break;
     }
     payload[offset] = stored;

@@ -97,6 +97,10 @@ const MAX_REUSED_BUFFER_BYTES = 16 * 1024 * 1024;
 const PREALLOCATION_DIVISOR = 64;
 /** Only batches of at most 1/8 of a preallocation step trigger preallocation. */
 const SMALL_BATCH_DIVISOR = 8;
+/** A shard above this size fills a preallocation step so fast that the zeros would double the bytes written. */
+const LARGE_SHARD_BYTES = 64 * 1024;
+/** The write of a shard is followed by this many batches for its record and its previous version. */
+const BATCHES_AFTER_SHARD = 3;
 const DONE = Promise.resolve();
 const EMPTY_BUFFER = Buffer.alloc(0);
 
@@ -115,6 +119,8 @@ export class WriteAheadLog {
   readonly #zeros: Buffer;
   #failure: Error | null = null;
   #isRotationRequested = false;
+  /** The sequence number of the latest batch with a large shard. */
+  #largeShardSequence = -Infinity;
 
   constructor(deps: LogDeps, options: LogOptions, segments: LogSegments, end: LogEnd) {
     this.#deps = deps;
@@ -206,6 +212,8 @@ export class WriteAheadLog {
       if (body !== null && writer.length > MAX_LOG_BATCH_BYTES)
         throw new DhtError('DHT_ERR_OVERLOADED', 'too many bodies are queued for the disk');
       batch.count++;
+      if ('shard' in record && record.shard !== undefined && (body?.length ?? 0) > LARGE_SHARD_BYTES)
+        this.#largeShardSequence = batch.sequence;
       if (modifiedKeys === 'all') batch.affectsAllKeys = true;
       else if (modifiedKeys !== 'none') batch.keys.add(modifiedKeys);
       const recordAt = batch.position + start;
@@ -342,7 +350,7 @@ export class WriteAheadLog {
     const offset = SEGMENT_HEADER_BYTES + batch.position - segment.position;
     await segment.file.writeDurably(offset, [
       batch.writer.finish(),
-      this.#preallocate(offset + batch.writer.length, batch.writer.length),
+      this.#preallocate(offset + batch.writer.length, batch),
     ]);
   }
 
@@ -351,9 +359,11 @@ export class WriteAheadLog {
    * fsyncs need not journal a new file size, which would double the latency. Large batches get no preallocation: they
    * already amortize the journaling, and writing every byte twice would cost more.
    */
-  #preallocate(end: number, batchBytes: number): Buffer {
+  #preallocate(end: number, { writer, sequence }: Batch): Buffer {
     if (end <= this.#fileBytes) return EMPTY_BUFFER;
-    const isSmall = batchBytes * SMALL_BATCH_DIVISOR <= this.#zeros.length;
+    const isSmall =
+      writer.length * SMALL_BATCH_DIVISOR <= this.#zeros.length &&
+      sequence > this.#largeShardSequence + BATCHES_AFTER_SHARD;
     const zeroBytes = isSmall ? Math.max(0, Math.min(this.#zeros.length, this.#options.segmentBytes - end)) : 0;
     this.#fileBytes = end + zeroBytes;
     return this.#zeros.subarray(0, zeroBytes);

@@ -2,6 +2,7 @@
  * The bodies of a store, as its users see them. Unlike `LocalBodies`, it holds the keys, admits writes and converts
  * disk errors.
  */
+import type { CodedSize } from '../../common/domain/bodies/body-limits.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -102,12 +103,13 @@ export class LocalBodyStore implements BodyStore {
     bodyId: BodyId,
     check: BodyCheck,
     origin: WriteOrigin = 'replica',
-    codedSize = Infinity,
+    coded?: CodedSize,
   ): Promise<BodyWriter | 'busy'> {
     const rejection = this.#deps.admission.checkCapacity(origin);
     if (rejection !== null) return Promise.reject(rejection);
     const { inline } = this.#deps.bodies;
-    if (inline.isEnabledFor(codedSize)) return Promise.resolve(inline.createWriter({ key, bodyId }, check, origin));
+    if (coded !== undefined && inline.isEnabledFor(coded))
+      return Promise.resolve(inline.createWriter({ key, bodyId }, check, origin));
     const open = (): Promise<BodyWriter | 'busy'> => this.#deps.bodies.openWriter(key, bodyId, check, origin);
     return this.#runWithReserve(origin, open, () => this.#deps.space.fitsFileWithoutBallast);
   }

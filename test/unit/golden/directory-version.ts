@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { FORMAT_VERSION } from '../../../src/storage/directory/identity-file.ts';
+import { UNGATED_FORMAT_VERSION } from '../../../src/storage/directory/identity-file.ts';
 import type { HexFiles } from '../storage/hex-files.ts';
 
 /**
@@ -12,7 +12,12 @@ export function convertToCurrentVersion(files: HexFiles, fields: object = {}): H
     .toString()
     .split('\n');
   const { format, ...stored } = JSON.parse(line) as { format: number };
-  const identity = JSON.stringify({ format: FORMAT_VERSION, layoutFormat: Math.max(format, 3), ...stored, ...fields });
+  const identity = JSON.stringify({
+    format: UNGATED_FORMAT_VERSION,
+    layoutFormat: Math.max(format, 3),
+    ...stored,
+    ...fields,
+  });
   const checksum = crc32(identity).toString(16).padStart(8, '0');
   return { ...files, 'node.json': Buffer.from(`${identity}\ncrc32 ${checksum}\n`).toString('hex') };
 }

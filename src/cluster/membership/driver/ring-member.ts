@@ -5,6 +5,7 @@
  * Nodes also record each other's boot count and write-ahead log position. After a restart,
  * `BootConfirmation` compares the local log with those records to detect lost writes.
  */
+import { getWantedVersion, type BodyLimits } from '../../../common/domain/bodies/body-limits.ts';
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { PeerIdentity } from '../../../common/domain/cluster/peer-identity.ts';
@@ -56,6 +57,7 @@ export interface RingMemberOptions extends Pick<
   readonly metricsPerPeer: boolean;
   readonly tuning: {
     readonly tickMs: number;
+    readonly bodies: BodyLimits;
     readonly membership: Omit<MembershipTimes, 'tickMs' | 'outAfterMs'>;
     readonly peerRequestsMax: number;
     readonly peerPositionSaveIntervalMs: number;
@@ -125,6 +127,7 @@ export class RingMember {
         self: { ...names, nodeId: store.node.nodeId },
         bootCount: store.node.bootCount,
         versionMax: versions.max,
+        versionMin: versions.min,
         zone: zone ?? store.node.layout()?.members.find(({ nodeId }) => nodeId === store.node.nodeId)?.zone ?? '',
         machine,
         weight,
@@ -132,7 +135,7 @@ export class RingMember {
         getDrives,
         getStoredBytes: () => store.totals().bodyBytes,
         getBackupAgeMs,
-        ring: { ...ring, minVersion: versions.min },
+        ring: { ...ring, minVersion: getWantedVersion(ring.code, tuning.bodies, versions) },
         needsBootstrapAuthorization: authorizeBootstrap !== null,
         times: { ...tuning.membership, tickMs: tuning.tickMs, outAfterMs },
         rules,

@@ -11,14 +11,16 @@ import {
   MIN_CODED_BODY_BYTES,
   STAGING_TTL_MS,
 } from '../limits.ts';
+import { LOGGED_STRIPES_VERSION, type VersionSpan } from '../cluster/protocol-versions.ts';
+import { getShardSize, type ErasureCode } from './erasure-code.ts';
 
 export interface BodyLimits {
   /** Largest body that is sent in one RPC frame and stored in the log instead of its own file. At most `chunkBytes`. */
   readonly inlineBytesMax: number;
   /** With an erasure code, a body of at least this size is stored as shard files even if it could be inline. */
   readonly codedBytesMin: number;
-  /** Largest coded body whose shards are stored in the log, provided that it could be inline. */
-  readonly inlineShardBytesMax: number;
+  /** The shards that are stored in the log: those of any one stripe, or only in tests of a body that could be inline. */
+  readonly inlineShards: 'stripes' | 'small' | 'none';
   /** The unit of transfers, checksums and failover between replicas. */
   readonly chunkBytes: number;
   /** A replica that lags an upload by more than this is dropped from the upload and repaired later. */
@@ -44,7 +46,7 @@ export interface BodyLimits {
 export const BODY_LIMITS: BodyLimits = {
   inlineBytesMax: MAX_INLINE_BODY_BYTES,
   codedBytesMin: MIN_CODED_BODY_BYTES,
-  inlineShardBytesMax: MAX_INLINE_BODY_BYTES,
+  inlineShards: 'stripes',
   chunkBytes: CHUNK_BYTES,
   lagBytesMax: MAX_BODY_LAG_BYTES,
   progressTimeoutMs: BODY_STALL_TIMEOUT_MS,
@@ -62,7 +64,28 @@ export function getMinCodedBytes({ codedBytesMin, inlineBytesMax }: BodyLimits):
   return Math.min(codedBytesMin, inlineBytesMax + 1);
 }
 
-/** Whether the shards of a coded body of `size` bytes belong in the log instead of in files. */
-export function hasInlineShards(size: number, { inlineBytesMax, inlineShardBytesMax }: BodyLimits): boolean {
-  return size <= Math.min(inlineBytesMax, inlineShardBytesMax);
+/** A coded body, as far as it decides where its shards are stored. */
+export interface CodedSize {
+  readonly size: number;
+  readonly dataShards: number;
+}
+
+/**
+ * Whether the shards of a coded body belong in the log instead of in files.
+ *
+ * @param minVersion - Of the layout.
+ */
+export function hasInlineShards({ size, dataShards }: CodedSize, limits: BodyLimits, minVersion: number): boolean {
+  const { inlineShards, inlineBytesMax, chunkBytes } = limits;
+  if (inlineShards === 'stripes' && minVersion >= LOGGED_STRIPES_VERSION)
+    return getShardSize(size, dataShards) <= chunkBytes;
+  return inlineShards !== 'none' && size <= inlineBytesMax;
+}
+
+/** Returns the minimum version that a node with these `versions` wants for a layout. Only a code needs the newest. */
+export function getWantedVersion(code: ErasureCode | undefined, limits: BodyLimits, versions: VersionSpan): number {
+  const logsStripes = (code?.dataShards ?? 1) > 1 && limits.inlineShards === 'stripes';
+  return logsStripes && versions.max >= LOGGED_STRIPES_VERSION
+    ? Math.max(LOGGED_STRIPES_VERSION, versions.min)
+    : versions.min;
 }

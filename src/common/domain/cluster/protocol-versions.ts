@@ -25,6 +25,9 @@ export const S3_PROFILE_VERSION = 13;
 /** The first version whose nodes exchange their writes to buckets with a quota. */
 export const QUOTA_EXCHANGE_VERSION = 14;
 
+/** The first version whose nodes can have any shard of one chunk in their logs. */
+export const LOGGED_STRIPES_VERSION = 14;
+
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
 export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {
   return source?.minVersion ?? UNGATED_VERSION;

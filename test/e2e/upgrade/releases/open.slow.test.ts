@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from '@jest/globals';
-import { FORMAT_VERSION } from '../../../../src/storage/directory/identity-file.ts';
+import { FORMAT_VERSION, UNGATED_FORMAT_VERSION } from '../../../../src/storage/directory/identity-file.ts';
 import { scaled } from '../../../support/long-run.ts';
 import { getPartBody, readContents, tryAccess, verifyContents, type Contents, type Upload } from './contents.ts';
 import { CURRENT, describeDrives, withFixture } from './current-release.ts';
@@ -96,9 +96,10 @@ for (const fixture of listFixtures()) {
       await verifyContents((deployment.hosts.at(-1) as Host).gateway, fixture.contents);
       if (isCrashed) await writeAndCrash(deployment, gateway, fixture.contents);
       // A node that took its directory for a corrupt one would have rejoined empty, under a new ID.
-      expect(readIdentities(deployment)).toMatchObject(
-        identities.map(({ nodeId }) => ({ nodeId, ...(isCrashed && { format: FORMAT_VERSION }) })),
-      );
+      const upgraded = readIdentities(deployment);
+      expect(upgraded).toMatchObject(identities.map(({ nodeId }) => ({ nodeId })));
+      if (isCrashed)
+        for (const { format } of upgraded) expect([UNGATED_FORMAT_VERSION, FORMAT_VERSION]).toContain(format);
     }));
 }
 

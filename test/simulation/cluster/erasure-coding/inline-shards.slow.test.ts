@@ -3,8 +3,9 @@ import { expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
+import { LOGGED_STRIPES_VERSION } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
+import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { Registers } from '../../../../src/common/domain/registers/register-update.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText, type CodedScenarioOptions } from '../../../support/coded-scenario.ts';
@@ -72,17 +73,61 @@ async function restartAll({ scenario, nodes }: Pick<Cast, 'scenario' | 'nodes'>)
   return scenario.getInstance(nodes[0] as SimNode).service.objects;
 }
 
-test('the size rule of copies decides whether a shard is inline', () =>
+test('a shard is inline if it is at most one chunk', () =>
   run('2+2', async ({ scenario, registers, countFiles }) => {
     const counts = [];
-    for (const size of [MIN_CODED_BODY_BYTES, MAX_INLINE_BODY_BYTES, MAX_INLINE_BODY_BYTES + 1]) {
+    for (const size of [MIN_CODED_BODY_BYTES, MAX_INLINE_BODY_BYTES + 1, 2 * CHUNK_BYTES, 2 * CHUNK_BYTES + 1]) {
       const text = generateText('body', size);
       await write(registers, `${size}`, text);
       await scenario.waitUntilComplete(`${size}`);
       expect(await readText(registers, `${size}`)).toEqual({ text, dataShards: 2 });
       counts.push(countFiles());
     }
-    expect(counts).toEqual([0, 0, 4]);
+    expect(counts).toEqual([0, 0, 0, 4]);
+    expect(scenario.cluster.newestLayout()).toMatchObject({ epoch: 1, minVersion: LOGGED_STRIPES_VERSION });
+  }));
+
+test('the shards of a stripe are files until every member can have them in its log', async () => {
+  const scenario = new CodedScenario('2+2', { hasInlineShards: true, tuning: { bodies: BODY_LIMITS, store: STORE } });
+  for (const i of [1, 2, 3, 4]) scenario.protocolMax.set(`node:${i}`, LOGGED_STRIPES_VERSION - 1);
+  const text = generateText('photo', 400_000);
+  const violations = await scenario.runOnCluster(async (nodes) => {
+    const getRegisters = (): Registers => scenario.getInstance(nodes[0] as SimNode).service.objects;
+    const listFormats = (): string[] =>
+      nodes.flatMap(({ disk }) => /"format":(\d+)/.exec([...disk.snapshot('node.json').values()].join())?.[1] ?? []);
+    const upgradeAndWrite = async (upgraded: readonly SimNode[], name: string): Promise<unknown> => {
+      for (const node of upgraded) scenario.protocolMax.delete(node.name);
+      await scenario.restartAll(upgraded);
+      await scenario.sleep(10_000);
+      await write(getRegisters(), name, text);
+      await scenario.waitUntilComplete(name);
+      return [nodes.flatMap((node) => scenario.listShards(node)).length, listFormats()];
+    };
+    expect(await upgradeAndWrite(nodes.slice(0, 3), 'before')).toEqual([4, ['13', '13', '13', '13']]);
+    expect(await upgradeAndWrite(nodes.slice(3), 'after')).toEqual([4, ['14', '14', '14', '14']]);
+    for (const name of ['before', 'after']) {
+      await commitBody(getRegisters(), requireStaged(await copyToRow(getRegisters(), name)));
+      expect(await readText(getRegisters(), getRowName(name))).toEqual({ text, dataShards: 2 });
+    }
+  });
+  expect(violations).toEqual([]);
+});
+
+test('a shard of a whole chunk serves ranges, and is rebuilt into the log', () =>
+  run('2+2', async ({ scenario, nodes, registers, countFiles }) => {
+    const text = generateText('photo', 2 * CHUNK_BYTES);
+    await write(registers, 'x', text);
+    await scenario.waitUntilComplete('x');
+    const found = await registers.get({ name: 'x', wantBody: true });
+    if (found.kind !== 'found') throw new Error(found.kind);
+    for (const node of nodes.slice(0, 2)) corruptShard(node, found.record.body.bodyId);
+    for (const offset of [0, 99, CHUNK_BYTES + 7, 2 * CHUNK_BYTES - 4096])
+      expect(String(await found.open({ offset, length: 4096 }).next())).toBe(text.slice(offset, offset + 4096));
+    await scenario.waitUntilComplete('x');
+    expect([await readText(await restartAll({ scenario, nodes }), 'x'), countFiles()]).toEqual([
+      { text, dataShards: 2 },
+      0,
+    ]);
   }));
 
 test('an upload, a link and an overwrite need no file, survive a power failure, and are swept', () =>

@@ -2,7 +2,7 @@
  * One node of the membership simulation: a persistent disk, plus a Membership state machine while the node is running.
  * Writes become durable in order after a delay. As in a log, a crash keeps a random prefix of the pending writes.
  */
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
+import { PROTOCOL_VERSIONS, UNGATED_VERSION } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../../../../src/common/domain/cluster/layout.ts';
@@ -93,6 +93,7 @@ export class MembershipNode {
         weight: 1,
         ring: this.#tokenOptions,
         versionMax: PROTOCOL_VERSIONS.max,
+        versionMin: UNGATED_VERSION,
         needsBootstrapAuthorization: this.#needsBootstrapAuthorization,
         times: this.#times,
         rules: ALL_RULES,

@@ -3,7 +3,7 @@
  * the agreed membership and replica placement; its voters choose the next layout with Paxos.
  */
 import { describe, expect, test } from '@jest/globals';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
+import { PROTOCOL_VERSIONS, UNGATED_VERSION } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -47,6 +47,7 @@ function buildEmptyNodeReply(name: string, promisedBootstrapNode: NodeId | null)
     weight: 1,
     keyBits: RING.keyBits,
     versionMax: PROTOCOL_VERSIONS.max,
+    versionMin: UNGATED_VERSION,
   };
   return { ...node, kind: 'who-are-you-reply', state: 'empty', clusterId: null, promisedBootstrapNode };
 }
@@ -69,6 +70,7 @@ class MachineDriver {
         weight: 1,
         ring: RING,
         versionMax: PROTOCOL_VERSIONS.max,
+        versionMin: UNGATED_VERSION,
         needsBootstrapAuthorization: false,
         times: MEMBERSHIP_TIMES,
         rules: ALL_RULES,
