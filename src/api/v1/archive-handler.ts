@@ -25,7 +25,9 @@ import { ArchiveNames } from './archive-names.ts';
 
 /** The central directory stays in memory until the end, and the library cannot count more than 65,535 entries. */
 const MAX_ENTRIES = 50_000;
-const ENTRY_BYTES = 768;
+const ENTRY_BYTES = 640;
+/** For each file and folder. A key can have hundreds of folders. */
+const NAME_BYTES = 128;
 /** The key, the name and its folded form as strings, and the name in UTF-8. */
 const BYTES_PER_KEY_CHARACTER = 9;
 const NAMES = z.array(keyText(MAX_OBJECT_KEY_BYTES).regex(/^[^/]*\/?$/, 'Expected one path segment')).max(1000);
@@ -72,8 +74,9 @@ async function planEntries(download: Download): Promise<Entry[]> {
     if (encryption?.kind === 'sse-c') throw invalidRequest(`"${key}" is encrypted with a customer-provided key.`);
     if (entries.length === MAX_ENTRIES)
       throw invalidRequest(`Too many objects for one archive (limit ${MAX_ENTRIES}).`);
-    await context.memory.reserve((bytes += ENTRY_BYTES + BYTES_PER_KEY_CHARACTER * key.length));
     entries.push({ key, name: names.add(key.slice(input.prefix.lastIndexOf('/') + 1)), size });
+    bytes += ENTRY_BYTES + BYTES_PER_KEY_CHARACTER * key.length;
+    await context.memory.reserve(bytes + NAME_BYTES * names.size);
   }
   if (entries.length === 0) throw new DhtError('DHT_ERR_NOT_FOUND', 'There are no objects to download.');
   return entries;

@@ -3,37 +3,61 @@
 /** Separators, drive letters, control characters, and what else Windows forbids or drops from the end of a name. */
 const UNSAFE_CHARACTER = /[\\:*?"<>|\p{Cc}]|[. ]$/gu;
 const DEVICE_NAME = /^(?:con|prn|aux|nul|com\d|lpt\d) *(?:\.|$)/i;
+const EXTENSION = /\.[^.]{0,16}$/;
+/** File systems allow 255, and `toSafeName` may add one. */
+const MAX_NAME_BYTES = 254;
+const ENCODER = new TextEncoder();
 
 export class ArchiveNames {
-  readonly #files = new Set<string>();
+  /** The ID of each folder, and null for each file, by `toSlot`. The root has the ID 0. */
+  readonly #slots = new Map<string, number | null>();
+  /** The new names of the folders whose slot has a file. */
+  readonly #renamedFolders = new Map<string, string>();
+
+  /** The number of files and folders. */
+  get size(): number {
+    return this.#slots.size;
+  }
 
   /**
-   * Returns a relative path without dot segments. It differs from all earlier ones, even on a file system that ignores
-   * case and Unicode normalization. Add the keys in ascending order, so that the file "a" precedes the folder "a/".
+   * Returns a relative path without dot segments. It conflicts with no earlier file or folder, even on a file system
+   * that ignores case and Unicode normalization.
    */
   add(key: string): string {
-    const segments = key.split('/').map(sanitize);
+    const segments = key.split('/');
     const file = segments.pop() ?? '';
-    let folder = '';
-    let foldedFolder = '';
-    for (let segment of segments) {
-      while (this.#files.has(foldedFolder + fold(segment))) segment += '_';
-      folder += `${segment}/`;
-      foldedFolder += `${fold(segment)}/`;
-    }
-    let name = file;
-    for (let suffix = this.#files.size; this.#files.has(foldedFolder + fold(name)); suffix++)
-      name = file.replace(/(?:\.[^.]*)?$/, (extension) => `~${suffix}${extension}`);
-    this.#files.add(foldedFolder + fold(name));
-    return folder + name;
+    let parent = 0;
+    const folders = segments.map((segment) => {
+      let name = toSafeName(segment);
+      const slot = toSlot(parent, name);
+      if (this.#slots.get(slot) === null)
+        name = this.#renamedFolders.getOrInsertComputed(slot, () => this.#findFreeName(parent, segment));
+      parent = this.#slots.getOrInsert(toSlot(parent, name), this.size + 1) ?? parent;
+      return name;
+    });
+    const name = this.#findFreeName(parent, file);
+    this.#slots.set(toSlot(parent, name), null);
+    return [...folders, name].join('/');
+  }
+
+  #findFreeName(parent: number, segment: string): string {
+    let name = toSafeName(segment);
+    for (let suffix = this.size; this.#slots.has(toSlot(parent, name)); suffix++)
+      name = toSafeName(segment, `~${suffix}`);
+    return name;
   }
 }
 
-function sanitize(segment: string): string {
-  const name = segment.replace(UNSAFE_CHARACTER, '_');
+/** Puts the suffix before the extension, and shortens the rest as needed. */
+function toSafeName(segment: string, suffix = ''): string {
+  const extension = EXTENSION.exec(segment)?.[0] ?? '';
+  const room = MAX_NAME_BYTES - Buffer.byteLength(suffix + extension);
+  let stem = segment.slice(0, segment.length - extension.length);
+  if (Buffer.byteLength(stem) > room) stem = stem.slice(0, ENCODER.encodeInto(stem, new Uint8Array(room)).read);
+  const name = (stem + suffix + extension).replace(UNSAFE_CHARACTER, '_');
   return name === '' || DEVICE_NAME.test(name) ? `_${name}` : name;
 }
 
-function fold(name: string): string {
-  return name.normalize().toLowerCase();
+function toSlot(parent: number, name: string): string {
+  return `${parent}/${name.normalize().toLowerCase()}`;
 }
