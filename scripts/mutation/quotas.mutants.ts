@@ -10,6 +10,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['an abort frees parts twice', '[own, ...others].reduce', '[own].reduce'],
     ['exchanges have no pause', 'if (pauseMs > 0)', 'if (false)'],
   ]),
+  ...createMutants('src/model/buckets/overwrites.ts', TESTS, [
+    ['a new version passes for the replaced one', 'if (commits.length > 0)', 'if (false)'],
+    ['a deleted version is credited twice', 'this.#keys.get(name)?.invalidate();', ''],
+    ['a write relies on the space that another frees', 'combineAmounts(Math.min, replaced, reserved)', 'replaced'],
+  ]),
   ...createMutants('src/model/buckets/quota-ledger.ts', TESTS, [
     ['the tolerance is too large', 'TOLERANCE = 0.1', 'TOLERANCE = 1'],
     ['a node keeps its share after an exchange', 'QuotaReport { this.#exchangedMs = nowMs;', 'QuotaReport {'],

@@ -15,6 +15,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { CountWindow, QuotaPeers, QuotaReport, QuotaResponder } from '../../common/ports/quota-peers.ts';
 import { SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import type { Bucket, QuotaLimits, StorageAmount } from './bucket.ts';
+import { Overwrites, type ReplacedVersion, type Write } from './overwrites.ts';
 import { QuotaLedger } from './quota-ledger.ts';
 import { addAmounts, AMOUNT_KINDS, combineAmounts, NO_STORAGE, readUsage } from './usage.ts';
 
@@ -38,10 +39,8 @@ interface UploadCharge {
 /** What a write is about to store. */
 export interface QuotaRequest {
   readonly amount: StorageAmount;
-  /** The body's length is unknown, so the reservation will be extended. */
-  readonly isOpenEnded?: boolean;
-  /** Measures the version that the write will destroy. Not called if the write is known to fit without its space. */
-  readonly measureReplaced?: () => Promise<StorageAmount>;
+  /** Absent if the write destroys nothing. Otherwise the writer must call `beginCommit`. */
+  readonly replaced?: ReplacedVersion;
   /** The multipart upload whose abort frees the space. */
   readonly uploadId?: string;
 }
@@ -62,6 +61,7 @@ const EXCHANGE_PAUSE_MS = 5;
 /** What one node knows about a bucket with a quota. */
 class BucketState {
   readonly ledger: QuotaLedger;
+  readonly overwrites = new Overwrites();
   /** Identifies the measurement. Null if there is none. */
   measurementId: string | null = null;
   /** When the measurement was last read. Null if it must be read again. */
@@ -110,10 +110,7 @@ export class Quotas implements QuotaResponder {
    *
    * @throws ModelError QuotaExceeded, or DhtError if the bucket's usage cannot be read.
    */
-  async reserve(
-    bucket: Bucket,
-    { amount, isOpenEnded = false, measureReplaced, uploadId }: QuotaRequest,
-  ): Promise<QuotaReservation> {
+  async reserve(bucket: Bucket, { amount, replaced, uploadId }: QuotaRequest): Promise<QuotaReservation> {
     const state = this.#open(getBucketKey(bucket));
     state.isComplete ??= this.#isCreatedSinceStart(bucket);
     if (!state.isComplete) await this.#waitForCount(bucket, state);
@@ -123,13 +120,17 @@ export class Quotas implements QuotaResponder {
     const reservation = new QuotaReservation({
       limits: bucket.quota ?? { bytes: null, objects: null },
       ledger: state.ledger,
+      overwrites: state.overwrites,
+      replaced,
       upload: uploadId === undefined ? null : state.trackUpload(uploadId),
       clock: this.#deps.clock,
       countMembers: () => this.#countMembers(),
       exchange: () => this.#queueExchange(bucket, state),
     });
-    if (isOpenEnded && measureReplaced) reservation.credit = await measureReplaced();
-    await reservation.extend(amount, isOpenEnded ? undefined : measureReplaced);
+    await reservation.extend(amount).catch((error: unknown) => {
+      reservation.settle(false);
+      throw error;
+    });
     return reservation;
   }
 
@@ -173,9 +174,11 @@ export class Quotas implements QuotaResponder {
     this.#buckets.get(getBucketKey(bucket))?.forgetUpload(id);
   }
 
-  /** Credits freed space to the bucket. */
-  release(bucket: Pick<Bucket, 'name' | 'id'>, amount: StorageAmount): void {
-    this.#release(getBucketKey(bucket), amount);
+  /** Credits freed space to the bucket. @param name - The key, if one of its versions was destroyed. */
+  release(bucket: Pick<Bucket, 'name' | 'id'>, amount: StorageAmount, name?: string): void {
+    const key = getBucketKey(bucket);
+    this.#release(key, amount);
+    if (name !== undefined) this.#open(key).overwrites.invalidate(name);
   }
 
   /** Makes the next reservation read the usage of this bucket or, by default, of any bucket again. */
@@ -276,6 +279,8 @@ export class Quotas implements QuotaResponder {
 interface ReservationDeps {
   readonly limits: QuotaLimits;
   readonly ledger: QuotaLedger;
+  readonly overwrites: Overwrites;
+  readonly replaced: ReplacedVersion | undefined;
   readonly upload: UploadCharge | null;
   readonly clock: Clock;
   readonly countMembers: () => number;
@@ -284,28 +289,38 @@ interface ReservationDeps {
 }
 
 /** The quota reserved by one write. */
-export class QuotaReservation {
-  /** The space that the write frees when it commits. Other writes must not rely on it, because this one may fail. */
-  credit = NO_STORAGE;
+export class QuotaReservation implements Write {
   readonly #deps: ReservationDeps;
   readonly #max: StorageAmount;
   readonly #startMs: number;
   #reserved = NO_STORAGE;
+  #commit: PromiseWithResolvers<void> | null = null;
 
   constructor(deps: ReservationDeps) {
-    const { limits, clock } = deps;
+    const { limits, clock, overwrites, replaced } = deps;
     this.#deps = deps;
     const metadataBytes = getMetadataLimit(limits);
     this.#max = { bytes: limits.bytes ?? Infinity, objects: limits.objects ?? Infinity, metadataBytes };
     this.#startMs = clock.wallNow();
+    if (replaced) overwrites.add(replaced, this);
   }
 
-  /** Like `add`, but first fetches the writes of the other nodes if they could change the outcome. */
-  async extend(amount: StorageAmount, measureCredit?: () => Promise<StorageAmount>): Promise<void> {
-    const { ledger, countMembers, exchange } = this.#deps;
+  get reserved(): StorageAmount {
+    return this.#reserved;
+  }
+
+  get commit(): Promise<void> | null {
+    return this.#commit?.promise ?? null;
+  }
+
+  /** Like `add`, but first finds out what could change the outcome: the other nodes' writes, and replaced versions. */
+  async extend(amount: StorageAmount): Promise<void> {
+    const { ledger, overwrites, replaced, countMembers, exchange } = this.#deps;
     if (ledger.needsExchange(this.#max, amount, countMembers()) || this.#findExceeded(amount) !== null)
       await exchange();
-    if (measureCredit && this.#findExceeded(amount) !== null) this.credit = await measureCredit();
+    if (replaced && (overwrites.isSurveying || this.#findExceeded(amount) !== null))
+      await overwrites.measure(replaced.name);
+    if (this.#findExceeded(amount) !== null) await overwrites.measureAll();
     this.add(amount);
   }
 
@@ -320,20 +335,30 @@ export class QuotaReservation {
     upload?.reservations.add(this);
   }
 
+  /** Call before the write can become visible. Other writes may then wait for `settle`. */
+  beginCommit(): void {
+    this.#commit ??= Promise.withResolvers();
+  }
+
   /** Ends the reservation. @param isStored - The write took effect, or may have. */
   settle(isStored: boolean): void {
-    const { ledger, upload, clock } = this.#deps;
+    const { ledger, overwrites, replaced, upload, clock } = this.#deps;
     ledger.unreserve(this.#reserved);
     if (isStored) ledger.record(this.#reserved, this.#startMs, clock.wallNow());
     if (isStored && upload !== null) upload.stored = addAmounts(upload.stored, this.#reserved);
     upload?.reservations.delete(this);
+    if (replaced && isStored) overwrites.invalidate(replaced.name);
+    if (replaced) overwrites.delete(replaced.name, this);
+    this.#commit?.resolve();
     this.#reserved = NO_STORAGE;
   }
 
   /** Returns a limit that `amount` would exceed, or null. A limit to which it adds nothing is ignored. */
   #findExceeded(amount: StorageAmount): keyof StorageAmount | null {
-    const used = addAmounts(this.#deps.ledger.used, this.credit, -1);
-    return AMOUNT_KINDS.find((kind) => amount[kind] > 0 && used[kind] + amount[kind] > this.#max[kind]) ?? null;
+    const { ledger, overwrites, replaced } = this.#deps;
+    const find = (used: StorageAmount): keyof StorageAmount | null =>
+      AMOUNT_KINDS.find((kind) => amount[kind] > 0 && used[kind] + amount[kind] > this.#max[kind]) ?? null;
+    return find(ledger.used) && find(addAmounts(ledger.used, overwrites.sumCredits(replaced?.name), -1));
   }
 
   /** Omits the usage, because a client that may write need not be allowed to list. */

@@ -335,7 +335,7 @@ export class Objects {
     if (precondition !== null && (size ?? Infinity) > MAX_INLINE_BODY_BYTES && !request.identity?.opId && !isRetry)
       await this.#deps.transactions.check({ name: authz.name, bucket }, guard);
     const amount = bucket.quota ? measureVersion(authz.name, size ?? 0, request) : NO_STORAGE;
-    const quota = requestVersionQuota(this.#deps.transactions, { name: authz.name, bucket }, amount, size === null);
+    const quota = requestVersionQuota(this.#deps.transactions, { name: authz.name, bucket }, amount);
     return await withReservation(this.#deps.quotas, bucket, { ...quota, isRetry }, async (reservation, rejection) => {
       // The fingerprint of an idempotent write covers its content.
       const input = request.identity?.opId ? { ...request.body, needsSha256: true } : request.body;
@@ -477,6 +477,7 @@ export class Objects {
     const event = { type: request.event, principal: getCanonicalId(principal) };
     if (bucket.quota !== null) await this.#deps.quotas.prepareRelease(bucket);
     const plan = request.rejection ? rejectAfter(request.plan, request.rejection) : request.plan;
+    request.reservation?.beginCommit();
     const commit = await this.#deps.transactions.run({ ...request, plan, name, bucket, event });
     releaseDestroyed(this.#deps.quotas, name, commit, keptBytes);
     return releaseIfReplayed(request.reservation ?? null, commit);

@@ -49,14 +49,13 @@ export function requestVersionQuota(
   transactions: Transactions,
   target: { readonly name: string; readonly bucket: Bucket },
   amount: StorageAmount,
-  isOpenEnded = false,
 ): QuotaRequest {
   if (target.bucket.versioning === 'enabled') return { amount };
-  const measureReplaced = async (): Promise<StorageAmount> => {
+  const measure = async (): Promise<StorageAmount> => {
     const version = await transactions.findNullVersion(target);
     return version === null ? NO_STORAGE : measureStoredVersion(target.name, version);
   };
-  return { amount, isOpenEnded, measureReplaced };
+  return { amount, replaced: { name: target.name, measure } };
 }
 
 /**
@@ -107,6 +106,6 @@ export function releaseDestroyed(quotas: Quotas, name: string, commit: Commit | 
   for (const version of listDestroyed(commit.change)) {
     if (isLostVersion(version)) continue;
     const object = version.kind === 'object' ? version : null;
-    quotas.release(commit.bucket, measureVersion(name, (object?.content.size ?? 0) - keptBytes, object));
+    quotas.release(commit.bucket, measureVersion(name, (object?.content.size ?? 0) - keptBytes, object), name);
   }
 }

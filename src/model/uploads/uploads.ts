@@ -414,10 +414,11 @@ export class Uploads {
     const { objects, metadataBytes } = measureVersion(name, 0, draft);
     const amount = { bytes: 0, objects, metadataBytes: metadataBytes + manifest.bytes.length };
     const quota = requestVersionQuota(transactions, { name, bucket }, amount);
-    return await withReservation(quotas, bucket, quota, async () => {
+    return await withReservation(quotas, bucket, quota, async (reservation) => {
       const earlyHead = transactions.prepareHead(name);
       await Promise.all([this.#writeManifest(upload, manifest), earlyHead]);
       const stored = await this.#measureForQuota(upload, bucket);
+      reservation?.beginCommit();
       const commit = await transactions.run({
         name,
         bucket: await findAuthorizedBucket(this.#deps.buckets, authz),

@@ -57,6 +57,15 @@ function source(count: number, size: number | null = null): BodySource & { taken
   return body;
 }
 
+/** Returns once the upload is reserved or refused. It sends its body when the returned function is called. */
+async function startPut(key: string, size: number): Promise<() => Promise<string>> {
+  const [started, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const body = source(size / 10, size);
+  const result = putStream(key, { size, next: () => (started.resolve(), resumed.promise.then(() => body.next())) });
+  await Promise.race([started.promise, result]);
+  return () => (resumed.resolve(), result);
+}
+
 async function recount(): Promise<Usage | null> {
   await fixture.peer.jobs.recountUsage(BUCKET);
   return await fixture.peer.jobs.getUsage(await fixture.peer.buckets.get(BUCKET));
@@ -159,6 +168,37 @@ describe('an overwrite at the limit', () => {
     await fixture.peer.objects.copy(authz, found, { ...PLAIN_OBJECT, checksumAlgorithm: null });
     await fixture.complete(await fixture.startUpload('part'));
     expect([await fixture.read(), await put('b', 0)]).toEqual(['part', FULL]);
+  });
+
+  test.each([100, 120])('runs beside other overwrites and a new object, with a quota of %d bytes', async (bytes) => {
+    await createBucket({ bytes });
+    for (const key of 'abcd') await put(key, 20);
+    const overwrites = [];
+    for (const key of 'abcd') overwrites.push(await startPut(key, 20));
+    expect([await put('e', bytes - 79), await put('e', bytes - 80)]).toEqual([FULL, STORED]);
+    expect(await Promise.all(overwrites.map((finish) => finish()))).toEqual([STORED, STORED, STORED, STORED]);
+    expect(await put('f', 1)).toBe(FULL);
+  });
+
+  test('lends no space that it would free, or that a delete has freed already', async () => {
+    await createBucket({ bytes: 100 });
+    expect([await put('a', 50), await put('b', 50)]).toEqual([STORED, STORED]);
+    const finish = await startPut('a', 30);
+    expect(await put('c', 1)).toBe(FULL);
+    await fixture.delete('a');
+    expect([await put('c', 21), await put('c', 20), await finish()]).toEqual([FULL, STORED, STORED]);
+  });
+
+  test('is told apart from a new object at every step of a commit', async () => {
+    for (let delay = 0; delay < 300; delay += 3) {
+      await createBucket({ bytes: 100 });
+      await put('a', 30);
+      const finishes = [await startPut('a', 30), await startPut('b', 30)];
+      const writes = finishes.map((finish) => finish());
+      for (let step = 0; step < delay; step++) await Promise.resolve();
+      const results = await Promise.all([put('c', 41), put('d', 40), ...writes]);
+      expect([delay, ...results]).toEqual([delay, FULL, STORED, STORED, STORED]);
+    }
   });
 
   test('gets no credit for a version that it keeps', async () => {
