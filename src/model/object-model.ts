@@ -83,6 +83,7 @@ export class ObjectModel {
       isSingleNode,
       getRecoveryEpoch,
       flushOutbox: (bucket) => this.jobs.flushOutbox(bucket),
+      onQuotaSet: (name) => this.quotas.countForNewQuota(name),
     });
     const keyNames = new KeyNames({ ...deps, buckets });
     const quotas = new Quotas({ ...deps, recountUsage: (name) => this.jobs.recountUsage(name) });

@@ -143,8 +143,6 @@ function implementQuotas({ authorizer, buckets, jobs }: ObjectModel): Implementa
     implement(operations.GetBucketQuota, (_input, context, bucket) => describeQuota(bucket, context)),
     implement(operations.PutBucketQuota, async ({ body: { bytes, objects } }, context, bucket) => {
       await buckets.update(bucket, () => ({ quota: { bytes, objects } }));
-      // Not awaited, because computing the usage of a large bucket takes minutes.
-      void jobs.recountUsage(bucket.name);
       return await describeQuota(await buckets.get(bucket.name), context);
     }),
     implement(operations.DeleteBucketQuota, async (_input, _context, bucket) => {

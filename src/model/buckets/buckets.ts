@@ -63,6 +63,8 @@ export interface BucketsDeps extends KeyScanDeps {
   readonly getRecoveryEpoch: () => number;
   /** Tries to deliver the bucket's waiting events, which would otherwise block DeleteBucket. */
   readonly flushOutbox: (bucket: Bucket) => Promise<void>;
+  /** Awaited by an update that sets a quota. */
+  readonly onQuotaSet?: (name: string) => Promise<void>;
   /** If absent, new buckets get no further settings. */
   readonly getS3Defaults?: () => S3Defaults;
   /** Set for `dht server`. It does not follow the S3 profile, which must not change existing buckets. */
@@ -278,14 +280,17 @@ export class Buckets {
    */
   async update(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings> | null): Promise<void> {
     const name = getTargetName(target);
+    let setsQuota = false as boolean;
     const changed = await this.#deps.documents.update(BUCKET_PREFIX + name, (document) => {
       const bucket = parseBucket(document);
       if (bucket === null || (typeof target !== 'string' && bucket.id !== target.id))
         throw createNoSuchBucketError(name);
       const settings = change(bucket);
+      setsQuota = Boolean(settings?.quota);
       return settings === null ? null : { ...(document.value as object), ...settings };
     });
     if (changed === null) throw createNoSuchBucketError(name);
+    if (setsQuota) await this.#deps.onQuotaSet?.(name);
   }
 
   /** Like `update`, but returns only once no node uses the previous settings, even if one is unreachable. */

@@ -54,6 +54,8 @@ const MAX_BUCKETS = 100_000;
 const MAX_TRACKED_UPLOADS = 1_000;
 /** How long writes wait for the count after a restart. */
 const COUNT_WAIT_MS = 10_000;
+/** How long the request that sets a quota waits for its count. A large bucket takes minutes. */
+const NEW_QUOTA_WAIT_MS = 3_000;
 const COUNT_RETRY_MS = 10_000;
 /** The pause after an exchange, for each member. A node thus sends at most 200 requests per second for a bucket. */
 const EXCHANGE_PAUSE_MS = 5;
@@ -66,6 +68,8 @@ class BucketState {
   measurementId: string | null = null;
   /** When the measurement was last read. Null if it must be read again. */
   readAt: MonotonicMs | null = null;
+  /** The bucket's generation at that time. The ledger has missed any writes under settings without a quota. */
+  generation: Bucket['generation'] | null = null;
   refresh: Promise<void> | null = null;
   /** False while the measurement may lack writes that this node made before it restarted. Null until first needed. */
   isComplete: boolean | null = null;
@@ -114,7 +118,7 @@ export class Quotas implements QuotaResponder {
     const state = this.#open(getBucketKey(bucket));
     state.isComplete ??= this.#isCreatedSinceStart(bucket);
     if (!state.isComplete) await this.#waitForCount(bucket, state);
-    if (this.#isStale(state)) await this.#refreshOnce(bucket, state);
+    if (this.#isStale(bucket, state)) await this.#refreshOnce(bucket, state);
     if (!state.isComplete && state.measurementId === null)
       throw new DhtError('DHT_ERR_OVERLOADED', 'The bucket has a quota, and its usage is still being counted.');
     const reservation = new QuotaReservation({
@@ -134,13 +138,18 @@ export class Quotas implements QuotaResponder {
     return reservation;
   }
 
+  /** Counts a bucket whose quota was just set, so that the next write finds its present usage. Never rejects. */
+  async countForNewQuota(name: string): Promise<void> {
+    await this.#deps.scope.withTimeout(this.#deps.recountUsage(name), NEW_QUOTA_WAIT_MS);
+  }
+
   /**
    * Call before a commit that may free space, so that a new ledger starts from a measurement that precedes the commit.
    * Never fails for lack of a quorum, because deletes are always allowed.
    */
   async prepareRelease(bucket: Bucket): Promise<void> {
     const state = this.#open(getBucketKey(bucket));
-    if (this.#isStale(state)) await this.#refreshOnce(bucket, state).catch(ignoreOutage);
+    if (this.#isStale(bucket, state)) await this.#refreshOnce(bucket, state).catch(ignoreOutage);
   }
 
   /**
@@ -206,8 +215,9 @@ export class Quotas implements QuotaResponder {
     return this.#deps.getQuotaPeers?.()?.countMembers() ?? 1;
   }
 
-  #isStale({ readAt }: BucketState): boolean {
-    return readAt === null || elapsedMs(readAt, this.#deps.clock.monotonicNow()) >= SETTINGS_CACHE.freshMs;
+  #isStale(bucket: Bucket, { readAt, generation }: BucketState): boolean {
+    if (readAt === null || generation !== bucket.generation) return true;
+    return elapsedMs(readAt, this.#deps.clock.monotonicNow()) >= SETTINGS_CACHE.freshMs;
   }
 
   #refreshOnce(bucket: Bucket, state: BucketState): Promise<void> {
@@ -236,6 +246,7 @@ export class Quotas implements QuotaResponder {
   async #refresh(bucket: Bucket, state: BucketState): Promise<void> {
     const measurement = await readUsage(this.#deps.registers, bucket);
     state.readAt = this.#deps.clock.monotonicNow();
+    state.generation = bucket.generation;
     const measurementId = measurement && formatBallot(measurement.version);
     if (measurementId === null || measurementId !== state.measurementId) state.ledger.adopt(measurement);
     state.measurementId = measurementId;

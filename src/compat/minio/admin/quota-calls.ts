@@ -37,8 +37,6 @@ export const QUOTA_CALLS = {
         const objects = quota?.objects ?? null;
         return { quota: bytes === null && objects === null ? null : { bytes, objects } };
       });
-      // Not awaited, because computing the usage of a large bucket takes minutes.
-      if (bytes !== null) void store.jobs.recountUsage(bucket);
     },
   }),
 };

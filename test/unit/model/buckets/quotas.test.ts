@@ -384,6 +384,24 @@ describe('on two nodes', () => {
     expect(count).not.toHaveBeenCalled();
   });
 
+  test.each([
+    ['written', 80, FULL],
+    ['freed', 0, STORED],
+  ])('a quota that is set again counts what was %s without it', async (_title, size, expected) => {
+    await createBucket({ bytes: 100 });
+    const [a, b] = createCluster();
+    const setQuota = async (quota: QuotaLimits | null): Promise<void> => {
+      await fixture.advance(10);
+      await fixture.run(a.buckets.update(BUCKET, () => ({ quota })));
+      await b.buckets.findUncached(BUCKET);
+    };
+    expect(await fixture.run(put('a', 80 - size, b))).toBe(STORED);
+    await setQuota(null);
+    expect(await fixture.run(put('a', size, b))).toBe(STORED);
+    await setQuota({ bytes: 100, objects: null });
+    expect(await fixture.run(put('b', 21, b))).toBe(expected);
+  });
+
   test('a lifecycle rule frees space for the other node', async () => {
     await createBucket({ bytes: 100 }, { lifecycle: [buildLifecycleRule({ expiration: { days: 1 } })] });
     const [a, b] = createCluster();
