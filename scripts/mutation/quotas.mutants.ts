@@ -6,7 +6,9 @@ const TESTS = ['test/unit/model/buckets/quotas.test.ts', 'test/simulation/must-f
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/buckets/quotas.ts', TESTS, [
     ['a refusal needs no exchange', '|| this.#findExceeded(amount) !== null) await exchange', ') await exchange'],
-    ['the restart of another node is ignored', 'if (restartMs <= Math.max(', 'if (0 <= Math.max('],
+    ['the restart of another node is ignored', 'if (lossMs <= Math.max(', 'if (0 <= Math.max('],
+    ['an outage is ignored', ', ...this.#downSince.values());', ');'],
+    ['every refusal during an outage starts a count', 'this.#downSince.get(nodeId) ?? ', ''],
     ['an abort frees parts twice', '[own, ...others].reduce', '[own].reduce'],
     ['exchanges have no pause', 'if (pauseMs > 0)', 'if (false)'],
   ]),

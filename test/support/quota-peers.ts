@@ -2,7 +2,7 @@
 import type { QuotaPeers, QuotaResponder } from '../../src/common/ports/quota-peers.ts';
 
 /**
- * @param listPeers - Returns the other members. Null stands for one that does not reply.
+ * @param listPeers - Returns the other members. Null stands for one that is down.
  * @param delay - Awaited before each request and each reply.
  */
 export function connectQuotas(
@@ -20,7 +20,10 @@ export function connectQuotas(
   };
   return {
     countMembers: () => listPeers().length + 1,
-    fetchReports: (bucket, window) => callAll((peer) => peer.report(bucket, window)),
+    fetchReports: async (bucket, window) => ({
+      reports: await callAll((peer) => peer.report(bucket, window)),
+      downNodes: listPeers().flatMap((peer, index) => (peer === null ? String(index) : [])),
+    }),
     cancelUpload: async (bucket, id) => [...(await callAll((peer) => peer.cancelUpload(bucket, id))).values()],
   };
 }

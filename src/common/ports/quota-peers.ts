@@ -26,6 +26,13 @@ export interface QuotaReport extends CountedWrites {
   readonly base: QuotaAmount | null;
 }
 
+export interface PeerReports {
+  /** By node ID. */
+  readonly reports: ReadonlyMap<string, QuotaReport>;
+  /** The members that could not be asked. One that is only slow is not among them, because a count would add load. */
+  readonly downNodes: readonly string[];
+}
+
 /** The receiving side. `bucket` is a bucket's name and ID. */
 export interface QuotaResponder {
   report(bucket: string, window: CountWindow): QuotaReport;
@@ -37,7 +44,6 @@ export interface QuotaResponder {
 export interface QuotaPeers {
   /** Includes this node. */
   countMembers(): number;
-  /** Returns the reports by node ID. */
-  fetchReports(bucket: string, window: CountWindow): Promise<ReadonlyMap<string, QuotaReport>>;
+  fetchReports(bucket: string, window: CountWindow): Promise<PeerReports>;
   cancelUpload(bucket: string, uploadId: string): Promise<readonly QuotaAmount[]>;
 }

@@ -1,6 +1,6 @@
 /**
  * Admits writes to buckets with a quota. Near the limit, a node first fetches the net writes of the others. A restart
- * forgets a node's writes, so the bucket is then counted again.
+ * or an outage hides a node's writes, so the bucket is then counted again.
  *
  * @see docs/internals/protocol/quotas.md
  */
@@ -12,7 +12,13 @@ import { createNoSuchUploadError, ModelError } from '../../common/domain/errors/
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { CountWindow, QuotaPeers, QuotaReport, QuotaResponder } from '../../common/ports/quota-peers.ts';
+import type {
+  CountWindow,
+  PeerReports,
+  QuotaPeers,
+  QuotaReport,
+  QuotaResponder,
+} from '../../common/ports/quota-peers.ts';
 import { SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import type { Bucket, QuotaLimits, StorageAmount } from './bucket.ts';
 import { Overwrites, type ReplacedVersion, type Write } from './overwrites.ts';
@@ -52,13 +58,14 @@ const MIN_METADATA_LIMIT_BYTES = 64 * 2 ** 20;
 const MAX_BUCKETS = 100_000;
 /** Per bucket. For older uploads, the node that aborts them frees all of their space. */
 const MAX_TRACKED_UPLOADS = 1_000;
-/** How long writes wait for the count after a restart. */
+/** How long writes wait for the count after a restart or an outage. */
 const COUNT_WAIT_MS = 10_000;
 /** How long the request that sets a quota waits for its count. A large bucket takes minutes. */
 const NEW_QUOTA_WAIT_MS = 3_000;
 const COUNT_RETRY_MS = 10_000;
 /** The pause after an exchange, for each member. A node thus sends at most 200 requests per second for a bucket. */
 const EXCHANGE_PAUSE_MS = 5;
+const NO_PEERS: PeerReports = { reports: new Map(), downNodes: [] };
 
 /** What one node knows about a bucket with a quota. */
 class BucketState {
@@ -76,8 +83,8 @@ class BucketState {
   /** Settles when the count ends, or when writes have waited long enough for it. */
   countWait: Promise<unknown> | null = null;
   nextCountAt = -Infinity;
-  /** The latest restart of another node that this node has counted the bucket for, in Unix milliseconds. */
-  peerRestartMs = 0;
+  /** The latest loss of another node's ledger that this node has counted the bucket for, in Unix milliseconds. */
+  peerLossMs = 0;
   /** Has not begun yet, so it will see every write that is already acknowledged. */
   nextExchange: Promise<void> | null = null;
   exchangePause: Promise<unknown> = Promise.resolve();
@@ -103,6 +110,8 @@ export class Quotas implements QuotaResponder {
   /** Bounded by size, because a bound on the number of entries would allocate all of them at once. */
   readonly #buckets = new LRUCache<string, BucketState>({ maxSize: MAX_BUCKETS, sizeCalculation: () => 1 });
   readonly #startedAt: MonotonicMs;
+  /** When an exchange first found each member down, in Unix milliseconds. */
+  #downSince = new Map<string, number>();
 
   constructor(deps: QuotasDeps) {
     this.#deps = deps;
@@ -267,23 +276,24 @@ export class Quotas implements QuotaResponder {
 
   async #exchange(bucket: Bucket, state: BucketState): Promise<void> {
     const { scope, recountUsage } = this.#deps;
-    const restartMs = await this.#fetchReports(bucket, state.ledger);
-    if (restartMs <= Math.max(bucket.createdMs, state.ledger.count.countedMs, state.peerRestartMs)) return;
-    // Neither the measurement nor a ledger has the last writes of the node that restarted.
-    state.peerRestartMs = restartMs;
+    const lossMs = await this.#fetchReports(bucket, state.ledger);
+    if (lossMs <= Math.max(bucket.createdMs, state.ledger.count.countedMs, state.peerLossMs)) return;
+    // Neither the measurement nor a report has the last writes of the node that restarted or is down.
+    state.peerLossMs = lossMs;
     await scope.withTimeout(recountUsage(bucket.name), COUNT_WAIT_MS);
     await this.#refreshOnce(bucket, state).catch(ignoreOutage);
     await this.#fetchReports(bucket, state.ledger);
   }
 
-  /** Updates the ledger, and returns when the last of the other nodes started. */
+  /** Updates the ledger, and returns when another node last started or went down. */
   async #fetchReports(bucket: Bucket, ledger: QuotaLedger): Promise<number> {
     const { clock, getQuotaPeers } = this.#deps;
     const complete = ledger.beginExchange(clock.wallNow());
-    const reports =
-      (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), ledger.count)) ?? new Map<string, QuotaReport>();
+    const { reports, downNodes } =
+      (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), ledger.count)) ?? NO_PEERS;
     complete(reports);
-    return reports.values().reduce((latest, { startedMs }) => Math.max(latest, startedMs), 0);
+    this.#downSince = new Map(downNodes.map((nodeId) => [nodeId, this.#downSince.get(nodeId) ?? clock.wallNow()]));
+    return Math.max(0, ...reports.values().map(({ startedMs }) => startedMs), ...this.#downSince.values());
   }
 }
 

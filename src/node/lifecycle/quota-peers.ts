@@ -1,6 +1,6 @@
 /** Implements `QuotaPeers` with peer messages. */
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import type { QuotaPeers } from '../../common/ports/quota-peers.ts';
+import type { QuotaPeers, QuotaReport } from '../../common/ports/quota-peers.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 
 /** A client waits for the replies. */
@@ -14,11 +14,16 @@ export function createQuotaPeers(caller: PeerCaller, self: string, view: Cluster
     countMembers: () => members.length,
     fetchReports: async (bucket, { countedMs, publishedMs }) => {
       const request = { kind: 'quota-report', bucket, countedMs, publishedMs } as const;
-      const entries = listPeers().map(async (peer) => {
-        const reply = getReply(await caller.call<'quota-report'>(peer, request, TIMEOUT_MS), 'quota-report-reply');
-        return reply === null ? [] : [[peer.nodeId, reply] as const];
+      const reports = new Map<string, QuotaReport>();
+      const downNodes = members.flatMap(({ nodeId }) => (view.unreachable.has(nodeId) ? nodeId : []));
+      const calls = listPeers().map(async (peer) => {
+        const outcome = await caller.call<'quota-report'>(peer, request, TIMEOUT_MS);
+        const reply = getReply(outcome, 'quota-report-reply');
+        if (reply !== null) reports.set(peer.nodeId, reply);
+        else if (outcome.kind === 'not-sent') downNodes.push(peer.nodeId);
       });
-      return new Map((await Promise.all(entries)).flat());
+      await Promise.all(calls);
+      return { reports, downNodes };
     },
     cancelUpload: async (bucket, uploadId) => {
       const request = { kind: 'quota-abort', bucket, uploadId } as const;

@@ -21,10 +21,10 @@ async function createBucket(limits: Partial<QuotaLimits>, settings: Partial<Buck
 }
 
 /** Returns nodes that exchange their writes. Their requests must run within `fixture.run`. */
-function createCluster(): readonly [ObjectModel, ObjectModel] {
+function createCluster(isPeerDown = () => false): readonly [ObjectModel, ObjectModel] {
   const createNode = (index: 0 | 1): ObjectModel =>
     createTestObjectStore(fixture.registers, `member-${index}`, fixture.clock, {
-      getQuotaPeers: () => connectQuotas(() => [nodes[index === 0 ? 1 : 0].quotas]),
+      getQuotaPeers: () => connectQuotas(() => [isPeerDown() ? null : nodes[index === 0 ? 1 : 0].quotas]),
     });
   const nodes: readonly [ObjectModel, ObjectModel] = [createNode(0), createNode(1)];
   return nodes;
@@ -382,6 +382,29 @@ describe('on two nodes', () => {
     expect(report.mock.calls.length).toBeLessThanOrEqual(1 + (fixture.clock.wallNow() - startMs) / 5);
     expect(report.mock.calls.length).toBeLessThanOrEqual(20);
     expect(count).not.toHaveBeenCalled();
+  });
+
+  test.each([
+    ['deletes', true, STORED],
+    ['writes', false, FULL],
+  ])('the last %s of a node that is down are found by one count for each outage', async (_title, deletes, expected) => {
+    await createBucket({ bytes: 100 });
+    let isDown = false;
+    const [a, b] = createCluster(() => isDown);
+    const count = jest.spyOn(a.jobs, 'recountUsage');
+    for (const outage of [1, 2]) {
+      isDown = false;
+      expect([await fixture.run(put('a', 100, b)), await fixture.run(put('b', 101, a))]).toEqual([STORED, FULL]);
+      await b.objects.delete(authorizeOwner(BUCKET, 'a'), {});
+      if (!deletes)
+        expect([await fixture.run(put('b', 101, a)), await fixture.run(put('a', 100, b))]).toContain(STORED);
+      await fixture.advance(10);
+      isDown = true;
+      expect(await fixture.run(put('b', 100, a))).toBe(expected);
+      for (let i = 0; i < 5; i++) expect(await fixture.run(put('c', 1, a))).toBe(FULL);
+      expect(count).toHaveBeenCalledTimes(outage);
+      await a.objects.delete(authorizeOwner(BUCKET, 'b'), {});
+    }
   });
 
   test.each([
