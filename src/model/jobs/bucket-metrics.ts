@@ -8,7 +8,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Gauge, Meter } from '../../common/ports/meter.ts';
 import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
-import type { Bucket, StorageAmount } from '../buckets/bucket.ts';
+import type { Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { addAmounts, BUCKET_USAGE_PREFIX, NO_STORAGE, type UsageRecord } from '../buckets/usage.ts';
 import { decodeRow } from '../records/record-codec.ts';
@@ -37,9 +37,9 @@ export class BucketMetrics {
   readonly #deps: BucketMetricsDeps;
   readonly #count: number;
   readonly #gauges: readonly (readonly [keyof BucketSpace, 'bytes' | 'objects', Gauge])[];
-  #usage: ReadonlyMap<string, StorageAmount> = new Map();
+  #usage: ReadonlyMap<string, UsageRecord> = new Map();
   /** Has every bucket. Read only for the scrapes that name buckets. */
-  #quotas: ReadonlyMap<string, BucketSpace['quota']> = new Map();
+  #quotas: ReadonlyMap<string, Pick<Bucket, 'id' | 'quota'>> = new Map();
   #exported: readonly string[] = [];
   /** Monotonic milliseconds. Infinite during a refresh. */
   readonly #refreshAt = { usage: -Infinity, quotas: -Infinity };
@@ -63,12 +63,14 @@ export class BucketMetrics {
     if (namesBuckets) this.#refresh('quotas', () => this.#readQuotas());
     const spaces = new Map<string, BucketSpace>();
     // The usage of a deleted bucket remains until the next scan, and counts toward the remainder.
-    for (const [name, quota] of namesBuckets ? this.#quotas : [])
-      spaces.set(name, { used: this.#usage.get(name) ?? NO_STORAGE, quota });
+    for (const [name, { id, quota }] of namesBuckets ? this.#quotas : []) {
+      const used = this.#usage.get(name);
+      spaces.set(name, { used: used?.bucketId === id ? used : NO_STORAGE, quota });
+    }
     const names = selectFullest(spaces, this.#count).union(namesBuckets ? this.#deps.listBusiest() : new Set());
     const named = new Map([...spaces].filter(([name]) => names.has(name)));
     const used = [...this.#usage].reduce(
-      (sum, [name, it]) => (named.has(name) ? sum : addAmounts(sum, it)),
+      (sum, [name, it]) => (named.get(name)?.used === it ? sum : addAmounts(sum, it)),
       NO_STORAGE,
     );
     return named.set(REMAINDER, { used, quota: null });
@@ -90,7 +92,7 @@ export class BucketMetrics {
   }
 
   async #readUsage(): Promise<void> {
-    const usage = new Map<string, StorageAmount>();
+    const usage = new Map<string, UsageRecord>();
     const request = { prefix: BUCKET_USAGE_PREFIX, limit: MAX_LIST_PAGE_SIZE, includesHidden: true };
     for await (const { name, record } of scanRecords(this.#deps.registers, request, 'skip'))
       usage.set(name.slice(BUCKET_USAGE_PREFIX.length), decodeRow<UsageRecord>(record));
@@ -98,7 +100,7 @@ export class BucketMetrics {
   }
 
   async #readQuotas(): Promise<void> {
-    const summarize = ({ name, quota }: Bucket) => [name, quota] as const;
+    const summarize = ({ name, id, quota }: Bucket) => [name, { id, quota }] as const;
     this.#quotas = new Map(await this.#deps.buckets.listFor(createAdminUser(ROOT_USER), summarize, () => true));
   }
 

@@ -5,7 +5,7 @@ import { BucketMetrics } from '../../../../src/model/jobs/bucket-metrics.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';
 import { StoreFixture } from '../../../support/store-fixture.ts';
 
-const SIZES = { full: 1, busy: 2, large: 100, medium: 10, roomy: 20, deleted: 1000 };
+const SIZES = { full: 1, busy: 2, large: 100, medium: 10, roomy: 20, deleted: 600, recreated: 400 };
 const QUOTAS: Readonly<Record<string, number>> = { full: 1, roomy: 1000 };
 
 test.each([
@@ -19,7 +19,8 @@ test.each([
   for (const [name, bytes] of Object.entries(SIZES)) {
     const quota = name in QUOTAS ? { bytes: QUOTAS[name] ?? 0, objects: null } : null;
     if (name !== 'deleted') await buckets.create(name, { owner: 'anna', quota }, false);
-    await updateValue(registers, BUCKET_USAGE_PREFIX + name, () => ({ bytes, objects: 1, metadataBytes: 0 }));
+    const bucketId = name === 'recreated' || name === 'deleted' ? 'earlier' : (await buckets.get(name)).id;
+    await updateValue(registers, BUCKET_USAGE_PREFIX + name, () => ({ bucketId, bytes, objects: 1, metadataBytes: 0 }));
   }
   const meter = new RecordingMeter();
   const listBusiest = (): Set<string> => new Set(['busy']);
