@@ -71,12 +71,13 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   };
 }
 
-function createJsonApp({ access, services }: GatewayDeps, sandbox: Sandbox, version: string): RequestListener {
+function createJsonApp(deps: GatewayDeps, sandbox: Sandbox, version: string): RequestListener {
+  const { access, services, bucketTraffic } = deps;
   const router = createRouter();
   const implementations = [
     ...implementBucketOperations(services, sandbox),
     ...implementRewind(services),
-    implementArchive(services),
+    implementArchive(services.store, bucketTraffic),
     ...implementIdentityOperations(services),
     ...implementConfigurationOperations(services),
     implementTrace(services),

@@ -21,6 +21,7 @@ import type { RequestContext } from '../http/request/request-context.ts';
 import { implement, type Implementation } from '../http/routing/dispatcher.ts';
 import { invalidRequest, parseJsonBody, validate } from '../http/routing/json-requests.ts';
 import { sendNoContent } from '../http/routing/router.ts';
+import type { BucketTraffic } from '../http/telemetry/bucket-traffic.ts';
 import { ArchiveNames } from './archive-names.ts';
 
 /** The central directory stays in memory until the end, and the library cannot count more than 65,535 entries. */
@@ -44,9 +45,11 @@ interface Entry {
   readonly size: number;
 }
 
-export function implementArchive({ store }: { readonly store: ObjectModel }): Implementation {
+export function implementArchive(store: ObjectModel, bucketTraffic: BucketTraffic | undefined): Implementation {
   return implement(DownloadArchive, async (input, context) => {
     const download = { store, context, input };
+    context.bucketName = input.bucket;
+    context.bucketTraffic = bucketTraffic;
     context.audit?.set({ key: input.prefix || null });
     const entries = await planEntries(download);
     if (input.dryRun || context.req.method === 'HEAD') return sendNoContent(context);

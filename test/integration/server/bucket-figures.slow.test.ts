@@ -65,6 +65,11 @@ test('credentials reveal the figures of each bucket, and the metrics token nothi
     return sum(named, 'dht_bucket_quota_bytes') === 4500 && sum(named, 'dht_bucket_sent_bytes_total') === 40;
   });
   expect(sum(named, 'dht_bucket_errors_total')).toBe(1);
+  const headers = { authorization: `Bearer ${ROOT}` };
+  const archive = await (await fetch(`${url}/v1/buckets/payroll/archive`, { headers })).bytes();
+  await send('GET', `${url}/v1/buckets/payroll/archive?prefix=missing`);
+  const afterArchive = JSON.parse((await send('GET', `${adminUrl}/v1/activity/buckets`)).text) as unknown;
+  expect(afterArchive).toMatchObject({ buckets: [{ clientErrors: 2, sentBytes: 40 + archive.length }] });
   expect(sum(named, 'dht_bucket_received_bytes_total')).toBeGreaterThanOrEqual(4123);
   expect(named).not.toContain('no-such-bucket');
   expect(await scrape(ROOT)).toContain('payroll');

@@ -75,6 +75,7 @@ export class Admission {
     const audit = context.beginAudit();
     audit?.set(handler.describe?.() ?? {});
     context.metering = { metrics: this.#metrics, operations: this.#operations, route: handler.route };
+    context.bucketTraffic = this.#operations.buckets;
     if (handler.operation !== undefined) context.operation = handler.operation;
     const completion = context.runHandler(() =>
       this.#admit(context, handler).catch((error: unknown) => handler.onError(context, error)),

@@ -17,6 +17,7 @@ import { getContentLength, hasRequestBody, discardBody } from '../bodies/body-co
 import { BROWSER_HEADER_LIST } from '../browser/browser-headers.ts';
 import { compactBuffer } from '../bodies/chunk-queue.ts';
 import { identifyClient, type Client } from '../admission/client.ts';
+import type { BucketTraffic } from '../telemetry/bucket-traffic.ts';
 import type { GatewayMetrics, Route } from '../telemetry/gateway-metrics.ts';
 import { formatHttpDate } from './http-date.ts';
 import { KeepAlive, type KeepAliveOptions } from '../bodies/keep-alive.ts';
@@ -188,6 +189,8 @@ export class RequestContext implements EvictableRequest {
   operation: string = UNKNOWN_OPERATION;
   /** The bucket that the request names, for the metrics. It need not exist. */
   bucketName = '';
+  /** Set if the request counts toward the traffic of `bucketName`. */
+  bucketTraffic: BucketTraffic | undefined = undefined;
   /** Security headers for the response, as alternating names and values. */
   browserHeaders: readonly string[] = BROWSER_HEADER_LIST;
   /** The CORS headers of an S3 or STS response, as alternating names and values. */
@@ -542,22 +545,22 @@ export class RequestContext implements EvictableRequest {
   recordReceived(byteCount: number): void {
     this.#bytes.received += byteCount;
     this.metrics?.recordReceived(byteCount);
-    this.metering?.operations.buckets?.add(this.bucketName, 'receivedBytes', byteCount);
+    this.bucketTraffic?.add(this.bucketName, 'receivedBytes', byteCount);
   }
 
   recordSent(byteCount: number): void {
     this.#bytes.sent += byteCount;
     this.metrics?.recordSent(byteCount);
-    this.metering?.operations.buckets?.add(this.bucketName, 'sentBytes', byteCount);
+    this.bucketTraffic?.add(this.bucketName, 'sentBytes', byteCount);
   }
 
   recordCompletion(status: number): void {
+    this.bucketTraffic?.recordResponse(this.bucketName, status);
     if (this.metering === null) return;
     const { metrics, operations, route } = this.metering;
     const durationMs = elapsedMs(this.#receivedAt, this.clock.monotonicNow());
     metrics.recordResponse(route, this.req.method ?? '', status, durationMs, this.#bytes);
     operations.record(this.operation, status, durationMs / 1000);
-    operations.buckets?.recordResponse(this.bucketName, status);
   }
 
   sendProblem(code: ErrorCode, detail: string, extras: ProblemExtras = {}): void {
