@@ -151,6 +151,7 @@ function openArchive(download: Download, entries: readonly Entry[]): BodyReader 
     for (const { key, name, size } of entries) {
       const authz = await authorizeRead(download, key);
       const found = await store.reader.get(authz, { wantBody: true, versionId: null, customerKey: null });
+      if (isCanceled) return;
       if (found.kind === 'absent' || found.version.content.size !== size)
         throw new DhtError('DHT_ERR_CONFLICT', 'An object was deleted or replaced during the download.');
       context.audit?.finishItem({ key, action: authz.action }, true, { requestId: context.requestId, status: 200 });

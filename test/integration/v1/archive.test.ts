@@ -1,5 +1,8 @@
 /** Downloads of ZIP archives: selection, permissions, and failures after the response has begun. */
 import { createHash } from 'node:crypto';
+import { once } from 'node:events';
+import * as http from 'node:http';
+import { setTimeout } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { SKIP_PAGE_SIZE } from '../../../src/common/domain/limits.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
@@ -128,4 +131,27 @@ test('a disconnect cancels the read, and opens no further object', async () => {
   await (await download({})).body?.cancel();
   await canceled.promise;
   expect(spy).toHaveBeenCalledTimes(1);
+});
+
+test('a disconnect during the lookup of an object leaves no read open', async () => {
+  await put('in/big', LARGE);
+  const { reader } = gateway.store;
+  const get = reader.get.bind(reader);
+  const [asked, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  let openCount = 0;
+  const open = () => (openCount++, { next: () => Promise.resolve(null), cancel: () => openCount-- });
+  jest.spyOn(reader, 'get').mockImplementation(async (...parameters) => {
+    const found = await get(...parameters);
+    if (found.kind === 'absent' || parameters[0].key !== 'in/big') return found;
+    asked.resolve();
+    return await resumed.promise.then(() => ({ ...found, open }));
+  });
+  const headers = { authorization: `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}` };
+  const request = http.get(`http://${gateway.host}/v1/buckets/data/archive?prefix=in/`, { headers });
+  await Promise.all([once(request, 'response'), asked.promise]);
+  request.on('error', () => undefined).socket?.resetAndDestroy();
+  await setTimeout(100);
+  resumed.resolve();
+  await setTimeout(100);
+  expect(openCount).toBe(0);
 });
