@@ -12,7 +12,7 @@ import { hash } from 'node:crypto';
 import { encodeKeyPath } from '../../common/domain/http/url-path.ts';
 import { CreateShareLink } from '../../common/operations/console.ts';
 import type { AccessRule } from '../../common/operations/operation.ts';
-import { isBucketName } from '../../model/buckets/bucket.ts';
+import { isBucketName } from '../../common/domain/identity/bucket-name.ts';
 import { MINIO_CALLBACK_PATH } from '../../iam/oidc/provider-config.ts';
 import { CALLBACK_PATH } from '../../iam/oidc/provider.ts';
 import { addOperations, requireAccess } from '../http/routing/dispatcher.ts';

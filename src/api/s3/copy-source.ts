@@ -1,6 +1,7 @@
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
-import { isBucketName, type Bucket } from '../../model/buckets/bucket.ts';
+import { isBucketName } from '../../common/domain/identity/bucket-name.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { FoundObject } from '../../model/objects/object-reader.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
 import { parseChecksumHeader } from './checksum-headers.ts';

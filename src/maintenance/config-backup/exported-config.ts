@@ -4,7 +4,8 @@ import { TARGET_FIELDS } from '../../common/domain/targets/replication-target.ts
 import { NOTIFICATION_TARGET_ID } from '../../common/domain/targets/notification-target.ts';
 import { PERMISSIONS } from '../../iam/access/acl.ts';
 import { USER_PERMISSIONS } from '../../common/domain/identity/permissions.ts';
-import { isBucketName, isUnmigrated, OBJECT_OWNERSHIPS } from '../../model/buckets/bucket.ts';
+import { isBucketName } from '../../common/domain/identity/bucket-name.ts';
+import { isUnmigrated, OBJECT_OWNERSHIPS } from '../../model/buckets/bucket.ts';
 import type { Bucket, BucketSettings } from '../../model/buckets/bucket.ts';
 import { REDIRECT_PROTOCOLS } from '../../model/buckets/website.ts';
 import { writtenPolicySchema } from '../../common/domain/identity/written-policy.ts';

@@ -310,8 +310,6 @@ export const BUILT_IN_BUCKET: Bucket = {
   access: { owner: '', acl: [], policy: null, publicAccessBlock: null, hasAcls: false, isVersioned: false },
 };
 
-export { isBucketName };
-
 /** Splits "bucket/key". Returns null if the name does not have that form. */
 export function splitName(name: string): { readonly bucket: string; readonly key: string } | null {
   const at = name.indexOf('/');

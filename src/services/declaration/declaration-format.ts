@@ -25,7 +25,8 @@ import { parseIdentityPolicy } from '../../iam/access/identity-policy.ts';
 import { parsePolicy } from '../../iam/access/policy.ts';
 import { RESERVED_USER_NAMES } from '../../iam/access/principal.ts';
 import { PROVIDER_NAME, SUBJECT, RECORD_NAME, RECORD_NAME_RULE } from '../../common/domain/identity/identity-names.ts';
-import { isBucketName, type BucketSettings, type ObjectLock } from '../../model/buckets/bucket.ts';
+import { isBucketName } from '../../common/domain/identity/bucket-name.ts';
+import type { BucketSettings, ObjectLock } from '../../model/buckets/bucket.ts';
 import {
   CORS_METHODS,
   hasAtMostOneWildcard,

@@ -8,7 +8,7 @@ import type { Log } from '../../common/ports/log.ts';
 import { DOCUMENT_RECORD } from '../../documents/documents.ts';
 import * as names from '../../documents/reserved-names.ts';
 import { toEntryName, type StoredKey } from '../../iam/identity/access-key-store.ts';
-import { isBucketName } from '../../model/buckets/bucket.ts';
+import { isBucketName } from '../../common/domain/identity/bucket-name.ts';
 import { encodeBucketSettings } from '../../model/buckets/bucket-codec.ts';
 import { LEGACY_NAMES } from '../directory/legacy-names.ts';
 import { decodeBucket, type LiveBucketRecord } from './legacy-format.ts';

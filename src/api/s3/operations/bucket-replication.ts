@@ -1,6 +1,7 @@
 /** Source: [S3] PutBucketReplication, "Replication configuration file elements". */
 import { hasIdentityPolicies } from '../../../iam/access/principal.ts';
-import { isBucketName, type Bucket } from '../../../model/buckets/bucket.ts';
+import { isBucketName } from '../../../common/domain/identity/bucket-name.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { ReplicationConfig, ReplicationRule } from '../../../model/buckets/replication-rules.ts';
 import { S3Error } from '../../http/errors/s3-error.ts';
 import { createGetHandler, readConfiguration } from '../bucket-configuration.ts';

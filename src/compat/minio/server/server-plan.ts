@@ -2,7 +2,7 @@
 import { posix } from 'node:path';
 import type { CertificateSettings } from '../../../common/domain/settings/certificate-settings.ts';
 import type { Environment } from '../../../config/parse-settings.ts';
-import { isBucketName } from '../../../model/buckets/bucket.ts';
+import { isBucketName } from '../../../common/domain/identity/bucket-name.ts';
 import { CANNED_POLICIES, toCannedPolicy } from '../../../iam/access/anonymous-policy.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
 import { readCertsDirectory } from './certs-directory.ts';

@@ -5,7 +5,7 @@ import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { isSystemEntry, marksManagedVolume } from '../../../common/domain/drives/system-entries.ts';
 import { abbreviateList } from '../../../common/domain/formatting/list-text.ts';
 import { quoteArgument } from '../../../common/domain/formatting/shell-command.ts';
-import { isBucketName } from '../../../model/buckets/bucket.ts';
+import { isBucketName } from '../../../common/domain/identity/bucket-name.ts';
 import { GUIDE, IMPORT_COMMAND } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
 
