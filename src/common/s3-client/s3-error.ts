@@ -60,10 +60,10 @@ export function isTransient(error: unknown): boolean {
   return error instanceof S3ClientError && (error.status ?? 0) <= 400 && TRANSIENT_CODES.includes(error.code);
 }
 
-/** Returns a rejection handler that yields null for these statuses. */
+/** Returns a rejection handler that yields null for these statuses. It also accepts the errors of the CLI's client. */
 export function ignoreStatus(...statuses: readonly number[]): (error: unknown) => null {
   return (error) => {
-    if (isResponse(error, ...statuses)) return null;
+    if (error instanceof Error && 'status' in error && statuses.some((status) => status === error.status)) return null;
     throw error;
   };
 }

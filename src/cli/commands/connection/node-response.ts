@@ -35,6 +35,10 @@ export class HttpStatusError extends CommandFailure {
     this.problem = problem;
     this.response = response;
   }
+
+  get status(): number {
+    return this.response.status;
+  }
 }
 
 /** A successful response whose body is not what the operation declares. */

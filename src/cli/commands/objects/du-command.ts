@@ -3,12 +3,12 @@ import type { Command } from 'commander';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { listRemoteUploads, listVersionPages, sumPartSizes, type Listing } from '../../../common/s3-client/listing.ts';
+import { ignoreStatus } from '../../../common/s3-client/s3-error.ts';
 import { encodeComponent } from '../../../common/s3-client/signing.ts';
 import { parseXmlResponse } from '../../../common/s3-client/xml-response.ts';
 import type { CommandContext } from '../command-context.ts';
 import { CommandFailure, createUsageError } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
-import { HttpStatusError } from '../connection/node-response.ts';
 import { formatTable, printResult } from '../output.ts';
 import { ProgressLine } from '../recovery/fsck-command.ts';
 import { readWithRetries } from './retries.ts';
@@ -91,11 +91,4 @@ const createAmount = (): Amount => ({ count: 0, bytes: 0 });
 function add(amount: Amount, bytes: number): void {
   amount.count++;
   amount.bytes += bytes;
-}
-
-function ignoreStatus(status: number): (error: unknown) => null {
-  return (error) => {
-    if (error instanceof HttpStatusError && error.response.status === status) return null;
-    throw error;
-  };
 }
