@@ -270,7 +270,13 @@ export class HttpFixture {
           app(req, res);
         },
       );
-      servers.push(await HttpServer.start(listener, { ...serverOptions, tls: identity }));
+      try {
+        servers.push(await HttpServer.start(listener, { ...serverOptions, tls: identity }));
+      } catch (error) {
+        // The caller gets no fixture to stop, and the timers of its scope would keep the process alive.
+        await fixture.stop();
+        throw error;
+      }
     };
     const hostBucket = createHostBucketResolver('s3.test');
     const fetchCluster = () => Promise.resolve((service ?? fixture.node).ring());
