@@ -63,20 +63,22 @@ export function sendJson(context: RequestContext, status: number, value: unknown
   sendText(context, status, 'application/json', `${JSON.stringify(value, null, 2)}\n`);
 }
 
-export function sendNoContent({ res, requestId, audit }: RequestContext): void {
+export function sendNoContent({ res, requestId, audit, bucketTraffic, bucketName }: RequestContext): void {
+  bucketTraffic?.recordResponse(bucketName, 204);
   audit?.finish({ requestId, status: 204 });
   res.writeHead(204, { 'x-request-id': requestId }).end();
 }
 
 /** Sends problem details and discards any unread request body. `headers` extend or override the defaults. */
 export function sendProblem(
-  { req, res, requestId, audit, isConsole, isAdminOperation }: RequestContext,
+  { req, res, requestId, audit, isConsole, isAdminOperation, bucketTraffic, bucketName }: RequestContext,
   code: ErrorCode,
   detail: string,
   headers: OutgoingHttpHeaders = {},
 ): void {
   const problem = { code, detail: getContext(req).redactDetail(code, detail), requestId };
   audit?.finish({ requestId, status: ERRORS[code].status, error: code, detail });
+  bucketTraffic?.recordResponse(bucketName, ERRORS[code].status);
   const body = encodeProblem(problem);
   if (getContext(req).hasEarlyHeaders) return void res.end(body);
   getContext(req).holdResponse(ERRORS[code].status, body.length);
