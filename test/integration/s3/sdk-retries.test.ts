@@ -188,14 +188,13 @@ describe('a recognized retry', () => {
   test.each(['PutObject', 'CopyObject'])('of %s neither counts toward the quota nor fails on it', async (operation) => {
     const bucket = await createBucket('Enabled');
     const versionId = String((await send('PUT', `${bucket}/key`, { body: LARGE })).headers['x-amz-version-id']);
-    await gateway.store.buckets.update(bucket.slice(1), () => ({ quota: { bytes: null, objects: 2 } }));
+    await gateway.store.buckets.update(bucket.slice(1), () => ({ quota: { bytes: null, objects: 3 } }));
     const source = { 'x-amz-copy-source': `${bucket}/key?versionId=${versionId}` };
     const request: Request = [
       'PUT',
       `${bucket}/key`,
       operation === 'PutObject' ? { body: LARGE } : { headers: source },
     ];
-    // The source predates the quota, and no scan has counted it.
     await expectOnce(request);
     await expectOnce(request);
     expect((await startCall()(2, ...request)).code).toBe('QuotaExceeded');

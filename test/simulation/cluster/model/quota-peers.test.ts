@@ -17,15 +17,19 @@ test('an exchange reaches the other members, except for those that are down or r
     async (cluster) => {
       await cluster.getNode(4).node.stop();
       const peers = assertDefined(cluster.getNode(0).node.getQuotaPeers(), 'peers');
-      const reports = await peers.fetchReports('team/1', { countedMs: 0, publishedMs: 0 });
+      const { reports, downNodes } = await peers.fetchReports('team/1', { countedMs: 0, publishedMs: 0 });
       const freed = await peers.cancelUpload('team/1', 'upload');
       return [
-        [peers.countMembers()],
+        [downNodes.length, peers.countMembers()],
         [...reports.values()].map(({ net }) => net.bytes),
         freed.map(({ bytes }) => bytes),
       ];
     },
     { getQuotas, getVersions: (name) => (name === 'node:4' ? { min, max: min } : PROTOCOL_VERSIONS) },
   );
-  expect(results.map((numbers) => numbers.sort((a, b) => a - b))).toEqual([[5], [-3, -2], [2, 3]]);
+  expect(results.map((numbers) => numbers.sort((a, b) => a - b))).toEqual([
+    [2, 5],
+    [-3, -2],
+    [2, 3],
+  ]);
 });
