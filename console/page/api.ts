@@ -4,16 +4,34 @@ import { ConsoleSignIn, ConsoleSignInByOidc } from '../../src/common/operations/
 import type { EncodedRequest, OperationRoute, Port } from '../../src/common/operations/operation.ts';
 
 export class ApiError extends Error {
+  /** Zero if there was no complete response. */
   readonly status: number;
   /** The `DHT_ERR_*` code of a JSON operation. */
   readonly code: string | undefined;
+  /** Whether the request was a write that may have been applied, or may yet be. */
+  readonly isOutcomeUnknown: boolean;
 
-  constructor(status: number, message: string, code?: string) {
+  constructor(status: number, message: string, details: Partial<Pick<ApiError, 'code' | 'isOutcomeUnknown'>> = {}) {
     super(message);
-    this.code = code;
     this.status = status;
+    this.code = details.code;
+    this.isOutcomeUnknown = details.isOutcomeUnknown ?? false;
   }
 }
+
+export const READ_DEADLINE_MS = 20_000;
+export const WRITE_DEADLINE_MS = 60_000;
+export const TIMEOUT_MESSAGE = 'The node did not respond in time.';
+export const DISCONNECTED_MESSAGE = 'Cannot connect to the node.';
+/** A reverse proxy sends these if it got no response from the node. */
+const PROXY_STATUSES: readonly number[] = [502, 504];
+/** The statuses that callers act on, for an S3 error that arrives after status 200. */
+const LATE_ERROR_STATUSES: Readonly<Record<string, number>> = {
+  PreconditionFailed: 412,
+  InternalError: 500,
+  ServiceUnavailable: 503,
+  SlowDown: 503,
+};
 
 /** CSRF protection: a cross-origin page cannot set a custom header. */
 export const CSRF_HEADERS = { 'x-console': '1' };
@@ -35,25 +53,67 @@ export const PORT_PREFIXES: Readonly<Record<Port, string>> = {
 export const session = { onExpired: (): void => undefined };
 
 /**
- * Sends a request to the node.
+ * Sends a request to the node, and waits for the whole response. The deadline limits silence rather than the total
+ * time, because the node sends whitespace during a long copy.
  *
- * @throws ApiError on a non-2xx response, or with status 0 on a network error.
+ * @param isWrite - False for a POST that changes nothing, such as a dry run.
+ * @throws ApiError on an error response, or with status 0 on a network error or timeout.
  */
-export async function apiFetch(path: string, init: RequestInit = {}): Promise<Response> {
+export async function apiFetch(
+  path: string,
+  init: RequestInit = {},
+  isWrite = !['GET', 'HEAD'].includes(init.method ?? 'GET'),
+): Promise<Response> {
   const headers = new Headers(init.headers);
   for (const [name, value] of Object.entries(CSRF_HEADERS)) headers.set(name, value);
+  const silence = new AbortController();
+  const watchdog = startWatchdog(isWrite ? WRITE_DEADLINE_MS : READ_DEADLINE_MS, () => silence.abort());
+  const signal = AbortSignal.any(init.signal ? [init.signal, silence.signal] : [silence.signal]);
   let response: Response;
   try {
-    response = await fetch(path, { cache: 'no-store', ...init, headers });
+    response = await bufferBody(await fetch(path, { cache: 'no-store', ...init, headers, signal }), watchdog.reset);
   } catch (error) {
-    if (error instanceof DOMException && error.name === 'AbortError') throw error;
-    throw new ApiError(0, 'Cannot connect to the node.');
+    if (init.signal?.aborted) throw error;
+    throw new ApiError(0, signal.aborted ? TIMEOUT_MESSAGE : DISCONNECTED_MESSAGE, { isOutcomeUnknown: isWrite });
+  } finally {
+    watchdog.stop();
   }
-  if (response.ok) return response;
-  if (response.status === 401 && !SIGN_IN_PATHS.includes(path)) session.onExpired();
-  const text = await response.text();
-  const { code } = (text.startsWith('{') ? JSON.parse(text) : {}) as { readonly code?: string };
-  throw new ApiError(response.status, parseErrorMessage(text, response.status), code);
+  if (response.ok && !isWrite) return response;
+  const text = await response.clone().text();
+  const status = response.ok ? findLateErrorStatus(text) : response.status;
+  if (status === null) return response;
+  if (status === 401 && !SIGN_IN_PATHS.includes(path)) session.onExpired();
+  const { code, outcome } = (text.startsWith('{') ? JSON.parse(text) : {}) as Partial<Record<string, string>>;
+  const isOutcomeUnknown = isWrite && (outcome === 'unknown' || PROXY_STATUSES.includes(status));
+  throw new ApiError(status, parseErrorMessage(text, status), { code, isOutcomeUnknown });
+}
+
+/** Calls `onSilence` once `ms` have passed without a call of `reset`. */
+export function startWatchdog(ms: number, onSilence: () => void): Record<'reset' | 'stop', () => void> {
+  let timer = setTimeout(onSilence, ms);
+  const stop = (): void => clearTimeout(timer);
+  const reset = (): void => {
+    stop();
+    timer = setTimeout(onSilence, ms);
+  };
+  return { reset, stop };
+}
+
+async function bufferBody(response: Response, onProgress: () => void): Promise<Response> {
+  const reader = response.body?.getReader();
+  const chunks: BlobPart[] = [];
+  for (;;) {
+    onProgress();
+    const chunk = (await reader?.read())?.value;
+    if (chunk === undefined) return new Response(chunks.length === 0 ? null : new Blob(chunks), response);
+    chunks.push(chunk);
+  }
+}
+
+/** CopyObject and CompleteMultipartUpload send status 200 early if they are slow, and then report errors in the body. */
+function findLateErrorStatus(text: string): number | null {
+  const code = /^(?:<\?xml[^>]*>)?\s*<Error>.*?<Code>(.*?)</s.exec(text)?.[1];
+  return code === undefined ? null : (LATE_ERROR_STATUSES[code] ?? 400);
 }
 
 class ConsoleClient extends ApiClient {
@@ -71,7 +131,10 @@ class ConsoleClient extends ApiClient {
 
   protected async send({ port }: OperationRoute, { method, target, body }: EncodedRequest): Promise<unknown> {
     const json = body !== undefined && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } };
-    const response = await apiFetch(PORT_PREFIXES[port] + target, { method, signal: this.#signal, ...json });
+    const isDryRun = (body as { readonly dryRun?: boolean } | undefined)?.dryRun === true;
+    // A POST to the console port, such as a sign-in, has no effect unless its response arrives.
+    const isWrite = method !== 'GET' && !isDryRun && !(port === 'console' && method === 'POST');
+    const response = await apiFetch(PORT_PREFIXES[port] + target, { method, signal: this.#signal, ...json }, isWrite);
     return response.status === 204 ? undefined : await response.json();
   }
 }
@@ -119,6 +182,25 @@ export function toObjectUrl(bucket: string, key: string): string {
   return `${BASE_PATH}/object/${encodeURIComponent(bucket)}/${base64url}`;
 }
 
+/** Whether the node did not answer, or could not serve. Asking again would not change any other error. */
+export function isOutage(error: unknown): error is ApiError {
+  return error instanceof ApiError && (error.status === 0 || error.status >= 500);
+}
+
+export function isOutcomeUnknown(error: unknown): boolean {
+  return error instanceof ApiError && error.isOutcomeUnknown;
+}
+
+/** Returns the error of a change that stopped at `step`, after it had achieved `done`. */
+export function toStepError(done: string, step: string, error: unknown): Error {
+  if (!(error instanceof ApiError)) return new Error(`${done}, but ${step} failed. ${formatError(error)}`);
+  const result = error.isOutcomeUnknown ? 'was not confirmed' : 'failed';
+  return new ApiError(error.status, `${done}, but ${step} ${result}. ${error.message}`, error);
+}
+
 export function formatError(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  const message = error instanceof Error ? error.message : String(error);
+  return isOutcomeUnknown(error)
+    ? `${message} The outcome is unknown. Check the result before you try again.`
+    : message;
 }

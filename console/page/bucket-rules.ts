@@ -5,7 +5,7 @@
 import { formatTargetArn, parseTargetArn } from '../../src/common/domain/targets/notification-target.ts';
 import { useRef, useState } from 'preact/hooks';
 import { ApiError, apiFetch, escapeXml, parseXml, getElementText } from './api.ts';
-import { useRead, withDeadline, type Read } from './data.ts';
+import { useRead, type Read } from './data.ts';
 import { toBucketUrl } from './objects.ts';
 
 export interface LifecycleRule {
@@ -42,7 +42,7 @@ export interface CorsRule {
 }
 
 /** Returns a bucket subresource such as "cors" or "policy", or null if it is not set. */
-async function getSetting(bucket: string, name: string, signal: AbortSignal): Promise<string | null> {
+async function getSetting(bucket: string, name: string, signal?: AbortSignal): Promise<string | null> {
   try {
     return await (await apiFetch(`${toBucketUrl(bucket)}?${name}`, { signal })).text();
   } catch (error) {
@@ -51,16 +51,12 @@ async function getSetting(bucket: string, name: string, signal: AbortSignal): Pr
   }
 }
 
-/** A read within a change has a deadline too. */
-export const readOnce = <T>(load: (signal: AbortSignal) => Promise<T>): Promise<T> =>
-  withDeadline(load, new AbortController().signal);
-
 /**
  * Replaces a bucket setting, or deletes it if `body` is null. Throws if the stored value differs from `expected`. S3
  * has no conditional write for settings, so a change between the GET and the PUT goes undetected.
  */
 async function setSetting(bucket: string, name: string, body: string | null, expected: string | null): Promise<void> {
-  if ((await readOnce((signal) => getSetting(bucket, name, signal))) !== expected)
+  if ((await getSetting(bucket, name)) !== expected)
     throw new Error('Nothing was saved: this setting has changed since it was loaded. Reopen the settings.');
   await apiFetch(`${toBucketUrl(bucket)}?${name}`, body === null ? { method: 'DELETE' } : { method: 'PUT', body });
 }
@@ -78,8 +74,8 @@ export function useSetting(bucket: string, name: string): Setting {
     stored: await getSetting(bucket, name, signal),
   });
   const read = useRead(['bucket-setting', bucket, name], load);
-  const [saved, setSaved] = useState<typeof read.value>(null);
-  const stored = (saved ?? read.value)?.stored;
+  const [saved, setSaved] = useState<{ readonly stored: string | null; readonly at: number } | null>(null);
+  const stored = (saved !== null && saved.at > (read.readAt ?? 0) ? saved : read.value)?.stored;
   // Several controls edit one policy. Concurrent saves would both pass the check, and one would undo the other.
   const isSaving = useRef(false);
   const save = async (body: string | null): Promise<void> => {
@@ -88,7 +84,7 @@ export function useSetting(bucket: string, name: string): Setting {
     try {
       await setSetting(bucket, name, body, stored ?? null);
       // The save has succeeded even if this reload fails. In that case the next save may be rejected as stale.
-      setSaved(await readOnce(load).catch(() => ({ stored: body })));
+      setSaved({ stored: await getSetting(bucket, name).catch(() => body), at: performance.now() });
     } finally {
       isSaving.current = false;
     }
@@ -106,7 +102,7 @@ const SUPPORTED_ELEMENTS = [
   'NoncurrentVersionExpiration',
 ].concat('NoncurrentDays', 'AbortIncompleteMultipartUpload', 'DaysAfterInitiation');
 
-export async function getLifecycle(bucket: string, signal: AbortSignal): Promise<Lifecycle> {
+export async function getLifecycle(bucket: string, signal?: AbortSignal): Promise<Lifecycle> {
   const rules: LifecycleRule[] = [];
   const unsupported: UnsupportedRule[] = [];
   const storedConfig = await getSetting(bucket, 'lifecycle', signal);
@@ -155,7 +151,7 @@ export const CORS_DEFAULTS = '<AllowedHeader>*</AllowedHeader><ExposeHeader>ETag
 
 export const parseOrigins = ({ origins }: CorsRule): readonly string[] => origins.match(/[^\s,]+/g) ?? [origins];
 
-export async function getCors(bucket: string, signal: AbortSignal): Promise<LoadedRules<CorsRule>> {
+export async function getCors(bucket: string, signal?: AbortSignal): Promise<LoadedRules<CorsRule>> {
   const storedConfig = await getSetting(bucket, 'cors', signal);
   const rules = parseElements(storedConfig, 'CORSRule').map((rule) => {
     const getTexts = (name: string): string[] =>
@@ -196,7 +192,7 @@ export interface NotificationRule {
   readonly suffix: string;
 }
 
-export async function getNotifications(bucket: string, signal: AbortSignal): Promise<LoadedRules<NotificationRule>> {
+export async function getNotifications(bucket: string, signal?: AbortSignal): Promise<LoadedRules<NotificationRule>> {
   const storedConfig = await getSetting(bucket, 'notification', signal);
   const rules = parseElements(storedConfig, 'QueueConfiguration').map((rule) => {
     const getFilter = (name: string): string => {
@@ -256,7 +252,7 @@ export interface Replication extends LoadedRules<ReplicationRule> {
 
 const ARN_PREFIX = 'arn:aws:s3:::';
 
-export async function getReplication(bucket: string, signal: AbortSignal): Promise<Replication> {
+export async function getReplication(bucket: string, signal?: AbortSignal): Promise<Replication> {
   const storedConfig = await getSetting(bucket, 'replication', signal);
   const rules = parseElements(storedConfig, 'Rule').map((rule) => {
     const isEnabled = (parent: string): boolean => rule.querySelector(`${parent} > Status`)?.textContent === 'Enabled';

@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { ApiError, apiFetch, getElementText, parseXml } from './api.ts';
 import { PolicyForms } from './bucket-policy.tsx';
-import { readOnce, useSetting } from './bucket-rules.ts';
+import { useSetting } from './bucket-rules.ts';
 import { useChange } from './data.ts';
 import { toFolderHash } from './object-browser.tsx';
 import { showToast } from './toast.tsx';
@@ -85,6 +85,6 @@ function SettingsDialog({ bucket, allowedActions, onClose }: BucketSettingsProps
 }
 
 async function hasNoCurrentObjects(bucket: string): Promise<boolean> {
-  const { value } = await readOnce((signal) => listEntries(bucket, '', signal, true).next());
+  const { value } = await listEntries(bucket, '', undefined, true).next();
   return value === undefined || value.length === 0;
 }

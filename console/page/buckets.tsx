@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { BucketFeature } from '../../src/common/domain/http/bucket-types.ts';
 import { ListBuckets } from '../../src/common/operations/buckets.ts';
-import { api, apiFetch, formatError } from './api.ts';
+import { api, apiFetch, toStepError } from './api.ts';
 import { BucketSettings } from './bucket-settings.tsx';
 import { useCurrentUsage, type CountedBucket } from './bucket-usage.ts';
 import { CountAge, ReadStatus } from './controls.tsx';
@@ -35,7 +35,7 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
       if (fields.has('versioning')) await setVersioning(name, true);
     } catch (error) {
       reload();
-      throw new Error(`The bucket was created, but enabling versioning failed. ${formatError(error)}`);
+      throw toStepError('The bucket was created', 'enabling versioning', error);
     }
     setCreating(false);
     location.hash = toFolderHash(name, '');

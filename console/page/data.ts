@@ -4,17 +4,17 @@
  */
 import { QueryClient, useMutation, useQuery } from '@tanstack/preact-query';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { ApiError, formatError } from './api.ts';
+import { ApiError, formatError, isOutage, isOutcomeUnknown, READ_DEADLINE_MS, TIMEOUT_MESSAGE } from './api.ts';
 import { showErrorToast } from './toast.tsx';
 
 export interface ReadOptions {
-  /** Repeats the read at this interval, also after a failure. The last value then outlives a failure. */
+  /** Repeats the read at this interval, also after a failure. The last value then outlives any failure. */
   readonly refreshMs?: number;
   readonly deadlineMs?: number;
 }
 
 export interface Read<T> {
-  /** Null until the first result for this key, and after a failure unless the read repeats. */
+  /** Null until the first result for this key. It outlives an outage, which must not unmount a form and its draft. */
   readonly value: T | null;
   readonly error: string;
   /** When the request for `value` was sent, by `performance.now()`. See `useAge`. */
@@ -36,7 +36,6 @@ interface Outcome<T> extends Pick<Read<T>, 'value' | 'readAt'> {
   readonly error: unknown;
 }
 
-const READ_DEADLINE_MS = 20_000;
 const RETRY_INTERVAL_MS = 5_000;
 
 /** Nothing outlives its view, so no view starts with an old value or with that of another user. */
@@ -62,7 +61,8 @@ export function useRead<T>(
         try {
           return { value: await withDeadline(load, signal, deadlineMs), readAt, error: null };
         } catch (error) {
-          const last = refreshMs === undefined ? undefined : queryClient.getQueryData<Outcome<T>>(key);
+          const last =
+            refreshMs !== undefined || isOutage(error) ? queryClient.getQueryData<Outcome<T>>(key) : undefined;
           return { value: null, readAt: null, ...last, error };
         }
       },
@@ -116,13 +116,30 @@ export function useChange<Input = void>(action: (input: Input) => Promise<unknow
     run: (input) => {
       if (status.isRunning) return;
       status.isRunning = true;
-      mutate({ perform: () => action(input) });
+      mutate({ perform: () => performChange(() => action(input)) });
     },
     isRunning: isPending,
     isDone: isSuccess,
     error: error === null ? '' : formatError(error),
     reset: () => void (status.isRunning || reset()),
   };
+}
+
+/** An action updates its own view. That is not enough if its outcome is in doubt, or the user has left that view. */
+async function performChange(action: () => Promise<unknown>): Promise<void> {
+  let isOutdated = false;
+  const onNavigate = (): void => void (isOutdated = true);
+  addEventListener('hashchange', onNavigate);
+  try {
+    await action();
+  } catch (error) {
+    // An S3 error tells only in its text whether the write may have been applied.
+    isOutdated ||= isOutcomeUnknown(error) || (isOutage(error) && error.code === undefined);
+    throw error;
+  } finally {
+    removeEventListener('hashchange', onNavigate);
+    if (isOutdated) reloadReads([]);
+  }
 }
 
 /** A fast change ends before the second click of a double click, which would repeat it or hit the next button. */
@@ -132,18 +149,9 @@ export function ignoreRepeatedClick(event: MouseEvent): void {
   event.stopPropagation();
 }
 
-/** Whether the node did not answer, or could not serve. Asking again would not change any other error. */
-function isOutage(error: unknown): boolean {
-  return error instanceof ApiError && (error.status === 0 || error.status >= 500);
-}
-
-export async function withDeadline<T>(
-  load: (signal: AbortSignal) => Promise<T>,
-  parent = new AbortController().signal,
-  ms = READ_DEADLINE_MS,
-): Promise<T> {
+async function withDeadline<T>(load: (signal: AbortSignal) => Promise<T>, parent: AbortSignal, ms: number): Promise<T> {
   const deadline = AbortSignal.timeout(ms);
   const { promise, reject } = Promise.withResolvers<never>();
-  deadline.addEventListener('abort', () => reject(new ApiError(0, 'The node did not respond in time.')));
+  deadline.addEventListener('abort', () => reject(new ApiError(0, TIMEOUT_MESSAGE)));
   return await Promise.race([promise, load(AbortSignal.any([parent, deadline]))]);
 }

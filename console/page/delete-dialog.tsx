@@ -1,7 +1,6 @@
 /** Deletes objects and folders. Only a bucket with versioning enabled needs no confirmation, because it offers Undo. */
 import type { JSX } from 'preact';
 import { ApiError } from './api.ts';
-import { withDeadline } from './data.ts';
 import { formatCount, getBaseName } from './formats.ts';
 import { reloadListing } from './listing.ts';
 import { deleteObjects, getVersioning, listEntries, type Entry, type Versioning } from './objects.ts';
@@ -27,11 +26,7 @@ const CONSEQUENCES = {
 /** Reads the versioning status anew, because it may have been suspended since the page was loaded. */
 export async function readDeletion(bucket: string, entries: readonly Entry[]): Promise<Deletion> {
   try {
-    return {
-      bucket,
-      entries,
-      versioning: (await withDeadline((signal) => getVersioning(bucket, signal))) || 'Disabled',
-    };
+    return { bucket, entries, versioning: (await getVersioning(bucket)) || 'Disabled' };
   } catch (error) {
     if (error instanceof ApiError && error.status === 403) return { bucket, entries, versioning: 'Unknown' };
     throw error;

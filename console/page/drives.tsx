@@ -6,7 +6,7 @@ import type { DriveJson, HostJson } from '../../src/common/domain/http/drive-typ
 import { formatDuration } from '../../src/common/domain/formatting/duration-text.ts';
 import { BringDriveOnline, ReplaceDrive, TakeDriveOffline } from '../../src/common/operations/drives.ts';
 import type { MemberView, RingView } from '../../src/node/status/node-service.ts';
-import { api, ApiError } from './api.ts';
+import { api, ApiError, isOutage } from './api.ts';
 import { formatBytes, formatCount, formatPercent } from './formats.ts';
 import { showToast } from './toast.tsx';
 import { ActionForm, Dialog } from './widgets.tsx';
@@ -293,7 +293,7 @@ async function runAction(action: Action, drive: string, force: boolean): Promise
     });
     result = await api.call(TakeDriveOffline, { body: { drive } }).catch((error: unknown) => {
       // The node that was serving this console may be the one that stops.
-      if (error instanceof ApiError && (error.status === 0 || error.status >= 500)) return result;
+      if (isOutage(error)) return result;
       throw error;
     });
   }

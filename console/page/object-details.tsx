@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useContext, useEffect, useMemo, useState } from 'preact/hooks';
 import { decodeHeaderText } from '../../src/common/domain/http/header-text.ts';
 import { CreateShareLink } from '../../src/common/operations/console.ts';
-import { api, ApiError, apiFetch, formatError, toObjectUrl, toResourcePath } from './api.ts';
+import { api, ApiError, apiFetch, toObjectUrl, toResourcePath, toStepError } from './api.ts';
 import { reloadReads, useChange, useRead } from './data.ts';
 import { formatBytes, formatCount, formatDate, getBaseName } from './formats.ts';
 import { showToast } from './toast.tsx';
@@ -68,7 +68,7 @@ export function ObjectDetails({
     });
     await deleteObjects(bucket, [{ key, conditions: { ETag: etag } }]).catch((error: unknown) => {
       onChange();
-      throw new Error(`Copied to “${name}”, but deleting the original failed. ${formatError(error)}`);
+      throw toStepError(`Copied to “${name}”`, 'deleting the original', error);
     });
     showToast(`Renamed to “${name}”.`);
     onClose();

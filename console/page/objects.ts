@@ -12,7 +12,6 @@ import {
   getElementText,
   PORT_PREFIXES,
 } from './api.ts';
-import { withDeadline } from './data.ts';
 
 export interface Entry {
   /** The full object key, or for a folder the common prefix including its trailing slash. */
@@ -39,7 +38,8 @@ export type AllowedActions = readonly string[];
 export const toBucketUrl = (bucket: string): string => `${PORT_PREFIXES.gateway}/${encodeURIComponent(bucket)}`;
 
 const XML_HEADERS = { 'content-type': 'application/xml' };
-const DELETE_BATCH_SIZE = 1000;
+/** A quarter of the S3 limit, so that busy drives finish a batch within the deadline of a request. */
+const DELETE_BATCH_SIZE = 250;
 const MAX_REPORTED_KEYS = 3;
 
 export async function listBuckets(signal?: AbortSignal): Promise<readonly BucketInfo[]> {
@@ -51,8 +51,8 @@ export async function getAllowedActions(bucket: string, folder: string, signal: 
   return (await api.until(signal).call(GetBucketPermissions, { bucket, prefix: folder })).may;
 }
 
-function fetchPage(bucket: string, query: URLSearchParams, parent?: AbortSignal): Promise<Document> {
-  return withDeadline((signal) => fetchXml(`${toBucketUrl(bucket)}?${query.toString()}`, { signal }), parent);
+function fetchPage(bucket: string, query: URLSearchParams, signal?: AbortSignal): Promise<Document> {
+  return fetchXml(`${toBucketUrl(bucket)}?${query.toString()}`, { signal });
 }
 
 /** Yields ListObjectsV2 results page by page. A recursive listing omits the delimiter. */

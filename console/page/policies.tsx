@@ -16,7 +16,6 @@ import {
   UpdateGroup,
 } from '../../src/common/operations/identities.ts';
 import { api } from './api.ts';
-import { readOnce } from './bucket-rules.ts';
 import { ChangeButton, ReadStatus } from './controls.tsx';
 import { useRead, type Read } from './data.ts';
 import { DeclaredLabel, DeclaredWarning } from './declaration.tsx';
@@ -64,11 +63,7 @@ export function Groups(): JSX.Element {
         .flatMap(({ groups }) => groups)
         .map((group) => ({ ...group, summary: summarize(group) }))}
       onCreate={() => setEdited(NEW_GROUP)}
-      onOpen={(targetGroup) =>
-        readOnce((signal) => api.until(signal).call(GetGroup, { targetGroup })).then((group) =>
-          setEdited((open) => open ?? group),
-        )
-      }
+      onOpen={(targetGroup) => api.call(GetGroup, { targetGroup }).then((group) => setEdited((open) => open ?? group))}
     >
       {edited !== null && (
         <RecordDialog
@@ -125,9 +120,7 @@ export function Policies(): JSX.Element {
       rows={policies.map((policy) => ({ ...policy, summary: policy.isBuiltIn ? 'built-in' : '' }))}
       onCreate={() => setEdited(NEW_POLICY)}
       onOpen={(targetPolicy) =>
-        readOnce((signal) => api.until(signal).call(GetPolicy, { targetPolicy })).then((policy) =>
-          setEdited((open) => open ?? policy),
-        )
+        api.call(GetPolicy, { targetPolicy }).then((policy) => setEdited((open) => open ?? policy))
       }
     >
       {edited?.isBuiltIn === true && (

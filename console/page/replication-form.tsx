@@ -47,9 +47,7 @@ export function ReplicationForm({ bucket }: { readonly bucket: string }): JSX.El
       {value !== null && firstTarget !== undefined && (
         <RulesForm<ReplicationRule, Replication>
           initial={{ ...value, target: value.target || firstTarget }}
-          load={(signal) =>
-            getReplication(bucket, signal).then((loaded) => ({ ...loaded, target: loaded.target || firstTarget }))
-          }
+          load={() => getReplication(bucket).then((loaded) => ({ ...loaded, target: loaded.target || firstTarget }))}
           newRule={NEW_RULE}
           save={(draft) => setReplication(bucket, draft)}
           getWarning={getWarning}

@@ -10,7 +10,6 @@ import {
   setCors,
   setLifecycle,
   parseOrigins,
-  readOnce,
   type CorsRule,
   type Lifecycle,
   type LifecycleRule,
@@ -50,7 +49,7 @@ export function LifecycleForm({ bucket }: { readonly bucket: string }): JSX.Elem
       {value !== null && (
         <RulesForm<LifecycleRule, Lifecycle>
           initial={value}
-          load={(signal) => getLifecycle(bucket, signal)}
+          load={() => getLifecycle(bucket)}
           newRule={NEW_LIFECYCLE_RULE}
           getWarning={getExpirationWarning}
           save={async (draft) => {
@@ -127,7 +126,7 @@ export function CorsForm({ bucket }: { readonly bucket: string }): JSX.Element {
       {value !== null && (
         <RulesForm
           initial={value}
-          load={(signal) => getCors(bucket, signal)}
+          load={() => getCors(bucket)}
           newRule={NEW_CORS_RULE}
           save={async ({ rules, storedConfig }) => {
             if (rules.some(({ methods }) => methods.length === 0))
@@ -196,7 +195,7 @@ export function NotificationsForm({ bucket }: { readonly bucket: string }): JSX.
       {value !== null && (
         <RulesForm
           initial={value}
-          load={(signal) => getNotifications(bucket, signal)}
+          load={() => getNotifications(bucket)}
           newRule={NEW_NOTIFICATION_RULE}
           save={async (draft) => {
             if (draft.rules.some(({ events }) => events.length === 0))
@@ -257,7 +256,7 @@ export function RulesForm<T, Loaded extends LoadedRules<T>>({
   getWarning,
 }: {
   readonly initial: Loaded;
-  readonly load: (signal: AbortSignal) => Promise<Loaded>;
+  readonly load: () => Promise<Loaded>;
   /** Initial values of a new rule. */
   readonly newRule: T;
   readonly save: (draft: Loaded) => Promise<void>;
@@ -272,7 +271,7 @@ export function RulesForm<T, Loaded extends LoadedRules<T>>({
   const submit = async (): Promise<void> => {
     await save(draft);
     // The save has succeeded even if this reload fails. In that case the next save is rejected as stale.
-    setDraft(await readOnce(load).catch(() => draft));
+    setDraft(await load().catch(() => draft));
   };
   return (
     <ActionForm action={submit} getWarning={() => getWarning?.(draft) ?? null} label="Save" doneText="Saved.">

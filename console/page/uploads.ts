@@ -14,12 +14,17 @@ import {
   getElementText,
   formatError,
   session,
+  isOutage,
+  startWatchdog,
+  DISCONNECTED_MESSAGE,
+  TIMEOUT_MESSAGE,
+  WRITE_DEADLINE_MS,
 } from './api.ts';
 
 export type UploadState = 'waiting' | 'sending' | 'paused' | 'conflict' | 'failed' | 'done';
 
-/** The product of these two limits matches the six connections per host that browsers allow. */
-const FILE_CONCURRENCY = 3;
+/** Browsers allow six connections per host. The rest of the page would time out if uploads took them all. */
+const MAX_CONNECTIONS = 4;
 const PART_CONCURRENCY = 2;
 /** Minimum part size. Increased for files that would otherwise exceed the S3 limit on the number of parts. */
 const MIN_PART_BYTES = 16 * 2 ** 20;
@@ -44,11 +49,17 @@ export class Upload {
   /** Bytes sent so far for each in-flight part, by part number. */
   readonly inFlightBytes = new Map<number, number>();
   controller = new AbortController();
+  /** Whether an attempt may have created the object without a response that says so. */
+  wasRetried = false;
 
   constructor(bucket: string, key: string, file: File) {
     this.bucket = bucket;
     this.key = key;
     this.file = file;
+  }
+
+  get connectionCount(): number {
+    return this.file.size <= MIN_PART_BYTES ? 1 : PART_CONCURRENCY;
   }
 
   get partBytes(): number {
@@ -129,11 +140,12 @@ export class UploadQueue {
   }
 
   #schedule(): void {
-    let freeSlots = FILE_CONCURRENCY - this.items.filter(({ state }) => state === 'sending').length;
+    let freeCount = MAX_CONNECTIONS;
+    for (const { state, connectionCount } of this.items) if (state === 'sending') freeCount -= connectionCount;
     for (const upload of this.items) {
-      if (freeSlots <= 0 || this.#isSuspended) break;
       if (upload.state !== 'waiting') continue;
-      freeSlots -= 1;
+      freeCount -= upload.connectionCount;
+      if (freeCount < 0 || this.#isSuspended) break;
       void this.#run(upload);
     }
     this.onChange();
@@ -158,7 +170,8 @@ export class UploadQueue {
     const status = error instanceof ApiError ? error.status : null;
     upload.controller.abort();
     upload.state = status === 412 ? 'conflict' : 'failed';
-    upload.statusMessage = status === 412 ? 'An object with this key already exists.' : formatError(error);
+    const origin = upload.wasRetried ? ', possibly from an earlier attempt of this upload' : '';
+    upload.statusMessage = status === 412 ? `An object with this key already exists${origin}.` : formatError(error);
     if (status === 412 && upload.onConflict !== 'ask') this.resolve([upload], upload.onConflict);
     if (status !== 401) return;
     this.#isSuspended = true;
@@ -179,7 +192,9 @@ export class UploadQueue {
     const path = toUploadUrl(upload);
     if (upload.uploadId === null) {
       // Detect a conflict now rather than at CompleteMultipartUpload, after all the data has been sent.
-      if (upload.onConflict !== 'overwrite' && (await objectExists(path, signal))) throw new ApiError(412, '');
+      const exists = (): Promise<boolean> => isKnownToExist(path, signal);
+      if (upload.onConflict !== 'overwrite' && (await this.#withRetries(upload, signal, exists)))
+        throw new ApiError(412, '');
       const createUpload = (): Promise<Document> =>
         fetchXml(`${path}?uploads`, { method: 'POST', headers: toContentTypeHeader(file), signal });
       upload.uploadId = getElementText(await this.#withRetries(upload, signal, createUpload), 'UploadId');
@@ -222,24 +237,26 @@ export class UploadQueue {
         const request = new XMLHttpRequest();
         const abort = (): void => request.abort();
         signal.addEventListener('abort', abort);
+        let lossMessage = DISCONNECTED_MESSAGE;
+        const watchdog = startWatchdog(WRITE_DEADLINE_MS, () => {
+          lossMessage = TIMEOUT_MESSAGE;
+          abort();
+        });
         request.open('PUT', path);
         for (const [name, value] of Object.entries({ ...CSRF_HEADERS, ...headers }))
           request.setRequestHeader(name, value);
         request.upload.onprogress = ({ loaded }) => {
+          watchdog.reset();
           upload.inFlightBytes.set(partNumber, loaded);
           this.onChange();
         };
         request.onloadend = () => {
+          watchdog.stop();
           signal.removeEventListener('abort', abort);
           const { status, responseText } = request;
           if (status === 200) resolve(request.getResponseHeader('etag') ?? '');
-          else
-            reject(
-              new ApiError(
-                status,
-                status === 0 ? 'Cannot connect to the node.' : parseErrorMessage(responseText, status),
-              ),
-            );
+          else if (status === 0) reject(new ApiError(0, lossMessage, { isOutcomeUnknown: true }));
+          else reject(new ApiError(status, parseErrorMessage(responseText, status)));
         };
         request.send(body);
       });
@@ -266,8 +283,8 @@ export class UploadQueue {
         return result;
       } catch (error) {
         const waitMs = RETRY_DELAYS_MS[failures];
-        const isTransient = error instanceof ApiError && (error.status === 0 || error.status >= 500);
-        if (signal.aborted || !isTransient || waitMs === undefined) throw error;
+        if (signal.aborted || !isOutage(error) || waitMs === undefined) throw error;
+        upload.wasRetried = true;
         upload.statusMessage = `${error.message} Retrying…`;
         this.onChange();
         await new Promise((resolve) => {
@@ -294,12 +311,13 @@ function toConditionalHeaders({ onConflict }: Upload): Readonly<Record<string, s
   return onConflict === 'overwrite' ? {} : { 'if-none-match': '*' };
 }
 
-async function objectExists(path: string, signal: AbortSignal): Promise<boolean> {
+/** A user who may write an object need not be allowed to read it. */
+async function isKnownToExist(path: string, signal: AbortSignal): Promise<boolean> {
   try {
     await apiFetch(path, { method: 'HEAD', signal });
     return true;
   } catch (error) {
-    if (error instanceof ApiError && error.status === 404) return false;
+    if (error instanceof ApiError && [403, 404].includes(error.status)) return false;
     throw error;
   }
 }

@@ -15,10 +15,9 @@ import {
   PutUser,
 } from '../../src/common/operations/identities.ts';
 import { FederatedKeys, KeyRow } from './access-keys.tsx';
-import { api, formatError } from './api.ts';
-import { readOnce } from './bucket-rules.ts';
+import { api, toStepError } from './api.ts';
 import { ChangeButton, ReadStatus } from './controls.tsx';
-import { queryClient, useRead } from './data.ts';
+import { reloadReads, useRead } from './data.ts';
 import { DeclarationStatus, DeclaredLabel, DeclaredWarning } from './declaration.tsx';
 import { formatCount } from './formats.ts';
 import { GrantFields, type GrantDraft } from './grant-fields.tsx';
@@ -88,7 +87,7 @@ export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }):
   const createKey = async (user: string): Promise<void> =>
     showNewKey(await api.call(CreateAccessKey, { targetUser: user }).finally(reloadKeys));
   const openUser = async (targetUser: string): Promise<void> => {
-    const user = await readOnce((signal) => api.until(signal).call(GetUser, { targetUser }));
+    const user = await api.call(GetUser, { targetUser });
     // A late response must not put another user behind an open form.
     setEditedUser((open) => open ?? user);
   };
@@ -208,8 +207,7 @@ export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }):
 
 /** The names on the page may have changed while a change was in flight, and with them the key of the read. */
 function reloadKeys(): void {
-  const filter = { queryKey: ['user-keys'] };
-  void queryClient.cancelQueries(filter).then(() => queryClient.invalidateQueries(filter));
+  reloadReads(['user-keys']);
 }
 
 function isMatch({ name, grants, policies, groups }: User, query: string): boolean {
@@ -271,7 +269,7 @@ function UserForm({
     if (createdName === null) await putUser(name, fields);
     setCreatedName(name);
     await onCreateKey(name).catch((error: unknown) => {
-      throw new Error(`User ${name} was created, but creating the access key failed. ${formatError(error)}`);
+      throw toStepError(`User ${name} was created`, 'creating the access key', error);
     });
   };
   const save = (fields: FormData): Promise<void> => (isNew ? create(fields) : putUser(user.name, fields)).then(onClose);

@@ -15,6 +15,7 @@ const DECLARATION = {
   users: [{ name: 'gallery', grants: [{ resource: 'photos/*', permissions: ['read'] }] }],
 };
 const READ_DEADLINE_MS = 20_000;
+const WRITE_DEADLINE_MS = 60_000;
 
 const fail = (route: Route): Promise<void> => route.fulfill({ status: 503, json: { detail: 'No quorum.' } });
 const hang = (): void => undefined;
@@ -162,7 +163,7 @@ describeWithBrowser('console administration', () => {
     });
   });
 
-  test('repeated clicks create one key, and no secret is lost to a stray click or to another key', async () => {
+  test('repeated clicks create one key, and no secret is lost to stray input or to another key', async () => {
     for (const user of ['ann', 'ben']) await request('PUT', `/v1/users/${user}`, {});
     await open('people');
     const release = await hold(/\/keys$/, 'POST');
@@ -185,6 +186,45 @@ describeWithBrowser('console administration', () => {
       expect(keys).toHaveLength(1);
       expect(shown).toContain(keys[0]?.accessKey);
     }
+  });
+
+  test('a step whose response is lost is not called a failure, and its result appears', async () => {
+    await open('people');
+    await button('Create user').click();
+    await page.getByLabel('User name').fill('emil');
+    await page.route(/\/emil\/keys$/, (route) => route.fetch().then(() => route.abort()));
+    await button('Create user and access key').click();
+    const message = await page.getByRole('alert').innerText();
+    expect(message).toMatch(/^User emil was created.*The outcome is unknown/);
+    expect(message).not.toContain('failed');
+  });
+
+  test('a setting whose save hangs is reloaded, and a continuing outage keeps the drafts', async () => {
+    await request('PUT', '/hanging');
+    await page.clock.install();
+    const section = await openSettings('hanging', 'Public folders');
+    await page.locator('summary', { hasText: 'Sandbox' }).click();
+    await page.getByLabel('Exempt hosts').fill('draft.example');
+    const makePublic = async (folder: string): Promise<void> => {
+      await section.getByLabel('Folder').fill(folder);
+      await button('Make folder public').click();
+      await section.getByLabel('I understand').check();
+      await button('Make folder public').click();
+    };
+    await makePublic('a');
+    await see('Public folders (1)');
+    const applied = Promise.withResolvers<unknown>();
+    await page.route(/\?policy$/, (route) =>
+      route.request().method() === 'PUT' ? route.fetch().then(applied.resolve) : route.fallback(),
+    );
+    await page.route(/\/sandbox$/, fail);
+    await makePublic('b');
+    await applied.promise;
+    await page.clock.fastForward(WRITE_DEADLINE_MS);
+    await see('The outcome is unknown');
+    await see('Public folders (2)');
+    await see('No quorum.');
+    expect(await page.getByLabel('Exempt hosts').inputValue()).toBe('draft.example');
   });
 
   test('an administrator cannot disable the key of the session, and is asked before disabling their user', async () => {

@@ -4,6 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
+import { waitUntil } from '../../support/real-cluster.ts';
 import { unzip } from '../../support/unzip.ts';
 import {
   BROWSER_PATH,
@@ -18,6 +19,13 @@ const describeWithBrowser = BROWSER_PATH === null ? describe.skip : describe;
 const UNAVAILABLE = { status: 503, body: '<Error><Message>No quorum.</Message></Error>' };
 const LISTING = /list-type=2/;
 const DELETION = /\?delete$/;
+const PHONE_WIDTH = 390;
+const WIDTHS = [1200, PHONE_WIDTH];
+const WRITE_DEADLINE_MS = 60_000;
+/** The response to a slow copy or multipart completion that fails after the status line has been sent. */
+const LATE_ERROR = {
+  body: '<?xml version="1.0"?>\n  <Error><Code>InsufficientStorage</Code><Message>Out of space.</Message></Error>',
+};
 
 let fixture: ConsoleFixture;
 let page: Page;
@@ -52,30 +60,54 @@ async function hold(url: RegExp): Promise<{ arrived: Promise<unknown>; release: 
   return { arrived: arrived.promise, release: () => released.resolve(undefined) };
 }
 
-describeWithBrowser.each([
-  { nodeCount: 1, width: 390 },
-  { nodeCount: 3, width: 1200 },
-])('file views on $nodeCount node(s) at $width pixels', ({ nodeCount, width }) => {
+/** Lets the node apply the next matching request, but withholds its response. */
+function dropResponse(url: RegExp): Promise<unknown> {
+  return new Promise((resolve) => void page.route(url, (route) => route.fetch().then(resolve), { times: 1 }));
+}
+
+async function pickLargeFiles(count: number): Promise<void> {
+  await button('Upload').waitFor();
+  await page.evaluate(`{
+    const transfer = new DataTransfer();
+    for (let i = 0; i < ${count}; i++) transfer.items.add(new File([new Uint8Array(2 ** 24 + 1)], i + '.bin'));
+    const input = document.querySelector('[aria-label="Files to upload"]');
+    input.files = transfer.files;
+    input.dispatchEvent(new Event('change'));
+  }`);
+}
+
+async function startRename(name: string, newName: string): Promise<void> {
+  await row(name).click();
+  await page.locator('summary', { hasText: 'Rename' }).click();
+  await page.getByLabel('New name').fill(newName);
+  await button('Rename').click();
+}
+
+describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
   beforeAll(async () => {
     fixture = await ConsoleFixture.start(nodeCount);
     for (const bucket of ['plain', 'versioned']) await request('PUT', bucket);
     await setVersioning('versioned', 'Enabled');
-    page = await fixture.openSignedIn({ viewport: { width, height: 800 } });
+    page = await fixture.openSignedIn();
     await page.clock.install();
   });
   beforeEach(async () => {
     await page.goto('about:blank');
+    await page.setViewportSize({ width: PHONE_WIDTH, height: 800 });
   });
   afterEach(() => page.unrouteAll({ behavior: 'ignoreErrors' }));
   afterAll(() => fixture.stop());
 
-  describe('a view shows only its own data', () => {
+  describe.each(WIDTHS)('a view shows only its own data, at %i px', (width) => {
+    const [plain, versioned] = [`plain/${width}`, `versioned/${width}`];
+    beforeEach(() => page.setViewportSize({ width, height: 800 }));
+
     test('a slow listing shows no rows of the previous folder, and Delete hits the new one', async () => {
-      await put('plain/2025/jan.txt', 'plain/2026/jan.txt');
-      await visit('files/plain/2025/');
+      await put(`${plain}/2025/jan.txt`, `${plain}/2026/jan.txt`);
+      await visit(`files/${plain}/2025/`);
       await select('jan.txt');
       const listing = await hold(LISTING);
-      await visit('files/plain/2026/');
+      await visit(`files/${plain}/2026/`);
       await listing.arrived;
       expect([await page.getByRole('row').count(), await button('Delete').count()]).toEqual([0, 0]);
       listing.release();
@@ -83,14 +115,16 @@ describeWithBrowser.each([
       await button('Delete').click();
       await button('Delete permanently').click();
       await page.getByText('1 object deleted.').waitFor();
-      expect(await request('GET', 'plain/2025/jan.txt')).toBe('plain/2025/jan.txt');
-      expect(await request('GET', 'plain/2026/jan.txt')).toContain('NoSuchKey');
+      expect(await request('GET', `${plain}/2025/jan.txt`)).toBe(`${plain}/2025/jan.txt`);
+      expect(await request('GET', `${plain}/2026/jan.txt`)).toContain('NoSuchKey');
     });
 
     test('a listing that hangs or fails says so, and recovers by itself', async () => {
-      await put('plain/hanging/a.txt');
+      await put(`${plain}/hanging/a.txt`, `${plain}/previous/b.txt`);
+      await visit(`files/${plain}/previous/`);
+      await row('b.txt').waitFor();
       const listing = await hold(LISTING);
-      await visit('files/plain/hanging/');
+      await visit(`files/${plain}/hanging/`);
       await listing.arrived;
       await button('Upload').waitFor();
       await page.clock.fastForward(21_000);
@@ -98,26 +132,26 @@ describeWithBrowser.each([
       await page.route(LISTING, (route) => route.fulfill(UNAVAILABLE));
       await page.clock.fastForward(5_000);
       await page.getByText('No quorum.').waitFor();
-      expect(await page.getByText('No objects.').count()).toBe(0);
+      expect([await page.getByRole('row').count(), await page.getByText('No objects.').count()]).toEqual([0, 0]);
       await page.unrouteAll({ behavior: 'ignoreErrors' });
       await page.clock.fastForward(5_000);
       await row('a.txt').waitFor();
     });
 
     test('Back discards the rewind dialog of a folder', async () => {
-      await put('versioned/rewound/a.txt');
-      await visit('files/versioned/');
+      await put(`${versioned}/rewound/a.txt`);
+      await visit(`files/${versioned}/`);
       await row('rewound').click();
       await button('Rewind').click();
-      await dialog().getByText('Rewind versioned/rewound/').waitFor();
+      await dialog().getByText(`Rewind ${versioned}/rewound/`).waitFor();
       await page.goBack();
       await row('rewound').waitFor();
       expect(await dialog().count()).toBe(0);
     });
 
     test('the details panel shows a failed restore above itself, and then the restored version', async () => {
-      for (const text of ['1', 'second']) await request('PUT', 'versioned/restored/a.txt', text);
-      await visit('files/versioned/restored/');
+      for (const text of ['1', 'second']) await request('PUT', `${versioned}/restored/a.txt`, text);
+      await visit(`files/${versioned}/restored/`);
       await row('a.txt').click();
       await page.locator('pre').getByText('second').waitFor();
       await page.getByText('Versions', { exact: true }).click();
@@ -132,10 +166,26 @@ describeWithBrowser.each([
     });
   });
 
-  describe('every change has one path', () => {
+  describe.each(WIDTHS)('every change has one path, at %i px', (width) => {
+    const [plain, versioned] = [`plain/${width}`, `versioned/${width}`];
+    beforeEach(() => page.setViewportSize({ width, height: 800 }));
+
+    test('a delete whose response hangs ends with an unknown outcome, and the listing reloads', async () => {
+      await put(`${plain}/unknown/a.txt`, `${plain}/unknown/b.txt`);
+      await visit(`files/${plain}/unknown/`);
+      await select('a.txt');
+      const applied = dropResponse(DELETION);
+      await button('Delete').click();
+      await button('Delete permanently').click();
+      await applied;
+      await page.clock.fastForward(WRITE_DEADLINE_MS);
+      await dialog().getByText('The outcome is unknown').waitFor();
+      await page.getByText('1 item', { exact: true }).waitFor();
+    });
+
     test('a slow delete shows its progress and runs once, so that Undo restores the object', async () => {
-      await put('versioned/twice/a.txt');
-      await visit('files/versioned/twice/');
+      await put(`${versioned}/twice/a.txt`);
+      await visit(`files/${versioned}/twice/`);
       await select('a.txt');
       const deletion = await hold(DELETION);
       await button('Delete').dblclick();
@@ -146,12 +196,12 @@ describeWithBrowser.each([
       await button('Undo').waitFor();
       await button('Undo').dblclick();
       await row('a.txt').waitFor();
-      expect(await request('GET', 'versioned?versions&prefix=twice/')).not.toContain('DeleteMarker');
+      expect(await request('GET', `versioned?versions&prefix=${width}/twice/`)).not.toContain('DeleteMarker');
     });
 
     test('a delete reports an outage and a refused object, even after its dialog has closed', async () => {
-      await put('plain/guarded/kept.txt', 'plain/guarded/other.txt');
-      await visit('files/plain/');
+      await put(`${plain}/guarded/kept.txt`, `${plain}/guarded/other.txt`);
+      await visit(`files/${plain}/`);
       await select('guarded');
       await button('Delete').click();
       await page.route(DELETION, (route) => route.fulfill(UNAVAILABLE), { times: 1 });
@@ -171,12 +221,12 @@ describeWithBrowser.each([
 
     test('Restore notices that the object was written and deleted again', async () => {
       const writeAndDelete = (name: string): Promise<string> => put(name).then(() => request('DELETE', name));
-      await Promise.all(['versioned/trash/a.txt', 'versioned/trash/b.txt'].map(writeAndDelete));
-      await visit('deleted/versioned/trash/');
+      await Promise.all([`${versioned}/trash/a.txt`, `${versioned}/trash/b.txt`].map(writeAndDelete));
+      await visit(`deleted/${versioned}/trash/`);
       await page.getByLabel('Filter by prefix').fill('a');
       await page.getByText('1 deleted object', { exact: true }).waitFor();
       await button('Select all').click();
-      await writeAndDelete('versioned/trash/a.txt');
+      await writeAndDelete(`${versioned}/trash/a.txt`);
       await button('Restore').click();
       expect(await page.getByRole('alert').innerText()).toContain('Nothing was restored');
     });
@@ -184,14 +234,14 @@ describeWithBrowser.each([
 
   if (nodeCount > 1) return;
 
-  test('a click outside a dialog keeps the draft, and a rename explains what it refuses', async () => {
+  test('a stray click or key keeps the draft, and a rename explains what it refuses', async () => {
     await put('plain/renamed/a.txt', 'plain/renamed/b.txt');
     await visit('files/plain/renamed/');
     await button('Create folder').click();
     await page.getByLabel('Folder name').fill('draft');
     await page.mouse.click(2, 2);
     expect(await page.getByLabel('Folder name').inputValue()).toBe('draft');
-    await page.keyboard.press('Escape');
+    await button('Close').click();
     await row('a.txt').click();
     await page.locator('summary', { hasText: 'Rename' }).click();
     for (const [name, message] of Object.entries({ 'sub/': 'end with a slash', 'b.txt': '“b.txt” already exists.' })) {
@@ -199,6 +249,62 @@ describeWithBrowser.each([
       await button('Rename').click();
       await dialog().getByText(message).waitFor();
     }
+  });
+
+  test('a rename keeps the original if its copy fails after status 200', async () => {
+    await put('plain/late/a.txt');
+    await page.route(/\/object\//, (route) =>
+      route.request().method() === 'PUT' ? route.fulfill(LATE_ERROR) : route.fallback(),
+    );
+    await visit('files/plain/late/');
+    await startRename('a.txt', 'b.txt');
+    await page.getByText(/Out of space|Renamed/).waitFor();
+    expect(await request('GET', 'plain/late/a.txt')).toBe('plain/late/a.txt');
+  });
+
+  test('a large upload needs no read permission, and is not done if it fails after status 200', async () => {
+    await page.route(/\/object\/[^?]*$/, (route) => route.fulfill({ status: 403 }));
+    await page.route(/partNumber=/, (route) => route.fulfill({ headers: { etag: '"1"' } }));
+    await page.route(/\?uploadId=/, (route) => route.fulfill(LATE_ERROR));
+    await visit('files/plain/late-upload/');
+    await pickLargeFiles(1);
+    expect(await page.getByText(/Out of space|Access denied|1 file uploaded/).innerText()).toBe('Out of space.');
+  });
+
+  test('large uploads leave connections for the rest of the page', async () => {
+    let partCount = 0;
+    await page.route(/partNumber=/, () => void partCount++);
+    await visit('files/plain/crowded/');
+    await pickLargeFiles(3);
+    await waitUntil(() => Promise.resolve(partCount >= 4), 30_000, 'four parts');
+    expect(await page.locator('.tray').getByText('Waiting').count()).toBe(1);
+  });
+
+  test('an upload that hangs is retried, and says that it may have met its own first attempt', async () => {
+    await visit('files/plain/stalled/');
+    await button('Upload').waitFor();
+    const upload = await hold(/\/object\//);
+    await page.getByLabel('Files to upload').setInputFiles(createTextFile('a.txt', 'stalled'));
+    await upload.arrived;
+    await put('plain/stalled/a.txt');
+    await page.clock.fastForward(WRITE_DEADLINE_MS);
+    await page.getByText('did not respond in time. Retrying').waitFor();
+    upload.release();
+    await page.getByText('possibly from an earlier attempt').waitFor();
+  });
+
+  test('a slow change updates the view that the user has returned to', async () => {
+    await put('versioned/returned/a.txt');
+    await visit('files/versioned/returned/');
+    await select('a.txt');
+    const deletion = await hold(DELETION);
+    await button('Delete').click();
+    await deletion.arrived;
+    await visit('files/versioned/');
+    await row('returned').click();
+    await row('a.txt').waitFor();
+    deletion.release();
+    await page.getByText('No objects.').waitFor();
   });
 
   test('offers no share link for an unreadable object', async () => {

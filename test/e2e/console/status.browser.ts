@@ -44,6 +44,31 @@ async function editStatus(page: Page, edit: (ring: RingView) => RingView): Promi
   });
 }
 
+async function checkVerdictExpires(width: number): Promise<void> {
+  const page = await openTab('Buckets', width);
+  await page.clock.install();
+  const slow = Promise.withResolvers<void>();
+  await page.route('**/v1/ring', (route) => slow.promise.then(() => route.continue()));
+  await page.getByRole('link', { name: 'Cluster' }).click();
+  await findVerdict(page, 'Checking the cluster').waitFor();
+  slow.resolve();
+  await findVerdict(page, 'is healthy').waitFor();
+
+  await page.getByRole('button', { name: 'Erasure code' }).click();
+  for (const [respond, reason] of [
+    [fail, 'No quorum.'],
+    [hang, 'not respond'],
+  ] as const) {
+    await page.route('**/v1/ring', respond);
+    // Nothing follows the banner, because every other card would be outdated too.
+    const text = new RegExp(`^Cluster status is unknown.*${reason}.*Next step:.*ago$`);
+    await skipUntil(page.locator('.cluster').filter({ hasText: text }));
+    await page.unroute('**/v1/ring', respond);
+    await skipUntil(findVerdict(page, 'is healthy'));
+  }
+  expect(await page.getByRole('dialog', { name: 'Erasure code' }).isVisible()).toBe(true);
+}
+
 afterEach(async () => {
   for (const context of fixture.browser.contexts()) {
     for (const page of context.pages()) await page.unrouteAll({ behavior: 'ignoreErrors' });
@@ -60,30 +85,7 @@ describeWithBrowser('status of one node', () => {
 
   afterAll(() => fixture.stop());
 
-  test.each(WIDTHS)('withdraws the verdict while responses are slow, fail or hang, at %i px', async (width) => {
-    const page = await openTab('Buckets', width);
-    await page.clock.install();
-    const slow = Promise.withResolvers<void>();
-    await page.route('**/v1/ring', (route) => slow.promise.then(() => route.continue()));
-    await page.getByRole('link', { name: 'Cluster' }).click();
-    await findVerdict(page, 'Checking the cluster').waitFor();
-    slow.resolve();
-    await findVerdict(page, 'is healthy').waitFor();
-
-    await page.getByRole('button', { name: 'Erasure code' }).click();
-    for (const [respond, reason] of [
-      [fail, 'No quorum.'],
-      [hang, 'not respond'],
-    ] as const) {
-      await page.route('**/v1/ring', respond);
-      // Nothing follows the banner, because every other card would be outdated too.
-      const text = new RegExp(`^Cluster status is unknown.*${reason}.*Next step:.*ago$`);
-      await skipUntil(page.locator('.cluster').filter({ hasText: text }));
-      await page.unroute('**/v1/ring', respond);
-      await skipUntil(findVerdict(page, 'is healthy'));
-    }
-    expect(await page.getByRole('dialog', { name: 'Erasure code' }).isVisible()).toBe(true);
-  });
+  test.each(WIDTHS)('withdraws the verdict while responses are slow, fail or hang, at %i px', checkVerdictExpires);
 
   test.each(WIDTHS)('withdraws the metrics while responses fail or hang, at %i px', async (width) => {
     const page = await openTab('Buckets', width);
@@ -154,6 +156,8 @@ describeWithBrowser('status of four nodes', () => {
   });
 
   afterAll(() => fixture.stop());
+
+  test.each(WIDTHS)('withdraws the verdict while responses are slow, fail or hang, at %i px', checkVerdictExpires);
 
   test('is unknown while the serving node is stopped, and recovers', async () => {
     const pages = await openBoth();
