@@ -38,7 +38,6 @@ export function OwnKeys(props: { readonly user: string; readonly currentKey: str
       ...(policy && { policy }),
     };
     const key = await api.call(CreateAccessKey, { targetUser: user, body });
-    setCreating(false);
     showNewKey(key);
     reload();
   };
@@ -64,7 +63,7 @@ export function OwnKeys(props: { readonly user: string; readonly currentKey: str
       )}
       {isCreating && (
         <Dialog title="Create access key" onClose={() => setCreating(false)}>
-          <ActionForm action={create} label="Create">
+          <ActionForm action={create} onDone={() => setCreating(false)} label="Create">
             <Field label="Name (optional)" name="name" maxLength={64} placeholder="nightly backup" />
             <Field
               label={isFederated ? 'Expires (default: as late as allowed)' : 'Expires (optional)'}
@@ -91,7 +90,6 @@ export function FederatedKeys({ currentKey }: { readonly currentKey: string | nu
   const owners = [...new Map(keys.map((key) => [key.userId, key])).values()];
   const revoke = async ({ user, userId = user }: Key): Promise<void> => {
     await api.call(DeleteUserAccessKeys, { targetUser: userId });
-    setRevoked(null);
     showToast(`All access keys of ${user} deleted.`);
     reload();
   };
@@ -133,7 +131,12 @@ export function FederatedKeys({ currentKey }: { readonly currentKey: string | nu
       )}
       {revoked !== null && (
         <Dialog title={`Delete all keys of ${revoked.user}?`} onClose={() => setRevoked(null)}>
-          <ActionForm action={() => revoke(revoked)} label="Delete permanently" isDanger>
+          <ActionForm
+            action={() => revoke(revoked)}
+            onDone={() => setRevoked(null)}
+            label="Delete permanently"
+            isDanger
+          >
             <p>This also ends their sessions. They can sign in again unless the provider prevents it.</p>
           </ActionForm>
         </Dialog>

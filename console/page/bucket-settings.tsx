@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import { ApiError, apiFetch, getElementText, parseXml } from './api.ts';
 import { PolicyForms } from './bucket-policy.tsx';
 import { useSetting } from './bucket-rules.ts';
-import { useChange } from './data.ts';
+import { reloadReads, useChange } from './data.ts';
 import { toFolderHash } from './object-browser.tsx';
 import { showToast } from './toast.tsx';
 import { toBucketUrl, listEntries, setVersioning, type AllowedActions } from './objects.ts';
@@ -44,7 +44,7 @@ function SettingsDialog({ bucket, allowedActions, onClose }: BucketSettingsProps
       throw new Error('The bucket still contains versions of deleted objects. Delete them permanently first.');
     }
     showToast(`Bucket “${bucket}” deleted.`);
-    onClose();
+    reloadReads(['bucket-list']);
   };
   return (
     <Dialog title={bucket} onClose={onClose} isSidePanel>
@@ -74,7 +74,7 @@ function SettingsDialog({ bucket, allowedActions, onClose }: BucketSettingsProps
       {allowedActions.includes('s3:DeleteBucket') && (
         <details>
           <summary>Delete this bucket</summary>
-          <ActionForm action={deleteBucket} label="Delete bucket" isDanger>
+          <ActionForm action={deleteBucket} onDone={onClose} label="Delete bucket" isDanger>
             <p>The bucket must be empty, including noncurrent versions and delete markers.</p>
             {hasOnlyDeletedObjects && <a href={toFolderHash(bucket, '', 'deleted')}>Show deleted objects</a>}
           </ActionForm>

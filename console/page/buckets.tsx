@@ -34,11 +34,14 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
     try {
       if (fields.has('versioning')) await setVersioning(name, true);
     } catch (error) {
-      reload();
       throw toStepError('The bucket was created', 'enabling versioning', error);
+    } finally {
+      reload();
     }
+  };
+  const openBucket = (fields: FormData): void => {
     setCreating(false);
-    location.hash = toFolderHash(name, '');
+    location.hash = toFolderHash(getFormValue(fields, 'name'), '');
   };
   const locations = useCurrentUsage(value).flatMap((bucket) => bucket.folders.map((folder) => ({ bucket, folder })));
   return (
@@ -89,7 +92,7 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
       </ul>
       {isCreating && (
         <Dialog title="Create bucket" onClose={() => setCreating(false)}>
-          <ActionForm action={create} label="Create" busyText="Creating the bucket on all nodes…">
+          <ActionForm action={create} onDone={openBucket} label="Create" busyText="Creating the bucket on all nodes…">
             <Field
               label="Bucket name"
               name="name"

@@ -66,6 +66,7 @@ export function DeleteDialog({
     <Dialog title="Delete" onClose={onClose}>
       <ActionForm
         action={() => onConfirm(deletion)}
+        onDone={onClose}
         label={isPermanent ? 'Delete permanently' : 'Delete'}
         busyText="Deleting…"
         isDanger

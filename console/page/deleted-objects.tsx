@@ -56,7 +56,6 @@ export function DeletedObjects({ bucket, folder }: { readonly bucket: string; re
     }
     listing.remove(targets.map(({ key }) => key));
     setSelected(new Set());
-    setConfirming((current) => (current === targets ? [] : current));
     showToast(`${formatCount(targets.length, 'object')} ${outcome === 'deleted' ? 'permanently deleted' : outcome}.`);
   };
   const restore = useChange((targets: readonly DeletedEntry[]) => apply(targets, 'restored'));
@@ -107,6 +106,7 @@ export function DeletedObjects({ bucket, folder }: { readonly bucket: string; re
         <Dialog title="Delete permanently" onClose={() => setConfirming([])}>
           <ActionForm
             action={() => apply(confirming, 'deleted')}
+            onDone={() => setConfirming([])}
             busyText="Deleting…"
             label="Delete permanently"
             isDanger

@@ -265,12 +265,17 @@ export function DriveDialog({
       throw error;
     });
     showToast(done);
-    onClose();
   };
   return (
     <Dialog title={title} onClose={onClose}>
       <p>{text}</p>
-      <ActionForm action={submit} label={label} isDanger={action !== 'online'} busyText="Waiting for the host…">
+      <ActionForm
+        action={submit}
+        onDone={onClose}
+        label={label}
+        isDanger={action !== 'online'}
+        busyText="Waiting for the host…"
+      >
         {isRefused && (
           <label class="check">
             <input type="checkbox" name="force" /> Force: I accept that data may become unavailable or be lost

@@ -22,7 +22,7 @@ export function NewKeyDialog(): JSX.Element | null {
   const [key] = keys;
   return key === undefined ? null : (
     <Dialog key={key.accessKey} title="New access key" onClose={() => setKeys((shown) => shown.slice(1))}>
-      <p>The secret key is shown only once. Store it securely.</p>
+      <p data-unsaved>The secret key is shown only once. Store it securely.</p>
       {!isFederatedName(key.user) && <p>User: {key.user}</p>}
       {key.expires !== undefined && <p>The key expires {formatDate(key.expires)}.</p>}
       <CopyField label="Access key" text={key.accessKey} />

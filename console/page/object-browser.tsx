@@ -79,7 +79,6 @@ export function ObjectBrowser({
     await deleteEntries(confirmed);
     listing.remove(confirmed.entries.map(({ key }) => key));
     setSelected(new Set());
-    setDeletion((current) => (current === confirmed ? null : current));
   };
   const startDeletion = useChange(async (targets: readonly Entry[]) => {
     const next = await readDeletion(bucket, targets);

@@ -71,7 +71,6 @@ export function ObjectDetails({
       throw toStepError(`Copied to “${name}”`, 'deleting the original', error);
     });
     showToast(`Renamed to “${name}”.`);
-    onClose();
     onChange();
   };
   return (
@@ -95,7 +94,7 @@ export function ObjectDetails({
       {mayWrite && allowedActions.includes('s3:DeleteObject') && (
         <details>
           <summary>Rename</summary>
-          <ActionForm action={rename} label="Rename">
+          <ActionForm action={rename} onDone={onClose} label="Rename">
             <Field label="New name" name="name" defaultValue={getBaseName(key)} required />
           </ActionForm>
         </details>

@@ -71,7 +71,7 @@ export function Groups(): JSX.Element {
           record={edited}
           save={(name, fields) => saveGroup(name, edited, fields)}
           remove={() => api.call(DeleteGroup, { targetGroup: edited.name })}
-          onClose={() => setEdited((open) => (open === edited ? null : open))}
+          onClose={() => setEdited(null)}
           onChange={pages.reload}
         >
           <Field label="Policies" name="policies" defaultValue={edited.policies.join(', ')} hint="Comma-separated." />
@@ -134,7 +134,7 @@ export function Policies(): JSX.Element {
           record={edited}
           save={(name, fields) => savePolicy(name, edited, fields)}
           remove={() => api.call(DeletePolicy, { targetPolicy: edited.name })}
-          onClose={() => setEdited((open) => (open === edited ? null : open))}
+          onClose={() => setEdited(null)}
           onChange={pages.reload}
         >
           <DocumentField policy={edited} />
@@ -209,26 +209,20 @@ function RecordDialog(props: {
   const { noun, record, onClose } = props;
   const isNew = record.name === '';
   const isReadOnly = useContext(IsTemporary);
-  const finish = (): void => {
-    onClose();
-    props.onChange();
-  };
-  const save = async (fields: FormData): Promise<void> => {
-    await props.save(isNew ? getFormValue(fields, 'name') : record.name, fields);
-    finish();
-  };
-  const remove = (): Promise<void> => props.remove().then(finish);
+  const save = (fields: FormData): Promise<void> =>
+    props.save(isNew ? getFormValue(fields, 'name') : record.name, fields).then(props.onChange);
+  const remove = (): Promise<void> => props.remove().then(props.onChange);
   return (
     <Dialog title={isNew ? `Create ${noun}` : record.name} onClose={onClose}>
       <DeclaredWarning managedBy={record.managedBy} noun={noun} />
-      <ActionForm action={save} label="Save" isReadOnly={isReadOnly}>
+      <ActionForm action={save} onDone={onClose} label="Save" isReadOnly={isReadOnly}>
         {isNew && <Field label="Name" name="name" required maxLength={128} />}
         {props.children}
       </ActionForm>
       {!isNew && !isReadOnly && (
         <details>
           <summary>Delete this {noun}</summary>
-          <ActionForm action={remove} label={`Delete ${noun}`} isDanger />
+          <ActionForm action={remove} onDone={onClose} label={`Delete ${noun}`} isDanger />
         </details>
       )}
     </Dialog>

@@ -52,7 +52,8 @@ export function RewindDialog({
   const runCount = useRef(0);
   useEffect(() => () => void runCount.current++, []);
 
-  const runPages = async (options: Options, id: string | null, run: number): Promise<void> => {
+  /** Returns whether it reached the last page. */
+  const runPages = async (options: Options, id: string | null, run: number): Promise<boolean> => {
     const dryRun = id === null;
     const counts: Partial<Record<RewindOutcome, number>> = {};
     const keys: RewindPageJson['keys'][number][] = [];
@@ -66,8 +67,9 @@ export function RewindDialog({
       }
       ({ cursor } = page);
       if (run === runCount.current) setReport({ options, dryRun, isComplete: cursor === null, counts, keys });
-      if (cursor === null) return;
+      if (cursor === null) return true;
     }
+    return false;
   };
   const reset = (): void => {
     runCount.current++;
@@ -86,7 +88,9 @@ export function RewindDialog({
       // A retry keeps the first start, and so every write since then.
       const started = start ?? (await api.call(StartRewind, { bucket, body: { prefix, to: options.to } }));
       setStart(started);
-      await runPages(options, started.id, run);
+      if (await runPages(options, started.id, run)) return;
+      const undoHint = `To undo what it changed, rewind to ${formatUndoTime(started)}.`;
+      throw new Error(`The rewind of ${bucket}/${prefix} stopped early, because its dialog was closed. ${undoHint}`);
     } finally {
       setRewinding(false);
       onChange();

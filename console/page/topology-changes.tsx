@@ -71,7 +71,6 @@ export function RemoveNode({
   const remove = async (): Promise<void> => {
     await api.call(RemoveMember, { body: { member: name } });
     showToast(`${name} is being removed.`);
-    onClose();
   };
   return (
     <Dialog title={`Remove ${name}`} onClose={onClose}>
@@ -89,7 +88,7 @@ export function RemoveNode({
             {isCurrentNode && (
               <p class="warn">This node serves the current console. Continue in the console of another node.</p>
             )}
-            <ActionForm action={remove} label="Remove node" isDanger />
+            <ActionForm action={remove} onDone={onClose} label="Remove node" isDanger />
           </>
         ) : (
           <CopyField label="Removal command" text={value.command} />
@@ -125,7 +124,6 @@ export function ChangeCode({ ring, onClose }: { readonly ring: RingView; readonl
   const convert = async (fields: FormData): Promise<void> => {
     await api.call(ChangeTopology, { body: { code, acceptFewerReplicas: fields.has('accept') } });
     showToast('The conversion has started.');
-    onClose();
   };
   return (
     <Dialog title="Erasure code" onClose={onClose}>
@@ -153,7 +151,7 @@ export function ChangeCode({ ring, onClose }: { readonly ring: RingView; readonl
           )}
           <ImpactSummary preview={preview} />
           {preview.refusal === null && (
-            <ActionForm key={code} action={convert} label="Convert" isDanger>
+            <ActionForm key={code} action={convert} onDone={onClose} label="Convert" isDanger>
               {preview.needsConfirmation === true && (
                 <label class="check">
                   <input type="checkbox" name="accept" required /> I accept that data survives the loss of only{' '}

@@ -106,7 +106,7 @@ export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }):
           onInput={(event) => setSearch(event.currentTarget.value)}
         />
         {!isReadOnly && (
-          <button type="button" class="primary" onClick={() => setEditedUser({ ...NEW_USER })}>
+          <button type="button" class="primary" onClick={() => setEditedUser(NEW_USER)}>
             Create user
           </button>
         )}
@@ -196,7 +196,7 @@ export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }):
         <UserForm
           user={editedUser}
           isOwnUser={editedUser.name === session.value?.user?.name}
-          onClose={() => setEditedUser((open) => (open === editedUser ? null : open))}
+          onClose={() => setEditedUser(null)}
           onChange={users.reload}
           onCreateKey={createKey}
         />
@@ -272,7 +272,7 @@ function UserForm({
       throw toStepError(`User ${name} was created`, 'creating the access key', error);
     });
   };
-  const save = (fields: FormData): Promise<void> => (isNew ? create(fields) : putUser(user.name, fields)).then(onClose);
+  const save = (fields: FormData): Promise<void> => (isNew ? create(fields) : putUser(user.name, fields));
   const getWarning = (fields: FormData): string | null =>
     isOwnUser && (fields.has('disabled') || (user.roles.includes('admin') && !fields.has('admin')))
       ? 'You are signed in as this user, and may be unable to undo this change.'
@@ -280,7 +280,6 @@ function UserForm({
   const createLabel = createdName === null ? 'Create user and access key' : 'Create access key';
   const deleteUser = async (): Promise<void> => {
     await api.call(DeleteUser, { targetUser: user.name });
-    onClose();
     onChange();
   };
   return (
@@ -288,6 +287,7 @@ function UserForm({
       <DeclaredWarning managedBy={user.managedBy} noun="user" />
       <ActionForm
         action={save}
+        onDone={onClose}
         getWarning={getWarning}
         label={isNew ? createLabel : 'Save'}
         busyText="Saving…"
@@ -323,7 +323,7 @@ function UserForm({
       {!isNew && !isReadOnly && (
         <details>
           <summary>Delete this user</summary>
-          <ActionForm action={deleteUser} label="Delete user" isDanger>
+          <ActionForm action={deleteUser} onDone={onClose} label="Delete user" isDanger>
             <p>
               All access keys of {user.name} are revoked immediately{isOwnUser && ', which signs you out'}. Buckets are
               not deleted.

@@ -1,6 +1,6 @@
 /** Shared UI components and hooks. */
 import { createContext, type ComponentChildren, type JSX, type TargetedEvent } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { useChange } from './data.ts';
 import { ToastRegion } from './toast.tsx';
 
@@ -27,8 +27,8 @@ export function Icon({ name }: { readonly name: keyof typeof ICONS }): JSX.Eleme
 }
 
 /**
- * Modal dialog. Focuses its first field on opening and restores focus on closing. Escape closes it, but a click outside
- * does not, because that would discard a draft or a new secret.
+ * Modal dialog. Focuses its first field on opening and restores focus on closing. A click outside never closes it.
+ * While it contains a `data-unsaved` element, such as a draft or a new secret, Escape does not either, and a reload asks.
  */
 export function Dialog({
   title,
@@ -51,13 +51,33 @@ export function Dialog({
       if (opener instanceof HTMLElement) opener.focus();
     };
   }, []);
+  const [isEscapeRefused, setEscapeRefused] = useState(false);
+  const protectUnsaved = (event: Event): void => {
+    if (!dialog.current?.querySelector('[data-unsaved]')) return;
+    event.preventDefault();
+    setEscapeRefused(event.type !== 'beforeunload');
+  };
+  useLayoutEffect(() => {
+    const listeners = new AbortController();
+    // Browsers let a page prevent only the first of consecutive `cancel` events. The focus may be outside the dialog.
+    addEventListener('keydown', (event) => event.key === 'Escape' && protectUnsaved(event), listeners);
+    addEventListener('beforeunload', protectUnsaved, listeners);
+    return () => listeners.abort();
+  }, []);
   // Runs after every render, because some fields appear only once their data has loaded.
   useEffect(() => {
     if (document.activeElement === dialog.current)
       dialog.current?.querySelector<HTMLElement>('.field input:not(details *)')?.focus();
   });
   return (
-    <dialog ref={dialog} tabIndex={-1} class={isSidePanel ? 'side' : ''} aria-label={title} onClose={onClose}>
+    <dialog
+      ref={dialog}
+      tabIndex={-1}
+      class={isSidePanel ? 'side' : ''}
+      aria-label={title}
+      onCancel={protectUnsaved}
+      onClose={onClose}
+    >
       <div class="dialog">
         <header>
           <h2>{title}</h2>
@@ -65,6 +85,11 @@ export function Dialog({
             <Icon name="close" />
           </button>
         </header>
+        {isEscapeRefused && (
+          <p class="warn" role="status">
+            Escape does not close this dialog while something could be lost. Use the Close button.
+          </p>
+        )}
         {children}
       </div>
       <ToastRegion />
@@ -88,8 +113,9 @@ export function ActionForm({
   busyText = '',
   doneText = '',
   getWarning,
+  onDone,
 }: {
-  readonly action: (fields: FormData) => Promise<void>;
+  readonly action: (fields: FormData) => Promise<unknown>;
   readonly label: string;
   readonly children?: ComponentChildren;
   readonly isDanger?: boolean;
@@ -101,9 +127,18 @@ export function ActionForm({
   readonly doneText?: string;
   /** Returns a warning that the user must acknowledge before the action runs with these values, or null. */
   readonly getWarning?: (fields: FormData) => string | null;
+  /** Called after the action succeeds, unless the form has closed: by then, the user is doing something else. */
+  readonly onDone?: (fields: FormData) => void;
 }): JSX.Element {
   const [warning, setWarning] = useState<string | null>(null);
-  const { run, reset, error, isDone, isRunning: isBusy } = useChange(action, true);
+  const [isEdited, setEdited] = useState(false);
+  const form = useRef<HTMLFormElement>(null);
+  const submit = async (fields: FormData): Promise<void> => {
+    await action(fields);
+    setEdited(false);
+    if (form.current !== null) onDone?.(fields);
+  };
+  const { run, reset, error, isDone, isRunning: isBusy } = useChange(submit, true);
   const onSubmit = (event: TargetedEvent<HTMLFormElement>): void => {
     event.preventDefault();
     const fields = new FormData(event.currentTarget);
@@ -117,6 +152,7 @@ export function ActionForm({
   const clearDone = (): void => void (isDone && reset());
   const onInput = ({ target }: Event): void => {
     clearDone();
+    setEdited(true);
     if ((target as Element).closest('.warning') === null) setWarning(null);
   };
   if (isReadOnly)
@@ -126,7 +162,13 @@ export function ActionForm({
       </fieldset>
     );
   return (
-    <form onSubmit={onSubmit} onInput={onInput} onClickCapture={clearDone}>
+    <form
+      ref={form}
+      data-unsaved={isEdited || isBusy || undefined}
+      onSubmit={onSubmit}
+      onInput={onInput}
+      onClickCapture={clearDone}
+    >
       {children}
       {warning !== null && (
         <div key={warning} class="warning" role="alert">

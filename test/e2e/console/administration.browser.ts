@@ -176,6 +176,7 @@ describeWithBrowser('console administration', () => {
     for (let i = 0; i < 2; i++) {
       await dialog.waitFor();
       await page.mouse.click(2, 2);
+      for (let presses = 0; presses < 2; presses++) await page.keyboard.press('Escape');
       const accessKey = await dialog.getByLabel('Access key').inputValue();
       shown.push(accessKey);
       await dialog.getByRole('button', { name: 'Close' }).click();
@@ -186,6 +187,15 @@ describeWithBrowser('console administration', () => {
       expect(keys).toHaveLength(1);
       expect(shown).toContain(keys[0]?.accessKey);
     }
+  });
+
+  test('a reload asks before it loses a secret', async () => {
+    await request('PUT', '/v1/users/dora', {});
+    await open('people');
+    await button('Create access key for dora').click();
+    await page.getByRole('textbox', { name: 'Secret key' }).click();
+    const asked = page.waitForEvent('dialog').then((question) => question.dismiss());
+    await Promise.all([asked, page.evaluate('location.reload()')]);
   });
 
   test('a step whose response is lost is not called a failure, and its result appears', async () => {
@@ -225,6 +235,20 @@ describeWithBrowser('console administration', () => {
     await see('Public folders (2)');
     await see('No quorum.');
     expect(await page.getByLabel('Exempt hosts').inputValue()).toBe('draft.example');
+  });
+
+  test('a bucket that is created slowly does not take the user away from another view', async () => {
+    await open('files');
+    await button('Create bucket').click();
+    await page.getByLabel('Bucket name').fill('slow');
+    await page.getByLabel('Enable versioning').uncheck();
+    const release = await hold(/\/gateway\/slow$/, 'PUT');
+    await button('Create').click();
+    await button('Close').click();
+    await page.getByRole('link', { name: 'Users' }).click();
+    release();
+    await page.getByRole('progressbar', { name: 'Applying a change' }).waitFor({ state: 'detached' });
+    expect(page.url()).toMatch(/people$/);
   });
 
   test('an administrator cannot disable the key of the session, and is asked before disabling their user', async () => {

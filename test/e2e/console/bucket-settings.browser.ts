@@ -312,7 +312,7 @@ describeWithBrowser('console bucket settings', () => {
     await owner.getByRole('button', { name: 'Create', exact: true }).click();
     const secret = await owner.getByLabel('Secret key').inputValue();
     const id = await owner.getByRole('textbox', { name: 'Access key' }).inputValue();
-    await owner.keyboard.press('Escape');
+    await owner.getByRole('dialog', { name: 'New access key' }).getByRole('button', { name: 'Close' }).click();
     const limited = await fixture.openSignedIn({}, { id, secret });
     expect(await limited.getByRole('link', { name: 'Access keys' }).count()).toBe(0);
     expect(await findA11yViolations(owner)).toEqual([]);

@@ -319,7 +319,7 @@ describeWithBrowser('console', () => {
     await page.getByRole('button', { name: 'Create user and access key' }).click();
     const id = await page.getByRole('textbox', { name: 'Access key' }).inputValue();
     const secret = await page.getByRole('textbox', { name: 'Secret key' }).inputValue();
-    await page.keyboard.press('Escape');
+    await page.getByRole('dialog', { name: 'New access key' }).getByRole('button', { name: 'Close' }).click();
     await page.getByText(id).waitFor();
     expect(await page.content()).not.toContain(secret);
 

@@ -240,6 +240,9 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
     await button('Create folder').click();
     await page.getByLabel('Folder name').fill('draft');
     await page.mouse.click(2, 2);
+    // Chromium lets a page cancel only the first of two consecutive close requests.
+    for (let i = 0; i < 3; i++) await page.keyboard.press('Escape');
+    await dialog().getByText('Escape does not close').waitFor();
     expect(await page.getByLabel('Folder name').inputValue()).toBe('draft');
     await button('Close').click();
     await row('a.txt').click();
@@ -305,6 +308,40 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
     await row('a.txt').waitFor();
     deletion.release();
     await page.getByText('No objects.').waitFor();
+  });
+
+  test('a slow change does not close a later dialog', async () => {
+    await put('plain/later/a.txt', 'plain/later/b.txt');
+    await visit('files/plain/later/');
+    const deletion = await hold(DELETION);
+    await startRename('a.txt', 'c.txt');
+    await deletion.arrived;
+    await button('Close').click();
+    await row('b.txt').click();
+    deletion.release();
+    await row('c.txt').waitFor();
+    expect(await page.getByRole('dialog', { name: 'b.txt' }).count()).toBe(1);
+  });
+
+  test('a rewind that Back interrupts says so', async () => {
+    await visit('files/versioned/');
+    await visit('files/versioned/interrupted/');
+    const released = Promise.withResolvers<void>();
+    await page.route(/\/rewind$/, async (route) => {
+      const { dryRun } = route.request().postDataJSON() as { dryRun: boolean };
+      if (!dryRun) await released.promise;
+      const keys = [{ key: 'interrupted/a', outcome: 'restored' }];
+      await route.fulfill({ json: { keys, unchanged: 0, cursor: dryRun ? null : 'next' } });
+    });
+    await button('Rewind').click();
+    await page.getByRole('textbox', { name: 'Time' }).fill('2020-01-01T00:00:01');
+    await button('Preview changes').click();
+    await button('Rewind', dialog()).click();
+    await page.getByText('To undo this').waitFor();
+    await page.goBack();
+    await dialog().waitFor({ state: 'detached' });
+    released.resolve();
+    await page.getByText(/The rewind of versioned\/interrupted\/ stopped.*To undo/).waitFor();
   });
 
   test('offers no share link for an unreadable object', async () => {

@@ -49,7 +49,7 @@ describeWithBrowser('console users', () => {
     await page.getByRole('button', { name: 'Create user and access key' }).click();
     const id = await page.getByRole('textbox', { name: 'Access key' }).inputValue();
     const secret = await page.getByRole('textbox', { name: 'Secret key' }).inputValue();
-    await page.keyboard.press('Escape');
+    await page.getByRole('dialog', { name: 'New access key' }).getByRole('button', { name: 'Close' }).click();
     await page.getByText('photos/', { exact: true }).waitFor();
     await page.getByRole('button', { name: 'Sign out' }).click();
     await signIn(page, { id, secret });
@@ -148,7 +148,7 @@ describeWithBrowser('console users of an open cluster', () => {
       }
       const id = await dialog.getByRole('textbox', { name: 'Access key' }).inputValue();
       const secret = await dialog.getByRole('textbox', { name: 'Secret key' }).inputValue();
-      await page.keyboard.press('Escape');
+      await dialog.getByRole('button', { name: 'Close' }).click();
       await signIn(page, { id, secret });
       await page.getByRole('link', { name: 'Users' }).waitFor();
     } finally {
