@@ -3,7 +3,14 @@ import type { JSX } from 'preact';
 import { ApiError } from './api.ts';
 import { formatCount, getBaseName } from './formats.ts';
 import { reloadListing } from './listing.ts';
-import { deleteObjects, getVersioning, listEntries, type Entry, type Versioning } from './objects.ts';
+import {
+  deleteObjects,
+  getVersioning,
+  listEntries,
+  type DeletedObject,
+  type Entry,
+  type Versioning,
+} from './objects.ts';
 import { showToast } from './toast.tsx';
 import { ActionForm, Dialog } from './widgets.tsx';
 
@@ -39,15 +46,21 @@ export async function deleteEntries({ bucket, entries }: Deletion): Promise<void
     if (!entry.isFolder) objects.push(entry);
     else for await (const page of listEntries(bucket, entry.key, undefined, true)) objects.push(...page);
   }
-  const deleted = await deleteObjects(bucket, objects).catch((failure: unknown) => {
+  const deleted: DeletedObject[] = [];
+  await deleteObjects(bucket, objects, deleted).catch((failure: unknown) => {
     reloadListing();
+    if (deleted.length > 0) reportDeleted(bucket, deleted);
     throw failure;
   });
+  reportDeleted(bucket, deleted);
+}
+
+function reportDeleted(bucket: string, deleted: readonly DeletedObject[]): void {
   // Undo deletes the delete markers. Skip markers with version ID "null": a new object may have reused that ID.
   const markers = deleted.flatMap(({ key, deleteMarkerId }) =>
     deleteMarkerId === null || deleteMarkerId === 'null' ? [] : [{ key, versionId: deleteMarkerId }],
   );
-  const undo = async (): Promise<void> => void (await deleteObjects(bucket, markers).finally(reloadListing));
+  const undo = (): Promise<void> => deleteObjects(bucket, markers).finally(reloadListing);
   showToast(`${formatCount(deleted.length, 'object')} deleted.`, markers.length === 0 ? null : undo);
 }
 

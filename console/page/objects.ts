@@ -6,6 +6,7 @@ import {
   ApiError,
   apiFetch,
   fetchXml,
+  parseXml,
   escapeXml,
   toObjectUrl,
   toResourcePath,
@@ -199,13 +200,14 @@ export function toDeleteTarget({ key, id, modified, size }: Version): DeleteTarg
 /**
  * Deletes objects or versions in batches.
  *
+ * @param deleted - Receives each deleted object, so that the caller knows them even after an error.
  * @throws ApiError if a request fails or, after the last batch, if any key was refused.
  */
 export async function deleteObjects(
   bucket: string,
   objects: readonly DeleteTarget[],
-): Promise<readonly DeletedObject[]> {
-  const deleted: DeletedObject[] = [];
+  deleted: DeletedObject[] = [],
+): Promise<void> {
   const refusals: string[] = [];
   for (let start = 0; start < objects.length; start += DELETE_BATCH_SIZE) {
     const elements = objects
@@ -216,20 +218,25 @@ export async function deleteObjects(
         return `<Object><Key>${escapeXml(key)}</Key>${version}${checks.join('')}</Object>`;
       });
     const body = `<Delete>${elements.join('')}</Delete>`;
-    const response = await fetchXml(`${toBucketUrl(bucket)}?delete`, { method: 'POST', body, headers: XML_HEADERS });
-    for (const element of response.getElementsByTagName('Deleted'))
-      deleted.push({
-        key: getElementText(element, 'Key'),
-        deleteMarkerId: getElementText(element, 'DeleteMarkerVersionId') || null,
-      });
-    for (const element of response.getElementsByTagName('Error'))
-      refusals.push(`${getElementText(element, 'Key')}: ${getElementText(element, 'Message').replace(/\.$/, '')}.`);
+    const response = await apiFetch(`${toBucketUrl(bucket)}?delete`, { method: 'POST', body, headers: XML_HEADERS });
+    const result = parseXml(encodeNonXmlCharacters(await response.text()));
+    const getText = (element: Element, name: string): string => decodeURIComponent(getElementText(element, name));
+    for (const element of result.getElementsByTagName('Deleted'))
+      deleted.push({ key: getText(element, 'Key'), deleteMarkerId: getText(element, 'DeleteMarkerVersionId') || null });
+    for (const element of result.getElementsByTagName('Error'))
+      refusals.push(`${getText(element, 'Key')}: ${getText(element, 'Message').replace(/\.$/, '')}.`);
   }
   if (refusals.length > 0) {
     const count = objects.length === 1 ? '' : `${refusals.length} of ${objects.length} were refused. `;
     throw new ApiError(403, count + refusals.slice(0, MAX_REPORTED_KEYS).join(' '));
   }
-  return deleted;
+}
+
+/** Percent-encodes what would end the parsing of a response. DeleteObjects has no `encoding-type`. */
+function encodeNonXmlCharacters(xml: string): string {
+  return xml.replace(/&#(x?[\da-f]+);|[%\p{Cc}\ufffe\uffff]/giu, (text, code: string | undefined) =>
+    text === '\n' ? text : encodeURIComponent(code === undefined ? text : String.fromCodePoint(Number(`0${code}`))),
+  );
 }
 
 /** Headers that must be set explicitly, because CopyObject does not copy them from the source object. */

@@ -1,4 +1,4 @@
-/** Toast notifications, with an optional Undo button. An error stays until it is closed or replaced. */
+/** Toast notifications, with an optional Undo button. An error stays until it is closed. */
 import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { formatError } from './api.ts';
@@ -13,59 +13,75 @@ interface Toast {
 
 /** Long enough to read the message and click Undo. */
 const TOAST_DURATION_MS = 12_000;
+const MAX_ERRORS = 3;
 
 /** The page's region, then that of each open dialog. A modal dialog makes everything outside it inert. */
-const regions: ((toast: Toast | null) => void)[] = [];
+const regions: ((update: (toasts: readonly Toast[]) => readonly Toast[]) => void)[] = [];
+
+/** Keeps the latest errors, and the latest other message, so that neither kind hides the other. */
+function add(toast: Toast): void {
+  regions.at(-1)?.((shown) => {
+    const toasts = [...shown.filter(({ text }) => text !== toast.text), toast];
+    const errors = toasts.filter(({ isError }) => isError).slice(-MAX_ERRORS);
+    return [...errors, ...toasts.filter(({ isError }) => !isError).slice(-1)];
+  });
+}
 
 export function showToast(text: string, undo: Toast['undo'] = null): void {
-  regions.at(-1)?.({ text, undo, isError: false });
+  add({ text, undo, isError: false });
 }
 
 /** Reports a failure that has no form to display it. */
 export function showErrorToast(error: unknown): void {
-  regions.at(-1)?.({ text: formatError(error), undo: null, isError: true });
+  add({ text: formatError(error), undo: null, isError: true });
 }
 
 export function hideToasts(): void {
-  for (const show of regions) show(null);
+  for (const update of regions) update(() => []);
 }
 
 export function ToastRegion(): JSX.Element {
-  const [toast, setToast] = useState<Toast | null>(null);
+  const [toasts, setToasts] = useState<readonly Toast[]>([]);
   // A dialog may close before it has rendered its last toast.
-  const latest = useRef(toast);
-  const show = (next: Toast | null): void => setToast((latest.current = next));
+  const latest = useRef(toasts);
+  const update: (typeof regions)[number] = (change) => setToasts((latest.current = change(latest.current)));
   useLayoutEffect(() => {
-    regions.push(show);
+    regions.push(update);
     return () => {
-      regions.splice(regions.indexOf(show), 1);
-      if (latest.current !== null) regions.at(-1)?.(latest.current);
+      regions.splice(regions.indexOf(update), 1);
+      latest.current.forEach(add);
     };
   }, []);
-  const undo = useChange(async (shown: Toast) => {
-    await shown.undo?.();
-    if (latest.current === shown) show(null);
-  });
-  useEffect(() => {
-    if (toast === null || toast.isError) return;
-    const timer = setTimeout(() => latest.current === toast && show(null), TOAST_DURATION_MS);
-    return () => clearTimeout(timer);
-  }, [toast]);
   return (
     <div class="toasts" aria-live="polite">
-      {toast !== null && (
-        <div class="toast" role={toast.isError ? 'alert' : 'status'}>
-          <span class={toast.isError ? 'bad' : ''}>{toast.text}</span>
-          {toast.undo !== null && (
-            <button type="button" disabled={undo.isRunning} onClick={() => undo.run(toast)}>
-              Undo
-            </button>
-          )}
-          <button type="button" class="plain" aria-label="Close" onClick={() => show(null)}>
-            <Icon name="close" />
-          </button>
-        </div>
+      {toasts.map((toast) => (
+        <ToastView key={toast} toast={toast} onClose={() => update((shown) => shown.filter((it) => it !== toast))} />
+      ))}
+    </div>
+  );
+}
+
+function ToastView({ toast, onClose }: { readonly toast: Toast; readonly onClose: () => void }): JSX.Element {
+  const undo = useChange(async () => {
+    await toast.undo?.();
+    onClose();
+  });
+  useEffect(() => {
+    if (toast.isError || undo.isRunning) return;
+    const timer = setTimeout(onClose, TOAST_DURATION_MS);
+    return () => clearTimeout(timer);
+  }, [undo.isRunning]);
+  return (
+    <div class="toast" role={toast.isError ? 'alert' : 'status'}>
+      <span class={toast.isError ? 'bad' : ''}>{toast.text}</span>
+      {toast.undo !== null && (
+        <button type="button" disabled={undo.isRunning} onClick={() => undo.run()}>
+          Undo
+        </button>
       )}
+      <button type="button" class="plain" aria-label="Close" onClick={onClose}>
+        <Icon name="close" />
+      </button>
     </div>
   );
 }

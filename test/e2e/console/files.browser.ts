@@ -296,6 +296,38 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
     await page.getByText('possibly from an earlier attempt').waitFor();
   });
 
+  test('a delete of many batches outlasts the deadline of one, and can be undone if it stops halfway', async () => {
+    const keys = Array.from({ length: 3001 }, (_, i) => `<Contents><Key>many/${i}</Key></Contents>`);
+    await put('versioned/many/a.txt');
+    await visit('files/versioned/');
+    await select('many');
+    await page.route(/prefix=many/, (route) => route.fulfill({ body: `<List>${keys.join('')}</List>` }));
+    const marker = '<Deleted><Key>many/0</Key><DeleteMarkerVersionId>1</DeleteMarkerVersionId></Deleted>';
+    let batchCount = 0;
+    await page.route(DELETION, async (route) => {
+      if (++batchCount > 3) return await route.fulfill(UNAVAILABLE);
+      await page.clock.fastForward(WRITE_DEADLINE_MS / 2);
+      await route.fulfill({ body: `<DeleteResult>${marker}</DeleteResult>` });
+    });
+    await button('Delete').click();
+    await page.getByText('No quorum.').waitFor();
+    await page.getByText('3 objects deleted.').waitFor();
+    // A failed Undo can be repeated.
+    await Promise.all([page.waitForResponse(DELETION), button('Undo').click()]);
+    await page.unroute(DELETION);
+    await Promise.all([page.waitForResponse(DELETION), button('Undo').click()]);
+  });
+
+  test('a delete counts and restores keys that XML cannot represent', async () => {
+    await put('versioned/odd/a%01%25', 'versioned/odd/b%EF%BF%BF', 'versioned/odd/c%0D%26%2365;');
+    await visit('files/versioned/odd/');
+    await button('Select all').click();
+    await button('Delete').click();
+    expect(await page.getByText(/\d objects? deleted/).innerText()).toBe('3 objects deleted.');
+    await button('Undo').click();
+    await page.getByText('3 items').waitFor();
+  });
+
   test('a slow change updates the view that the user has returned to', async () => {
     await put('versioned/returned/a.txt');
     await visit('files/versioned/returned/');
