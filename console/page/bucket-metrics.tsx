@@ -5,6 +5,7 @@ import { formatDuration } from '../../src/common/domain/formatting/duration-text
 import { getQuotaShare } from '../../src/common/domain/status/bucket-figures.ts';
 import { GetBucketActivity } from '../../src/common/operations/cluster.ts';
 import { api } from './api.ts';
+import { FigureTable } from './charts.tsx';
 import { useAge, useRead } from './data.ts';
 import { formatBytes, formatCount, formatPercent } from './formats.ts';
 import { ErrorMessage } from './widgets.tsx';
@@ -27,25 +28,11 @@ export function BucketMetrics(): JSX.Element {
       {read.value !== null && buckets.length === 0 && <p class="muted">Create a bucket to see its usage here.</p>}
       {buckets.length > 0 && (
         <>
-          <div class="scroll" tabIndex={0} role="group" aria-label="Figures of each bucket">
-            <table>
-              <thead>
-                <tr>
-                  <th scope="col">Bucket</th>
-                  {COLUMNS.map((title) => (
-                    <th key={title} scope="col" class="number">
-                      {title}
-                    </th>
-                  ))}
-                </tr>
-              </thead>
-              <tbody>
-                {buckets.map((bucket) => (
-                  <BucketRow key={bucket.name} {...bucket} />
-                ))}
-              </tbody>
-            </table>
-          </div>
+          <FigureTable label="Figures of each bucket" columns={['Bucket', ...COLUMNS]}>
+            {buckets.map((bucket) => (
+              <BucketRow key={bucket.name} {...bucket} />
+            ))}
+          </FigureTable>
           <small>
             Traffic of the last 15 minutes, read {age} ago. Sizes include old versions, but not replicas.
             {omittedBuckets > 0 && ` Not shown: ${formatCount(omittedBuckets, 'smaller bucket')}.`}

@@ -1,5 +1,5 @@
 /** Line charts and bars, as inline SVG. Every chart also gives its values as text. */
-import type { JSX } from 'preact';
+import type { ComponentChildren, JSX } from 'preact';
 import { useState } from 'preact/hooks';
 
 export interface Line {
@@ -131,5 +131,29 @@ export function Bars({ label, bars }: { readonly label: string; readonly bars: r
         </li>
       ))}
     </ul>
+  );
+}
+
+/** A table with one column of names and several of numbers. `children` are its rows. */
+export function FigureTable(props: {
+  readonly label: string;
+  readonly columns: readonly [name: string, ...figures: string[]];
+  readonly children: ComponentChildren;
+}): JSX.Element {
+  return (
+    <div class="scroll" tabIndex={0} role="group" aria-label={props.label}>
+      <table>
+        <thead>
+          <tr>
+            {props.columns.map((title, i) => (
+              <th key={title} scope="col" class={i === 0 ? undefined : 'number'}>
+                {title}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>{props.children}</tbody>
+      </table>
+    </div>
   );
 }

@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ActivityJson, RequestStatsJson } from '../../src/common/domain/http/activity-types.ts';
-import { LineChart } from './charts.tsx';
+import { FigureTable, LineChart } from './charts.tsx';
 
 /** A rate over a shorter time is mostly noise. */
 const MIN_INTERVAL_MS = 5000;
@@ -94,31 +94,17 @@ function RequestCharts({
 
 function OperationTable({ rows }: { readonly rows: ActivityJson['operations'] }): JSX.Element {
   return (
-    <div class="scroll" tabIndex={0} role="group" aria-label="Requests by operation">
-      <table>
-        <thead>
-          <tr>
-            <th scope="col">Operation</th>
-            {['Requests', '4xx', '5xx', 'Median', 'p99'].map((title) => (
-              <th key={title} scope="col" class="number">
-                {title}
-              </th>
-            ))}
-          </tr>
-        </thead>
-        <tbody>
-          {rows.map(({ name, total }) => (
-            <tr key={name}>
-              <th scope="row">{name}</th>
-              <td class="number">{total.requests.toLocaleString()}</td>
-              <td class="number">{total.clientErrors.toLocaleString()}</td>
-              <td class={total.serverErrors > 0 ? 'number bad' : 'number'}>{total.serverErrors.toLocaleString()}</td>
-              <td class="number">{formatLatency(total.p50Seconds)}</td>
-              <td class="number">{formatLatency(total.p99Seconds)}</td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
-    </div>
+    <FigureTable label="Requests by operation" columns={['Operation', 'Requests', '4xx', '5xx', 'Median', 'p99']}>
+      {rows.map(({ name, total }) => (
+        <tr key={name}>
+          <th scope="row">{name}</th>
+          <td class="number">{total.requests.toLocaleString()}</td>
+          <td class="number">{total.clientErrors.toLocaleString()}</td>
+          <td class={total.serverErrors > 0 ? 'number bad' : 'number'}>{total.serverErrors.toLocaleString()}</td>
+          <td class="number">{formatLatency(total.p50Seconds)}</td>
+          <td class="number">{formatLatency(total.p99Seconds)}</td>
+        </tr>
+      ))}
+    </FigureTable>
   );
 }
