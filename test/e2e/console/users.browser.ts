@@ -149,6 +149,7 @@ describeWithBrowser('console users of an open cluster', () => {
       const id = await dialog.getByRole('textbox', { name: 'Access key' }).inputValue();
       const secret = await dialog.getByRole('textbox', { name: 'Secret key' }).inputValue();
       await dialog.getByRole('button', { name: 'Close' }).click();
+      await dialog.waitFor({ state: 'detached' });
       await signIn(page, { id, secret });
       await page.getByRole('link', { name: 'Users' }).waitFor();
     } finally {
