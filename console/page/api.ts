@@ -23,8 +23,8 @@ export const READ_DEADLINE_MS = 20_000;
 export const WRITE_DEADLINE_MS = 60_000;
 export const TIMEOUT_MESSAGE = 'The node did not respond in time.';
 export const DISCONNECTED_MESSAGE = 'Cannot connect to the node.';
-/** A reverse proxy sends these if it got no response from the node. */
-const PROXY_STATUSES: readonly number[] = [502, 504];
+/** A reverse proxy sends these statuses if it got no response from the node. */
+const PROXY_MESSAGES: Readonly<Record<number, string>> = { 502: DISCONNECTED_MESSAGE, 504: TIMEOUT_MESSAGE };
 /** The statuses that callers act on, for an S3 error that arrives after status 200. */
 const LATE_ERROR_STATUSES: Readonly<Record<string, number>> = {
   PreconditionFailed: 412,
@@ -52,22 +52,25 @@ export const PORT_PREFIXES: Readonly<Record<Port, string>> = {
 /** `onExpired` is called when a request is rejected with status 401. */
 export const session = { onExpired: (): void => undefined };
 
+interface ApiRequest extends RequestInit {
+  /** False for a POST that changes nothing, such as a dry run. */
+  readonly isWrite?: boolean;
+  readonly deadlineMs?: number;
+}
+
 /**
  * Sends a request to the node, and waits for the whole response. The deadline limits silence rather than the total
  * time, because the node sends whitespace during a long copy.
  *
- * @param isWrite - False for a POST that changes nothing, such as a dry run.
  * @throws ApiError on an error response, or with status 0 on a network error or timeout.
  */
-export async function apiFetch(
-  path: string,
-  init: RequestInit = {},
-  isWrite = !['GET', 'HEAD'].includes(init.method ?? 'GET'),
-): Promise<Response> {
+export async function apiFetch(path: string, init: ApiRequest = {}): Promise<Response> {
+  const { method = 'GET', isWrite = method !== 'GET' && method !== 'HEAD' } = init;
+  const { deadlineMs = isWrite ? WRITE_DEADLINE_MS : READ_DEADLINE_MS } = init;
   const headers = new Headers(init.headers);
   for (const [name, value] of Object.entries(CSRF_HEADERS)) headers.set(name, value);
   const silence = new AbortController();
-  const watchdog = startWatchdog(isWrite ? WRITE_DEADLINE_MS : READ_DEADLINE_MS, () => silence.abort());
+  const watchdog = startWatchdog(deadlineMs, () => silence.abort());
   const signal = AbortSignal.any(init.signal ? [init.signal, silence.signal] : [silence.signal]);
   let response: Response;
   try {
@@ -84,7 +87,7 @@ export async function apiFetch(
   if (status === null) return response;
   if (status === 401 && !SIGN_IN_PATHS.includes(path)) session.onExpired();
   const { code, outcome } = (text.startsWith('{') ? JSON.parse(text) : {}) as Partial<Record<string, string>>;
-  const isOutcomeUnknown = isWrite && (outcome === 'unknown' || PROXY_STATUSES.includes(status));
+  const isOutcomeUnknown = isWrite && (outcome === 'unknown' || status in PROXY_MESSAGES);
   throw new ApiError(status, parseErrorMessage(text, status), { code, isOutcomeUnknown });
 }
 
@@ -110,8 +113,10 @@ async function bufferBody(response: Response, onProgress: () => void): Promise<R
   }
 }
 
-/** CopyObject and CompleteMultipartUpload send status 200 early if they are slow, and then report errors in the body. */
+/** A slow CopyObject or CompleteMultipartUpload sends status 200 early, and then reports an error in the body. */
 function findLateErrorStatus(text: string): number | null {
+  // A proxy that loses the node may end the response as if it were complete.
+  if (/^<\?xml[^>]*>\s*$/.test(text)) return 502;
   const code = /^(?:<\?xml[^>]*>)?\s*<Error>.*?<Code>(.*?)</s.exec(text)?.[1];
   return code === undefined ? null : (LATE_ERROR_STATUSES[code] ?? 400);
 }
@@ -134,7 +139,7 @@ class ConsoleClient extends ApiClient {
     const isDryRun = (body as { readonly dryRun?: boolean } | undefined)?.dryRun === true;
     // A POST to the console port, such as a sign-in, has no effect unless its response arrives.
     const isWrite = method !== 'GET' && !isDryRun && !(port === 'console' && method === 'POST');
-    const response = await apiFetch(PORT_PREFIXES[port] + target, { method, signal: this.#signal, ...json }, isWrite);
+    const response = await apiFetch(PORT_PREFIXES[port] + target, { method, signal: this.#signal, isWrite, ...json });
     return response.status === 204 ? undefined : await response.json();
   }
 }
@@ -167,7 +172,7 @@ export function parseErrorMessage(text: string, status: number): string {
   }
   const message = text.startsWith('<') ? getElementText(parseXml(text), 'Message') : '';
   if (message === 'Access Denied' || (message === '' && status === 403)) return 'Access denied.';
-  return message === '' ? `Request failed with status ${status}.` : message;
+  return message || (PROXY_MESSAGES[status] ?? `Request failed with status ${status}.`);
 }
 
 /** Returns `/BUCKET/KEY`, percent-encoded, for headers and request bodies. Not for URLs: see `toObjectUrl`. */

@@ -5,7 +5,7 @@
 import { QueryClient, useMutation, useQuery } from '@tanstack/preact-query';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { ApiError, formatError, isOutage, isOutcomeUnknown, READ_DEADLINE_MS, TIMEOUT_MESSAGE } from './api.ts';
-import { showErrorToast } from './toast.tsx';
+import { hideToasts, showErrorToast } from './toast.tsx';
 
 export interface ReadOptions {
   /** Repeats the read at this interval, also after a failure. The last value then outlives any failure. */
@@ -116,6 +116,7 @@ export function useChange<Input = void>(action: (input: Input) => Promise<unknow
     run: (input) => {
       if (status.isRunning) return;
       status.isRunning = true;
+      if (error !== null) hideToasts(formatError(error));
       mutate({ perform: () => performChange(() => action(input)) });
     },
     isRunning: isPending,

@@ -7,6 +7,8 @@ import type { Entry } from './objects.ts';
 
 /** Reverse proxies commonly limit the request line to 8 KiB. */
 const MAX_URL_LENGTH = 8000;
+/** The node lists and authorizes every object of an archive before it responds. */
+const CHECK_DEADLINE_MS = 300_000;
 
 export interface Selection {
   readonly bucket: string;
@@ -30,7 +32,7 @@ export async function downloadSelection({ bucket, prefix, selected, unselected }
   if (url.length > MAX_URL_LENGTH)
     throw new Error('Too many items are selected for one download. Select fewer, or the whole folder.');
   // The browser would not say why a download was refused.
-  await apiFetch(`${url}&dryRun=true`);
+  await apiFetch(`${url}&dryRun=true`, { deadlineMs: CHECK_DEADLINE_MS });
   save(url, `${getBaseName(single?.key ?? prefix.replace(/[^/]*$/, '')) || bucket}.zip`);
 }
 

@@ -36,8 +36,9 @@ export function showErrorToast(error: unknown): void {
   add({ text: formatError(error), undo: null, isError: true });
 }
 
-export function hideToasts(): void {
-  for (const update of regions) update(() => []);
+/** Hides the toasts with this text, or all of them. */
+export function hideToasts(text?: string): void {
+  for (const update of regions) update((shown) => shown.filter((toast) => text !== undefined && toast.text !== text));
 }
 
 export function ToastRegion(): JSX.Element {

@@ -28,7 +28,8 @@ export function Icon({ name }: { readonly name: keyof typeof ICONS }): JSX.Eleme
 
 /**
  * Modal dialog. Focuses its first field on opening and restores focus on closing. A click outside never closes it.
- * While it contains a `data-unsaved` element, such as a draft or a new secret, Escape does not either, and a reload asks.
+ * While it contains a `data-unsaved` element, such as a draft or a new secret, Escape does not close it either, and the
+ * browser asks before a reload.
  */
 export function Dialog({
   title,

@@ -159,10 +159,9 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
       await button('Restore').click();
       const error = dialog().getByRole('alert').filter({ hasText: 'No quorum.' });
       await error.waitFor();
-      await button('Close', error).click();
       await button('Restore').click();
       await page.getByText('(1 byte)').waitFor();
-      expect(await page.locator('pre').innerText()).toBe('1');
+      expect([await page.locator('pre').innerText(), await error.count()]).toEqual(['1', 0]);
     });
   });
 
@@ -254,14 +253,18 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
     }
   });
 
-  test('a rename keeps the original if its copy fails after status 200', async () => {
+  test.each([
+    ['fails after status 200', LATE_ERROR, 'Out of space.'],
+    ['is cut short by a proxy', { body: '<?xml version="1.0"?>\n  ' }, 'connect to the node. The outcome is unknown'],
+    ['times out in a proxy', { status: 504 }, 'did not respond in time. The outcome is unknown'],
+  ])('a rename keeps the original if its copy %s', async (_, response, message) => {
     await put('plain/late/a.txt');
     await page.route(/\/object\//, (route) =>
-      route.request().method() === 'PUT' ? route.fulfill(LATE_ERROR) : route.fallback(),
+      route.request().method() === 'PUT' ? route.fulfill(response) : route.fallback(),
     );
     await visit('files/plain/late/');
     await startRename('a.txt', 'b.txt');
-    await page.getByText(/Out of space|Renamed/).waitFor();
+    expect(await page.locator('dialog [role=alert], .toast').innerText()).toContain(message);
     expect(await request('GET', 'plain/late/a.txt')).toBe('plain/late/a.txt');
   });
 
@@ -433,12 +436,14 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
     expect(files).toEqual(Object.fromEntries(names.map((name) => [name, 'third'])));
   });
 
-  test('downloads a selection whose names do not fit in a URL', async () => {
+  test('downloads a selection whose names do not fit in a URL, and whose check is slow', async () => {
     const names = Array.from({ length: 12 }, (_, i) => `${i}${'x'.repeat(900)}`);
     await put('plain/long/-omitted', ...names.map((name) => `plain/long/${name}`));
     await visit('files/plain/long/');
     await button('Select all').click();
     await select('-omitted');
+    // The check of a large folder takes longer than other reads may.
+    await page.route(/dryRun/, (route) => page.clock.fastForward(WRITE_DEADLINE_MS).then(() => route.continue()));
     const [download] = await Promise.all([page.waitForEvent('download'), button('Download').click()]);
     expect(Object.keys(await unzip(await readFile(await download.path()))).sort()).toEqual(names.sort());
   });
