@@ -82,8 +82,13 @@ export function useRead<T>(
 
 /** Repeats the reads on screen whose key starts with `queryKey`. */
 export function reloadReads(queryKey: readonly unknown[]): void {
+  void refetch(queryKey);
+}
+
+async function refetch(queryKey: readonly unknown[]): Promise<void> {
   // By itself, a refetch would join a first request that is still in flight, whose result may predate a change.
-  void queryClient.cancelQueries({ queryKey }).then(() => queryClient.invalidateQueries({ queryKey }));
+  await queryClient.cancelQueries({ queryKey });
+  await queryClient.invalidateQueries({ queryKey });
 }
 
 /** Returns the age of a read in milliseconds, or Infinity if it has no value. Renders again every second. */
@@ -128,18 +133,21 @@ export function useChange<Input = void>(action: (input: Input) => Promise<unknow
 
 /** An action updates its own view. That is not enough if its outcome is in doubt, or the user has left that view. */
 async function performChange(action: () => Promise<unknown>): Promise<void> {
-  let isOutdated = false;
-  const onNavigate = (): void => void (isOutdated = true);
+  let hasNavigated = false;
+  let failure: unknown = null;
+  const onNavigate = (): void => void (hasNavigated = true);
   addEventListener('hashchange', onNavigate);
   try {
     await action();
   } catch (error) {
-    // An S3 error tells only in its text whether the write may have been applied.
-    isOutdated ||= isOutcomeUnknown(error) || (isOutage(error) && error.code === undefined);
+    failure = error;
     throw error;
   } finally {
     removeEventListener('hashchange', onNavigate);
-    if (isOutdated) reloadReads([]);
+    // A node that resumes may serve the first reload before it applies the write.
+    if (isOutcomeUnknown(failure)) void refetch([]).then(() => setTimeout(() => reloadReads([]), RETRY_INTERVAL_MS));
+    // An S3 error, which has no `code`, tells only in its text whether the write may have been applied.
+    else if (hasNavigated || (isOutage(failure) && failure.code === undefined)) reloadReads([]);
   }
 }
 

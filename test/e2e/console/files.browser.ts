@@ -180,6 +180,10 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
       await page.clock.fastForward(WRITE_DEADLINE_MS);
       await dialog().getByText('The outcome is unknown').waitFor();
       await page.getByText('1 item', { exact: true }).waitFor();
+      // A node that resumes may serve the reload before it applies the write.
+      await request('DELETE', `${plain}/unknown/b.txt`);
+      await page.clock.fastForward(5_000);
+      await page.getByText('No objects.').waitFor({ timeout: 10_000 });
     });
 
     test('a slow delete shows its progress and runs once, so that Undo restores the object', async () => {
