@@ -3,8 +3,8 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { ApiError, apiFetch, getElementText, parseXml } from './api.ts';
 import { PolicyForms } from './bucket-policy.tsx';
-import { readOnce, useSetting } from './bucket-rules.ts';
-import { useChange } from './data.ts';
+import { useSetting } from './bucket-rules.ts';
+import { reloadReads, useChange } from './data.ts';
 import { toFolderHash } from './object-browser.tsx';
 import { showToast } from './toast.tsx';
 import { toBucketUrl, listEntries, setVersioning, type AllowedActions } from './objects.ts';
@@ -44,7 +44,7 @@ function SettingsDialog({ bucket, allowedActions, onClose }: BucketSettingsProps
       throw new Error('The bucket still contains versions of deleted objects. Delete them permanently first.');
     }
     showToast(`Bucket “${bucket}” deleted.`);
-    onClose();
+    reloadReads(['bucket-list']);
   };
   return (
     <Dialog title={bucket} onClose={onClose} isSidePanel>
@@ -74,7 +74,7 @@ function SettingsDialog({ bucket, allowedActions, onClose }: BucketSettingsProps
       {allowedActions.includes('s3:DeleteBucket') && (
         <details>
           <summary>Delete this bucket</summary>
-          <ActionForm action={deleteBucket} label="Delete bucket" isDanger>
+          <ActionForm action={deleteBucket} onDone={onClose} label="Delete bucket" isDanger>
             <p>The bucket must be empty, including noncurrent versions and delete markers.</p>
             {hasOnlyDeletedObjects && <a href={toFolderHash(bucket, '', 'deleted')}>Show deleted objects</a>}
           </ActionForm>
@@ -85,6 +85,6 @@ function SettingsDialog({ bucket, allowedActions, onClose }: BucketSettingsProps
 }
 
 async function hasNoCurrentObjects(bucket: string): Promise<boolean> {
-  const { value } = await readOnce((signal) => listEntries(bucket, '', signal, true).next());
+  const { value } = await listEntries(bucket, '', undefined, true).next();
   return value === undefined || value.length === 0;
 }

@@ -4,17 +4,17 @@
  */
 import { QueryClient, useMutation, useQuery } from '@tanstack/preact-query';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { ApiError, formatError } from './api.ts';
-import { showErrorToast } from './toast.tsx';
+import { ApiError, formatError, isOutage, isOutcomeUnknown, READ_DEADLINE_MS, TIMEOUT_MESSAGE } from './api.ts';
+import { hideToasts, showErrorToast } from './toast.tsx';
 
 export interface ReadOptions {
-  /** Repeats the read at this interval, also after a failure. The last value then outlives a failure. */
+  /** Repeats the read at this interval, also after a failure. The last value then outlives any failure. */
   readonly refreshMs?: number;
   readonly deadlineMs?: number;
 }
 
 export interface Read<T> {
-  /** Null until the first result for this key, and after a failure unless the read repeats. */
+  /** Null until the first result for this key. It outlives an outage, which must not unmount a form and its draft. */
   readonly value: T | null;
   readonly error: string;
   /** When the request for `value` was sent, by `performance.now()`. See `useAge`. */
@@ -36,7 +36,6 @@ interface Outcome<T> extends Pick<Read<T>, 'value' | 'readAt'> {
   readonly error: unknown;
 }
 
-const READ_DEADLINE_MS = 20_000;
 const RETRY_INTERVAL_MS = 5_000;
 
 /** Nothing outlives its view, so no view starts with an old value or with that of another user. */
@@ -62,7 +61,8 @@ export function useRead<T>(
         try {
           return { value: await withDeadline(load, signal, deadlineMs), readAt, error: null };
         } catch (error) {
-          const last = refreshMs === undefined ? undefined : queryClient.getQueryData<Outcome<T>>(key);
+          const last =
+            refreshMs !== undefined || isOutage(error) ? queryClient.getQueryData<Outcome<T>>(key) : undefined;
           return { value: null, readAt: null, ...last, error };
         }
       },
@@ -82,8 +82,13 @@ export function useRead<T>(
 
 /** Repeats the reads on screen whose key starts with `queryKey`. */
 export function reloadReads(queryKey: readonly unknown[]): void {
+  void refetch(queryKey);
+}
+
+async function refetch(queryKey: readonly unknown[]): Promise<void> {
   // By itself, a refetch would join a first request that is still in flight, whose result may predate a change.
-  void queryClient.cancelQueries({ queryKey }).then(() => queryClient.invalidateQueries({ queryKey }));
+  await queryClient.cancelQueries({ queryKey });
+  await queryClient.invalidateQueries({ queryKey });
 }
 
 /** Returns the age of a read in milliseconds, or Infinity if it has no value. Renders again every second. */
@@ -116,13 +121,34 @@ export function useChange<Input = void>(action: (input: Input) => Promise<unknow
     run: (input) => {
       if (status.isRunning) return;
       status.isRunning = true;
-      mutate({ perform: () => action(input) });
+      if (error !== null) hideToasts(formatError(error));
+      mutate({ perform: () => performChange(() => action(input)) });
     },
     isRunning: isPending,
     isDone: isSuccess,
     error: error === null ? '' : formatError(error),
     reset: () => void (status.isRunning || reset()),
   };
+}
+
+/** An action updates its own view. That is not enough if its outcome is in doubt, or the user has left that view. */
+async function performChange(action: () => Promise<unknown>): Promise<void> {
+  let hasNavigated = false;
+  let failure: unknown = null;
+  const onNavigate = (): void => void (hasNavigated = true);
+  addEventListener('hashchange', onNavigate);
+  try {
+    await action();
+  } catch (error) {
+    failure = error;
+    throw error;
+  } finally {
+    removeEventListener('hashchange', onNavigate);
+    // A node that resumes may serve the first reload before it applies the write.
+    if (isOutcomeUnknown(failure)) void refetch([]).then(() => setTimeout(() => reloadReads([]), RETRY_INTERVAL_MS));
+    // An S3 error, which has no `code`, tells only in its text whether the write may have been applied.
+    else if (hasNavigated || (isOutage(failure) && failure.code === undefined)) reloadReads([]);
+  }
 }
 
 /** A fast change ends before the second click of a double click, which would repeat it or hit the next button. */
@@ -132,18 +158,9 @@ export function ignoreRepeatedClick(event: MouseEvent): void {
   event.stopPropagation();
 }
 
-/** Whether the node did not answer, or could not serve. Asking again would not change any other error. */
-function isOutage(error: unknown): boolean {
-  return error instanceof ApiError && (error.status === 0 || error.status >= 500);
-}
-
-export async function withDeadline<T>(
-  load: (signal: AbortSignal) => Promise<T>,
-  parent = new AbortController().signal,
-  ms = READ_DEADLINE_MS,
-): Promise<T> {
+async function withDeadline<T>(load: (signal: AbortSignal) => Promise<T>, parent: AbortSignal, ms: number): Promise<T> {
   const deadline = AbortSignal.timeout(ms);
   const { promise, reject } = Promise.withResolvers<never>();
-  deadline.addEventListener('abort', () => reject(new ApiError(0, 'The node did not respond in time.')));
+  deadline.addEventListener('abort', () => reject(new ApiError(0, TIMEOUT_MESSAGE)));
   return await Promise.race([promise, load(AbortSignal.any([parent, deadline]))]);
 }
