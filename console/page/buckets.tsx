@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { BucketFeature } from '../../src/common/domain/http/bucket-types.ts';
 import { ListBuckets } from '../../src/common/operations/buckets.ts';
-import { api, apiFetch, formatError } from './api.ts';
+import { api, apiFetch, toStepError } from './api.ts';
 import { BucketSettings } from './bucket-settings.tsx';
 import { useCurrentUsage, type CountedBucket } from './bucket-usage.ts';
 import { CountAge, ReadStatus } from './controls.tsx';
@@ -34,11 +34,14 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
     try {
       if (fields.has('versioning')) await setVersioning(name, true);
     } catch (error) {
+      throw toStepError('The bucket was created', 'enabling versioning', error);
+    } finally {
       reload();
-      throw new Error(`The bucket was created, but enabling versioning failed. ${formatError(error)}`);
     }
+  };
+  const openBucket = (fields: FormData): void => {
     setCreating(false);
-    location.hash = toFolderHash(name, '');
+    location.hash = toFolderHash(getFormValue(fields, 'name'), '');
   };
   const locations = useCurrentUsage(value).flatMap((bucket) => bucket.folders.map((folder) => ({ bucket, folder })));
   return (
@@ -89,7 +92,7 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
       </ul>
       {isCreating && (
         <Dialog title="Create bucket" onClose={() => setCreating(false)}>
-          <ActionForm action={create} label="Create" busyText="Creating the bucket on all nodes…">
+          <ActionForm action={create} onDone={openBucket} label="Create" busyText="Creating the bucket on all nodes…">
             <Field
               label="Bucket name"
               name="name"

@@ -21,11 +21,14 @@ import type { RequestContext } from '../http/request/request-context.ts';
 import { implement, type Implementation } from '../http/routing/dispatcher.ts';
 import { invalidRequest, parseJsonBody, validate } from '../http/routing/json-requests.ts';
 import { sendNoContent } from '../http/routing/router.ts';
+import type { BucketTraffic } from '../http/telemetry/bucket-traffic.ts';
 import { ArchiveNames } from './archive-names.ts';
 
 /** The central directory stays in memory until the end, and the library cannot count more than 65,535 entries. */
 const MAX_ENTRIES = 50_000;
-const ENTRY_BYTES = 768;
+const ENTRY_BYTES = 640;
+/** For each file and folder. A key can have hundreds of folders. */
+const NAME_BYTES = 128;
 /** The key, the name and its folded form as strings, and the name in UTF-8. */
 const BYTES_PER_KEY_CHARACTER = 9;
 const NAMES = z.array(keyText(MAX_OBJECT_KEY_BYTES).regex(/^[^/]*\/?$/, 'Expected one path segment')).max(1000);
@@ -42,9 +45,11 @@ interface Entry {
   readonly size: number;
 }
 
-export function implementArchive({ store }: { readonly store: ObjectModel }): Implementation {
+export function implementArchive(store: ObjectModel, bucketTraffic: BucketTraffic | undefined): Implementation {
   return implement(DownloadArchive, async (input, context) => {
     const download = { store, context, input };
+    context.bucketName = input.bucket;
+    context.bucketTraffic = bucketTraffic;
     context.audit?.set({ key: input.prefix || null });
     const entries = await planEntries(download);
     if (input.dryRun || context.req.method === 'HEAD') return sendNoContent(context);
@@ -72,8 +77,9 @@ async function planEntries(download: Download): Promise<Entry[]> {
     if (encryption?.kind === 'sse-c') throw invalidRequest(`"${key}" is encrypted with a customer-provided key.`);
     if (entries.length === MAX_ENTRIES)
       throw invalidRequest(`Too many objects for one archive (limit ${MAX_ENTRIES}).`);
-    await context.memory.reserve((bytes += ENTRY_BYTES + BYTES_PER_KEY_CHARACTER * key.length));
     entries.push({ key, name: names.add(key.slice(input.prefix.lastIndexOf('/') + 1)), size });
+    bytes += ENTRY_BYTES + BYTES_PER_KEY_CHARACTER * key.length;
+    await context.memory.reserve(bytes + NAME_BYTES * names.size);
   }
   if (entries.length === 0) throw new DhtError('DHT_ERR_NOT_FOUND', 'There are no objects to download.');
   return entries;
@@ -145,6 +151,7 @@ function openArchive(download: Download, entries: readonly Entry[]): BodyReader 
     for (const { key, name, size } of entries) {
       const authz = await authorizeRead(download, key);
       const found = await store.reader.get(authz, { wantBody: true, versionId: null, customerKey: null });
+      if (isCanceled) return;
       if (found.kind === 'absent' || found.version.content.size !== size)
         throw new DhtError('DHT_ERR_CONFLICT', 'An object was deleted or replaced during the download.');
       context.audit?.finishItem({ key, action: authz.action }, true, { requestId: context.requestId, status: 200 });

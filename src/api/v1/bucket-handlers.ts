@@ -16,7 +16,8 @@ import { isPublicBucket } from '../../iam/access/decision.ts';
 import { createAdminUser, hasIdentityPolicies, isAdmin, ROOT_USER, retainLimits } from '../../iam/access/principal.ts';
 import { listNamedFolders } from '../../iam/access/visibility.ts';
 import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
-import { isBucketName, type Bucket, type Usage } from '../../model/buckets/bucket.ts';
+import { isBucketName } from '../../common/domain/identity/bucket-name.ts';
+import type { Bucket, Usage } from '../../model/buckets/bucket.ts';
 import type { ReplicationConfig } from '../../model/buckets/replication-rules.ts';
 import type { UsageLookup } from '../../model/buckets/usage.ts';
 import type { Identities } from '../../iam/identity/identities.ts';
@@ -143,8 +144,6 @@ function implementQuotas({ authorizer, buckets, jobs }: ObjectModel): Implementa
     implement(operations.GetBucketQuota, (_input, context, bucket) => describeQuota(bucket, context)),
     implement(operations.PutBucketQuota, async ({ body: { bytes, objects } }, context, bucket) => {
       await buckets.update(bucket, () => ({ quota: { bytes, objects } }));
-      // Not awaited, because computing the usage of a large bucket takes minutes.
-      void jobs.recountUsage(bucket.name);
       return await describeQuota(await buckets.get(bucket.name), context);
     }),
     implement(operations.DeleteBucketQuota, async (_input, _context, bucket) => {

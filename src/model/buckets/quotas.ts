@@ -1,6 +1,6 @@
 /**
  * Admits writes to buckets with a quota. Near the limit, a node first fetches the net writes of the others. A restart
- * forgets a node's writes, so the bucket is then counted again.
+ * or an outage hides a node's writes, so the bucket is then counted again.
  *
  * @see docs/internals/protocol/quotas.md
  */
@@ -12,9 +12,16 @@ import { createNoSuchUploadError, ModelError } from '../../common/domain/errors/
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { CountWindow, QuotaPeers, QuotaReport, QuotaResponder } from '../../common/ports/quota-peers.ts';
+import type {
+  CountWindow,
+  PeerReports,
+  QuotaPeers,
+  QuotaReport,
+  QuotaResponder,
+} from '../../common/ports/quota-peers.ts';
 import { SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import type { Bucket, QuotaLimits, StorageAmount } from './bucket.ts';
+import { Overwrites, type ReplacedVersion, type Write } from './overwrites.ts';
 import { QuotaLedger } from './quota-ledger.ts';
 import { addAmounts, AMOUNT_KINDS, combineAmounts, NO_STORAGE, readUsage } from './usage.ts';
 
@@ -38,10 +45,8 @@ interface UploadCharge {
 /** What a write is about to store. */
 export interface QuotaRequest {
   readonly amount: StorageAmount;
-  /** The body's length is unknown, so the reservation will be extended. */
-  readonly isOpenEnded?: boolean;
-  /** Measures the version that the write will destroy. Not called if the write is known to fit without its space. */
-  readonly measureReplaced?: () => Promise<StorageAmount>;
+  /** Absent if the write destroys nothing. Otherwise the writer must call `beginCommit`. */
+  readonly replaced?: ReplacedVersion;
   /** The multipart upload whose abort frees the space. */
   readonly uploadId?: string;
 }
@@ -53,27 +58,33 @@ const MIN_METADATA_LIMIT_BYTES = 64 * 2 ** 20;
 const MAX_BUCKETS = 100_000;
 /** Per bucket. For older uploads, the node that aborts them frees all of their space. */
 const MAX_TRACKED_UPLOADS = 1_000;
-/** How long writes wait for the count after a restart. */
+/** How long writes wait for the count after a restart or an outage. */
 const COUNT_WAIT_MS = 10_000;
+/** How long the request that sets a quota waits for its count. A large bucket takes minutes. */
+const NEW_QUOTA_WAIT_MS = 3_000;
 const COUNT_RETRY_MS = 10_000;
 /** The pause after an exchange, for each member. A node thus sends at most 200 requests per second for a bucket. */
 const EXCHANGE_PAUSE_MS = 5;
+const NO_PEERS: PeerReports = { reports: new Map(), downNodes: [] };
 
 /** What one node knows about a bucket with a quota. */
 class BucketState {
   readonly ledger: QuotaLedger;
+  readonly overwrites = new Overwrites();
   /** Identifies the measurement. Null if there is none. */
   measurementId: string | null = null;
   /** When the measurement was last read. Null if it must be read again. */
   readAt: MonotonicMs | null = null;
+  /** The bucket's generation at that time. The ledger has missed any writes under settings without a quota. */
+  generation: Bucket['generation'] | null = null;
   refresh: Promise<void> | null = null;
   /** False while the measurement may lack writes that this node made before it restarted. Null until first needed. */
   isComplete: boolean | null = null;
   /** Settles when the count ends, or when writes have waited long enough for it. */
   countWait: Promise<unknown> | null = null;
   nextCountAt = -Infinity;
-  /** The latest restart of another node that this node has counted the bucket for, in Unix milliseconds. */
-  peerRestartMs = 0;
+  /** The latest loss of another node's ledger that this node has counted the bucket for, in Unix milliseconds. */
+  peerLossMs = 0;
   /** Has not begun yet, so it will see every write that is already acknowledged. */
   nextExchange: Promise<void> | null = null;
   exchangePause: Promise<unknown> = Promise.resolve();
@@ -99,6 +110,8 @@ export class Quotas implements QuotaResponder {
   /** Bounded by size, because a bound on the number of entries would allocate all of them at once. */
   readonly #buckets = new LRUCache<string, BucketState>({ maxSize: MAX_BUCKETS, sizeCalculation: () => 1 });
   readonly #startedAt: MonotonicMs;
+  /** When an exchange first found each member down, in Unix milliseconds. */
+  #downSince = new Map<string, number>();
 
   constructor(deps: QuotasDeps) {
     this.#deps = deps;
@@ -110,27 +123,33 @@ export class Quotas implements QuotaResponder {
    *
    * @throws ModelError QuotaExceeded, or DhtError if the bucket's usage cannot be read.
    */
-  async reserve(
-    bucket: Bucket,
-    { amount, isOpenEnded = false, measureReplaced, uploadId }: QuotaRequest,
-  ): Promise<QuotaReservation> {
+  async reserve(bucket: Bucket, { amount, replaced, uploadId }: QuotaRequest): Promise<QuotaReservation> {
     const state = this.#open(getBucketKey(bucket));
     state.isComplete ??= this.#isCreatedSinceStart(bucket);
     if (!state.isComplete) await this.#waitForCount(bucket, state);
-    if (this.#isStale(state)) await this.#refreshOnce(bucket, state);
+    if (this.#isStale(bucket, state)) await this.#refreshOnce(bucket, state);
     if (!state.isComplete && state.measurementId === null)
       throw new DhtError('DHT_ERR_OVERLOADED', 'The bucket has a quota, and its usage is still being counted.');
     const reservation = new QuotaReservation({
       limits: bucket.quota ?? { bytes: null, objects: null },
       ledger: state.ledger,
+      overwrites: state.overwrites,
+      replaced,
       upload: uploadId === undefined ? null : state.trackUpload(uploadId),
       clock: this.#deps.clock,
       countMembers: () => this.#countMembers(),
       exchange: () => this.#queueExchange(bucket, state),
     });
-    if (isOpenEnded && measureReplaced) reservation.credit = await measureReplaced();
-    await reservation.extend(amount, isOpenEnded ? undefined : measureReplaced);
+    await reservation.extend(amount).catch((error: unknown) => {
+      reservation.settle(false);
+      throw error;
+    });
     return reservation;
+  }
+
+  /** Counts a bucket whose quota was just set, so that the next write finds its present usage. Never rejects. */
+  async countForNewQuota(name: string): Promise<void> {
+    await this.#deps.scope.withTimeout(this.#deps.recountUsage(name), NEW_QUOTA_WAIT_MS);
   }
 
   /**
@@ -139,7 +158,7 @@ export class Quotas implements QuotaResponder {
    */
   async prepareRelease(bucket: Bucket): Promise<void> {
     const state = this.#open(getBucketKey(bucket));
-    if (this.#isStale(state)) await this.#refreshOnce(bucket, state).catch(ignoreOutage);
+    if (this.#isStale(bucket, state)) await this.#refreshOnce(bucket, state).catch(ignoreOutage);
   }
 
   /**
@@ -173,9 +192,11 @@ export class Quotas implements QuotaResponder {
     this.#buckets.get(getBucketKey(bucket))?.forgetUpload(id);
   }
 
-  /** Credits freed space to the bucket. */
-  release(bucket: Pick<Bucket, 'name' | 'id'>, amount: StorageAmount): void {
-    this.#release(getBucketKey(bucket), amount);
+  /** Credits freed space to the bucket. @param name - The key, if one of its versions was destroyed. */
+  release(bucket: Pick<Bucket, 'name' | 'id'>, amount: StorageAmount, name?: string): void {
+    const key = getBucketKey(bucket);
+    this.#release(key, amount);
+    if (name !== undefined) this.#open(key).overwrites.invalidate(name);
   }
 
   /** Makes the next reservation read the usage of this bucket or, by default, of any bucket again. */
@@ -203,8 +224,9 @@ export class Quotas implements QuotaResponder {
     return this.#deps.getQuotaPeers?.()?.countMembers() ?? 1;
   }
 
-  #isStale({ readAt }: BucketState): boolean {
-    return readAt === null || elapsedMs(readAt, this.#deps.clock.monotonicNow()) >= SETTINGS_CACHE.freshMs;
+  #isStale(bucket: Bucket, { readAt, generation }: BucketState): boolean {
+    if (readAt === null || generation !== bucket.generation) return true;
+    return elapsedMs(readAt, this.#deps.clock.monotonicNow()) >= SETTINGS_CACHE.freshMs;
   }
 
   #refreshOnce(bucket: Bucket, state: BucketState): Promise<void> {
@@ -233,6 +255,7 @@ export class Quotas implements QuotaResponder {
   async #refresh(bucket: Bucket, state: BucketState): Promise<void> {
     const measurement = await readUsage(this.#deps.registers, bucket);
     state.readAt = this.#deps.clock.monotonicNow();
+    state.generation = bucket.generation;
     const measurementId = measurement && formatBallot(measurement.version);
     if (measurementId === null || measurementId !== state.measurementId) state.ledger.adopt(measurement);
     state.measurementId = measurementId;
@@ -253,29 +276,32 @@ export class Quotas implements QuotaResponder {
 
   async #exchange(bucket: Bucket, state: BucketState): Promise<void> {
     const { scope, recountUsage } = this.#deps;
-    const restartMs = await this.#fetchReports(bucket, state.ledger);
-    if (restartMs <= Math.max(bucket.createdMs, state.ledger.count.countedMs, state.peerRestartMs)) return;
-    // Neither the measurement nor a ledger has the last writes of the node that restarted.
-    state.peerRestartMs = restartMs;
+    const lossMs = await this.#fetchReports(bucket, state.ledger);
+    if (lossMs <= Math.max(bucket.createdMs, state.ledger.count.countedMs, state.peerLossMs)) return;
+    // Neither the measurement nor a report has the last writes of the node that restarted or is down.
+    state.peerLossMs = lossMs;
     await scope.withTimeout(recountUsage(bucket.name), COUNT_WAIT_MS);
     await this.#refreshOnce(bucket, state).catch(ignoreOutage);
     await this.#fetchReports(bucket, state.ledger);
   }
 
-  /** Updates the ledger, and returns when the last of the other nodes started. */
+  /** Updates the ledger, and returns when another node last started or went down. */
   async #fetchReports(bucket: Bucket, ledger: QuotaLedger): Promise<number> {
     const { clock, getQuotaPeers } = this.#deps;
     const complete = ledger.beginExchange(clock.wallNow());
-    const reports =
-      (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), ledger.count)) ?? new Map<string, QuotaReport>();
+    const { reports, downNodes } =
+      (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), ledger.count)) ?? NO_PEERS;
     complete(reports);
-    return reports.values().reduce((latest, { startedMs }) => Math.max(latest, startedMs), 0);
+    this.#downSince = new Map(downNodes.map((nodeId) => [nodeId, this.#downSince.get(nodeId) ?? clock.wallNow()]));
+    return Math.max(0, ...reports.values().map(({ startedMs }) => startedMs), ...this.#downSince.values());
   }
 }
 
 interface ReservationDeps {
   readonly limits: QuotaLimits;
   readonly ledger: QuotaLedger;
+  readonly overwrites: Overwrites;
+  readonly replaced: ReplacedVersion | undefined;
   readonly upload: UploadCharge | null;
   readonly clock: Clock;
   readonly countMembers: () => number;
@@ -284,28 +310,38 @@ interface ReservationDeps {
 }
 
 /** The quota reserved by one write. */
-export class QuotaReservation {
-  /** The space that the write frees when it commits. Other writes must not rely on it, because this one may fail. */
-  credit = NO_STORAGE;
+export class QuotaReservation implements Write {
   readonly #deps: ReservationDeps;
   readonly #max: StorageAmount;
   readonly #startMs: number;
   #reserved = NO_STORAGE;
+  #commit: PromiseWithResolvers<void> | null = null;
 
   constructor(deps: ReservationDeps) {
-    const { limits, clock } = deps;
+    const { limits, clock, overwrites, replaced } = deps;
     this.#deps = deps;
     const metadataBytes = getMetadataLimit(limits);
     this.#max = { bytes: limits.bytes ?? Infinity, objects: limits.objects ?? Infinity, metadataBytes };
     this.#startMs = clock.wallNow();
+    if (replaced) overwrites.add(replaced, this);
   }
 
-  /** Like `add`, but first fetches the writes of the other nodes if they could change the outcome. */
-  async extend(amount: StorageAmount, measureCredit?: () => Promise<StorageAmount>): Promise<void> {
-    const { ledger, countMembers, exchange } = this.#deps;
+  get reserved(): StorageAmount {
+    return this.#reserved;
+  }
+
+  get commit(): Promise<void> | null {
+    return this.#commit?.promise ?? null;
+  }
+
+  /** Like `add`, but first finds out what could change the outcome: the other nodes' writes, and replaced versions. */
+  async extend(amount: StorageAmount): Promise<void> {
+    const { ledger, overwrites, replaced, countMembers, exchange } = this.#deps;
     if (ledger.needsExchange(this.#max, amount, countMembers()) || this.#findExceeded(amount) !== null)
       await exchange();
-    if (measureCredit && this.#findExceeded(amount) !== null) this.credit = await measureCredit();
+    if (replaced && (overwrites.isSurveying || this.#findExceeded(amount) !== null))
+      await overwrites.measure(replaced.name);
+    if (this.#findExceeded(amount) !== null) await overwrites.measureAll();
     this.add(amount);
   }
 
@@ -320,20 +356,30 @@ export class QuotaReservation {
     upload?.reservations.add(this);
   }
 
+  /** Call before the write can become visible. Other writes may then wait for `settle`. */
+  beginCommit(): void {
+    this.#commit ??= Promise.withResolvers();
+  }
+
   /** Ends the reservation. @param isStored - The write took effect, or may have. */
   settle(isStored: boolean): void {
-    const { ledger, upload, clock } = this.#deps;
+    const { ledger, overwrites, replaced, upload, clock } = this.#deps;
     ledger.unreserve(this.#reserved);
     if (isStored) ledger.record(this.#reserved, this.#startMs, clock.wallNow());
     if (isStored && upload !== null) upload.stored = addAmounts(upload.stored, this.#reserved);
     upload?.reservations.delete(this);
+    if (replaced && isStored) overwrites.invalidate(replaced.name);
+    if (replaced) overwrites.delete(replaced.name, this);
+    this.#commit?.resolve();
     this.#reserved = NO_STORAGE;
   }
 
   /** Returns a limit that `amount` would exceed, or null. A limit to which it adds nothing is ignored. */
   #findExceeded(amount: StorageAmount): keyof StorageAmount | null {
-    const used = addAmounts(this.#deps.ledger.used, this.credit, -1);
-    return AMOUNT_KINDS.find((kind) => amount[kind] > 0 && used[kind] + amount[kind] > this.#max[kind]) ?? null;
+    const { ledger, overwrites, replaced } = this.#deps;
+    const find = (used: StorageAmount): keyof StorageAmount | null =>
+      AMOUNT_KINDS.find((kind) => amount[kind] > 0 && used[kind] + amount[kind] > this.#max[kind]) ?? null;
+    return find(ledger.used) && find(addAmounts(ledger.used, overwrites.sumCredits(replaced?.name), -1));
   }
 
   /** Omits the usage, because a client that may write need not be allowed to list. */

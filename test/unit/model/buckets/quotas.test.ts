@@ -21,10 +21,10 @@ async function createBucket(limits: Partial<QuotaLimits>, settings: Partial<Buck
 }
 
 /** Returns nodes that exchange their writes. Their requests must run within `fixture.run`. */
-function createCluster(): readonly [ObjectModel, ObjectModel] {
+function createCluster(isPeerDown = () => false): readonly [ObjectModel, ObjectModel] {
   const createNode = (index: 0 | 1): ObjectModel =>
     createTestObjectStore(fixture.registers, `member-${index}`, fixture.clock, {
-      getQuotaPeers: () => connectQuotas(() => [nodes[index === 0 ? 1 : 0].quotas]),
+      getQuotaPeers: () => connectQuotas(() => [isPeerDown() ? null : nodes[index === 0 ? 1 : 0].quotas]),
     });
   const nodes: readonly [ObjectModel, ObjectModel] = [createNode(0), createNode(1)];
   return nodes;
@@ -55,6 +55,15 @@ function source(count: number, size: number | null = null): BodySource & { taken
     next: () => Promise.resolve(body.taken === count ? null : Buffer.alloc(10, ++body.taken)),
   };
   return body;
+}
+
+/** Returns once the upload is reserved or refused. It sends its body when the returned function is called. */
+async function startPut(key: string, size: number): Promise<() => Promise<string>> {
+  const [started, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const body = source(size / 10, size);
+  const result = putStream(key, { size, next: () => (started.resolve(), resumed.promise.then(() => body.next())) });
+  await Promise.race([started.promise, result]);
+  return () => (resumed.resolve(), result);
 }
 
 async function recount(): Promise<Usage | null> {
@@ -159,6 +168,37 @@ describe('an overwrite at the limit', () => {
     await fixture.peer.objects.copy(authz, found, { ...PLAIN_OBJECT, checksumAlgorithm: null });
     await fixture.complete(await fixture.startUpload('part'));
     expect([await fixture.read(), await put('b', 0)]).toEqual(['part', FULL]);
+  });
+
+  test.each([100, 120])('runs beside other overwrites and a new object, with a quota of %d bytes', async (bytes) => {
+    await createBucket({ bytes });
+    for (const key of 'abcd') await put(key, 20);
+    const overwrites = [];
+    for (const key of 'abcd') overwrites.push(await startPut(key, 20));
+    expect([await put('e', bytes - 79), await put('e', bytes - 80)]).toEqual([FULL, STORED]);
+    expect(await Promise.all(overwrites.map((finish) => finish()))).toEqual([STORED, STORED, STORED, STORED]);
+    expect(await put('f', 1)).toBe(FULL);
+  });
+
+  test('lends no space that it would free, or that a delete has freed already', async () => {
+    await createBucket({ bytes: 100 });
+    expect([await put('a', 50), await put('b', 50)]).toEqual([STORED, STORED]);
+    const finish = await startPut('a', 30);
+    expect(await put('c', 1)).toBe(FULL);
+    await fixture.delete('a');
+    expect([await put('c', 21), await put('c', 20), await finish()]).toEqual([FULL, STORED, STORED]);
+  });
+
+  test('is told apart from a new object at every step of a commit', async () => {
+    for (let delay = 0; delay < 300; delay += 3) {
+      await createBucket({ bytes: 100 });
+      await put('a', 30);
+      const finishes = [await startPut('a', 30), await startPut('b', 30)];
+      const writes = finishes.map((finish) => finish());
+      for (let step = 0; step < delay; step++) await Promise.resolve();
+      const results = await Promise.all([put('c', 41), put('d', 40), ...writes]);
+      expect([delay, ...results]).toEqual([delay, FULL, STORED, STORED, STORED]);
+    }
   });
 
   test('gets no credit for a version that it keeps', async () => {
@@ -342,6 +382,47 @@ describe('on two nodes', () => {
     expect(report.mock.calls.length).toBeLessThanOrEqual(1 + (fixture.clock.wallNow() - startMs) / 5);
     expect(report.mock.calls.length).toBeLessThanOrEqual(20);
     expect(count).not.toHaveBeenCalled();
+  });
+
+  test.each([
+    ['deletes', true, STORED],
+    ['writes', false, FULL],
+  ])('the last %s of a node that is down are found by one count for each outage', async (_title, deletes, expected) => {
+    await createBucket({ bytes: 100 });
+    let isDown = false;
+    const [a, b] = createCluster(() => isDown);
+    const count = jest.spyOn(a.jobs, 'recountUsage');
+    for (const outage of [1, 2]) {
+      isDown = false;
+      expect([await fixture.run(put('a', 100, b)), await fixture.run(put('b', 101, a))]).toEqual([STORED, FULL]);
+      await b.objects.delete(authorizeOwner(BUCKET, 'a'), {});
+      if (!deletes)
+        expect([await fixture.run(put('b', 101, a)), await fixture.run(put('a', 100, b))]).toContain(STORED);
+      await fixture.advance(10);
+      isDown = true;
+      expect(await fixture.run(put('b', 100, a))).toBe(expected);
+      for (let i = 0; i < 5; i++) expect(await fixture.run(put('c', 1, a))).toBe(FULL);
+      expect(count).toHaveBeenCalledTimes(outage);
+      await a.objects.delete(authorizeOwner(BUCKET, 'b'), {});
+    }
+  });
+
+  test.each([
+    ['written', 80, FULL],
+    ['freed', 0, STORED],
+  ])('a quota that is set again counts what was %s without it', async (_title, size, expected) => {
+    await createBucket({ bytes: 100 });
+    const [a, b] = createCluster();
+    const setQuota = async (quota: QuotaLimits | null): Promise<void> => {
+      await fixture.advance(10);
+      await fixture.run(a.buckets.update(BUCKET, () => ({ quota })));
+      await b.buckets.findUncached(BUCKET);
+    };
+    expect(await fixture.run(put('a', 80 - size, b))).toBe(STORED);
+    await setQuota(null);
+    expect(await fixture.run(put('a', size, b))).toBe(STORED);
+    await setQuota({ bytes: 100, objects: null });
+    expect(await fixture.run(put('b', 21, b))).toBe(expected);
   });
 
   test('a lifecycle rule frees space for the other node', async () => {
