@@ -51,13 +51,13 @@ const MAX_SPARE_BYTES = 4 * CHUNK_BYTES + PAGE_BYTES;
 const WASM_PAGE_BYTES = 65_536;
 const POISON_BYTE = 0xdb;
 
-/** The chunks are followed by their reference counts, and by the scratch areas of the kernels. */
-const COUNTS_ADDRESS = POOL_CHUNKS * CHUNK_BYTES;
-/** 64 KiB. */
-export const MD5_SCRATCH_ADDRESS = COUNTS_ADDRESS + WASM_PAGE_BYTES;
+/** The scratch areas come first, because the MD5 kernel has their addresses built in. This one has 64 KiB. */
+export const MD5_SCRATCH_ADDRESS = 0;
 /** 320 KiB. */
-export const CODEC_SCRATCH_ADDRESS = MD5_SCRATCH_ADDRESS + WASM_PAGE_BYTES;
-const POOL_PAGES = CODEC_SCRATCH_ADDRESS / WASM_PAGE_BYTES + 5;
+export const CODEC_SCRATCH_ADDRESS = WASM_PAGE_BYTES;
+const COUNTS_ADDRESS = CODEC_SCRATCH_ADDRESS + 5 * WASM_PAGE_BYTES;
+const CHUNKS_ADDRESS = COUNTS_ADDRESS + WASM_PAGE_BYTES;
+const POOL_PAGES = (CHUNKS_ADDRESS + POOL_CHUNKS * CHUNK_BYTES) / WASM_PAGE_BYTES;
 
 /** WebAssembly memory is the only way to get a page-aligned address in Node. Null if the allocation failed. */
 export const poolMemory = allocatePool();
@@ -82,7 +82,7 @@ function getCounts(pool: SharedArrayBuffer): Reference['counts'] {
 
 /** Returns the Buffer that owns a reference which has already been counted. */
 function createView(reference: Reference, length: number): Buffer {
-  const view = Buffer.from(reference.counts.buffer, reference.slot * CHUNK_BYTES, length);
+  const view = Buffer.from(reference.counts.buffer, CHUNKS_ADDRESS + reference.slot * CHUNK_BYTES, length);
   references.set(view, reference);
   finalizer.register(view, reference, view);
   return view;
