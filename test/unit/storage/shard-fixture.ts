@@ -48,7 +48,7 @@ export async function stageShard(
   index = SLOT,
   check: BodyCheck = 'size',
 ): Promise<void> {
-  const writer = await store.bodies.openBody(key, bodyId, check, 'replica', BODY.length);
+  const writer = await store.bodies.openBody(key, bodyId, check, 'replica', { size: BODY.length, dataShards: 2 });
   if (writer === 'busy') throw new Error(writer);
   const shard = getShard(index);
   for (let at = writer.length; at < shard.length; at += CHUNK_BYTES)
