@@ -279,11 +279,14 @@ function createObjectServices(
   const { settings, deps, clusterTime, clock, node, startedNode, registers, localReplica, isSingleNode } = context;
   const { scope, random, log, meter, audit, s3Options = DEFAULT_SERVER_OPTIONS } = deps;
   const maxScanIntervalMs = s3Options.staleUploads.intervalMs ?? getStaleUploadSetting(settings, s3Options);
-  const sealers = new HashThreads(log, {
-    // A rebuild saturates only its own node's main thread.
-    getThreadsMax: (isRebuild) =>
-      settings.hashThreads ?? getDefaultThreadCount(isRebuild ? 1 : countNodesOnHost(startedNode())),
-  });
+  const sealers = new HashThreads(
+    { log, clock },
+    {
+      // A rebuild saturates only its own node's main thread.
+      getThreadsMax: (isRebuild) =>
+        settings.hashThreads ?? getDefaultThreadCount(isRebuild ? 1 : countNodesOnHost(startedNode())),
+    },
+  );
   const store = new ObjectModel(
     {
       clusterTime,

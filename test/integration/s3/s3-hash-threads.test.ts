@@ -3,6 +3,7 @@ import { hash, randomBytes } from 'node:crypto';
 import { request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
+import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { HashThread } from '../../../src/platform/runtime/sealing/hash-thread.ts';
 import {
   HashThreads,
@@ -40,7 +41,7 @@ afterEach(async () => {
 /** Unless threads are disabled, every streamed upload starts one, which exits as soon as it has no stream. */
 async function start(options: Partial<HashThreadsOptions> = {}): Promise<void> {
   log = new RecordingLog();
-  pool = new HashThreads(log, { getThreadsMax: () => 1, idleTimeoutMs: 1, ...options });
+  pool = new HashThreads({ log, clock: new NodeClock() }, { getThreadsMax: () => 1, idleTimeoutMs: 1, ...options });
   gateway = await S3Gateway.start(undefined, undefined, undefined, false, {
     open(plan) {
       pool.open({ ...plan, size: THREAD_START_BYTES }).abort();

@@ -6,9 +6,9 @@
  */
 import { availableParallelism } from 'node:os';
 import { extname } from 'node:path';
-import { setImmediate } from 'node:timers/promises';
 import type { ShardSpec } from '../../../common/domain/bodies/erasure-code.ts';
 import type { SealPlan } from '../../../common/domain/bodies/seal-plan.ts';
+import { sleep, type Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { DecoderStream, DecoderWorkers, Sealer, Sealers } from '../../../common/ports/sealers.ts';
 import { BodySealer } from '../../../common/seal/body-sealer.ts';
@@ -45,7 +45,7 @@ export function getDefaultThreadCount(nodeCount: number, coreCount = availablePa
   return Math.min(Math.ceil(coreCount / nodeCount) - 1, MAX_DEFAULT_THREADS);
 }
 
-function openInPlace(plan: SealPlan): Sealer {
+function openInPlace(plan: SealPlan, clock: Clock): Sealer {
   const sealer = new BodySealer(plan);
   return {
     get byteCount() {
@@ -55,19 +55,21 @@ function openInPlace(plan: SealPlan): Sealer {
     take: () => sealer.take(),
     end: () => sealer.end(),
     // By then the replicas' writes have started, and the other uploads of this turn can share the MD5 kernel.
-    finish: () => setImmediate().then(() => sealer.finish()),
+    finish: () => sleep(clock, 0).then(() => sealer.finish()),
     abort: () => sealer.abort(),
   };
 }
 
 export class HashThreads implements Sealers, DecoderWorkers {
   readonly #log: Log;
+  readonly #clock: Clock;
   readonly #options: Required<HashThreadsOptions>;
   readonly #threads = new Set<HashThread>();
   #demand = { bytes: 0, sinceMs: -Infinity };
   #isStopped = false;
 
-  constructor(log: Log, options: HashThreadsOptions) {
+  constructor({ log, clock }: { readonly log: Log; readonly clock: Clock }, options: HashThreadsOptions) {
+    this.#clock = clock;
     this.#log = log;
     this.#options = { idleTimeoutMs: IDLE_TIMEOUT_MS, workerUrl: WORKER_URL, ...options };
   }
@@ -79,7 +81,7 @@ export class HashThreads implements Sealers, DecoderWorkers {
   open(plan: SealPlan): Sealer {
     const { size } = plan;
     const thread = size !== null && size >= MIN_THREAD_BODY_BYTES ? this.#chooseThread(size, false) : undefined;
-    return thread?.openSealer(plan) ?? openInPlace(plan);
+    return thread?.openSealer(plan) ?? openInPlace(plan, this.#clock);
   }
 
   openDecoder(spec: ShardSpec): DecoderStream | null {

@@ -7,6 +7,7 @@ import { CHUNK_BYTES } from '../../../../../src/common/domain/limits.ts';
 import { computeBodyDigest } from '../../../../../src/common/encoding/body-digest.ts';
 import { ShardDecoder } from '../../../../../src/common/encoding/shard-decoder.ts';
 import type { DecoderStream, Sealer } from '../../../../../src/common/ports/sealers.ts';
+import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
 import {
   HashThreads,
   getDefaultThreadCount,
@@ -39,7 +40,7 @@ afterEach(() => pool.stop());
 
 function createPool(options: Partial<HashThreadsOptions> = {}): void {
   log = new RecordingLog();
-  pool = new HashThreads(log, { getThreadsMax: () => 1, ...options });
+  pool = new HashThreads({ log, clock: new NodeClock() }, { getThreadsMax: () => 1, ...options });
 }
 
 /** Starts a thread if the pool allows one more. */
