@@ -78,10 +78,22 @@ class Copies implements Pieces {
 
   fetch(range: ByteRange, timeoutMs: number): Promise<Buffer | null> {
     const context = this.#context;
-    const { name, body, onMissing } = this.#task;
-    const isSmall = body.size <= context.options.bodies.inlineBytesMax;
-    const deps = { ...getBodySourceDeps(context), onMissing, ...(!isSmall && { hedgeDelayMs: this.hedgeDelayMs }) };
-    return fetchBody(deps, getView(context).layout, name, body, this.#rank(), timeoutMs, isSmall ? undefined : range);
+    const { name, body, holders, onMissing } = this.#task;
+    const { layout } = getView(context);
+    const deps = { ...getBodySourceDeps(context), onMissing };
+    if (body.size > context.options.bodies.inlineBytesMax)
+      return fetchBody(
+        { ...deps, hedgeDelayMs: this.hedgeDelayMs },
+        layout,
+        name,
+        body,
+        this.#rank(),
+        timeoutMs,
+        range,
+      );
+    // The nearest replica has just failed to send this body with its record.
+    const others = findReplicasOfName(layout, name).all.filter((id) => !holders.includes(id));
+    return fetchBody(deps, layout, name, body, [...holders, ...others], timeoutMs);
   }
 
   async probe(timeoutMs: number): Promise<ProbeResult> {
