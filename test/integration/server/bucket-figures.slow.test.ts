@@ -84,12 +84,12 @@ test('credentials reveal the figures of each bucket, and the metrics token nothi
   const du = (...args: string[]) => runCli({ url, key: KEY, region: 'us-east-1' }, ['du', ...args]);
   expect((await du('s3://payroll')).stdout).toBe(
     [
-      'KIND                SIZE     COUNT',
-      'current objects     20 B     1',
-      'old versions        103 B    2',
-      'delete markers      -        1',
-      'unfinished uploads  3.9 KiB  1',
-      'total               4.0 KiB\n',
+      'KIND                          SIZE     COUNT',
+      'current objects               20 B     1',
+      'noncurrent versions           103 B    2',
+      'delete markers                -        1',
+      'incomplete multipart uploads  3.9 KiB  1',
+      'total                         4.0 KiB\n',
     ].join('\n'),
   );
   expect(JSON.parse((await du('s3://payroll/june/', '--json')).stdout)).toEqual({

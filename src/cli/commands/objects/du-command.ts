@@ -12,7 +12,7 @@ import { NodeClient } from '../connection/node-client.ts';
 import { formatTable, printResult } from '../output.ts';
 import { ProgressLine } from '../recovery/fsck-command.ts';
 import { readWithRetries } from './retries.ts';
-import { parseS3Uri } from './s3-uri.ts';
+import { parseS3Uri, toDirectoryPrefix } from './s3-uri.ts';
 
 interface Amount {
   count: number;
@@ -22,14 +22,15 @@ interface Amount {
 export function registerDuCommand(program: Command, context: CommandContext): void {
   program
     .command('du <prefix>')
-    .description('show the space of current objects, old versions and unfinished uploads in s3://BUCKET[/PREFIX]')
+    .description('show what takes the space in s3://BUCKET[/PREFIX]')
     .action((target: string) => printSpace(context, target));
 }
 
 async function printSpace(context: CommandContext, target: string): Promise<void> {
   const uri = parseS3Uri(target);
   if (uri === null) throw createUsageError(`expected s3://BUCKET[/PREFIX], got "${target}"`);
-  const listing = { client: createLister(context), bucket: uri.bucket, filter: { prefix: uri.key } };
+  const prefix = uri.key && toDirectoryPrefix(uri.key);
+  const listing = { client: createLister(context), bucket: uri.bucket, filter: { prefix } };
   const progress = new ProgressLine(context.deps);
   const [current, noncurrent] = [createAmount(), createAmount()];
   let deleteMarkers = 0;
@@ -52,9 +53,9 @@ async function printSpace(context: CommandContext, target: string): Promise<void
   const table = formatTable([
     ['KIND', 'SIZE', 'COUNT'],
     ['current objects', ...toCells(current)],
-    ['old versions', ...toCells(noncurrent)],
+    ['noncurrent versions', ...toCells(noncurrent)],
     ['delete markers', '-', String(deleteMarkers)],
-    ['unfinished uploads', ...(uploads === null ? ['unknown', 'access denied'] : toCells(uploads))],
+    ['incomplete multipart uploads', ...(uploads === null ? ['unknown', 'access denied'] : toCells(uploads))],
     ['total', `${uploads === null ? 'at least ' : ''}${formatBytes(bytes)}`],
   ]);
   printResult(context, { bytes, current, noncurrent, deleteMarkers, uploads }, table);
@@ -66,7 +67,8 @@ async function measureUploads(listing: Listing, progress: ProgressLine): Promise
     // The upload may have ended since it was listed.
     const bytes = await sumPartSizes(listing, upload).catch(ignoreStatus(404));
     if (bytes !== null) add(uploads, bytes);
-    if (uploads.count > 10) progress.show(`Counted ${uploads.count} unfinished uploads. Now at ${upload.key}`);
+    if (uploads.count > 10)
+      progress.show(`Counted ${uploads.count} incomplete multipart uploads. Now at ${upload.key}`);
   }
   return uploads;
 }
