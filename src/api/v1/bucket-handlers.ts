@@ -134,10 +134,13 @@ function implementSandbox(store: ObjectModel, sandbox: Sandbox): Implementation[
   ];
 }
 
-function implementQuotas({ authorizer, buckets, jobs }: ObjectModel): Implementation[] {
+function implementQuotas({ authorizer, buckets, jobs, quotas }: ObjectModel): Implementation[] {
   const describeQuota = async (bucket: Bucket, context: RequestContext): Promise<QuotaJson> => {
     const { bytes, objects } = bucket.quota ?? { bytes: null, objects: null };
-    const usage = authorizer.mayReadUsage(describeCaller(context), bucket) ? await jobs.getUsage(bucket) : null;
+    if (!authorizer.mayReadUsage(describeCaller(context), bucket))
+      return { bytes, objects, used: null, isUsageDenied: true };
+    // The nodes track the writes only of buckets with a quota.
+    const usage = await (bucket.quota === null ? jobs.getUsage(bucket) : quotas.estimateUsage(bucket));
     return { bytes, objects, used: toUsageJson(usage) };
   };
   return [
@@ -208,6 +211,10 @@ async function listBuckets(store: ObjectModel, context: RequestContext): Promise
       folders: findListablePrefixes(store, caller, bucket),
       used: toUsageJson(findUsage?.(bucket) ?? null),
       features: listFeatures(store, caller, bucket),
+      ...(bucket.quota !== null &&
+        store.authorizer.authorizeQuotaRead({ ...caller, action: 's3:GetBucketQuota' }, bucket) !== null && {
+          quota: bucket.quota,
+        }),
     };
     // Nothing limits the number of buckets, so the reservation grows with the result.
     resultLength += JSON.stringify(summary).length;

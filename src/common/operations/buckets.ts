@@ -78,7 +78,7 @@ export const PutBucketQuota = defineOperation({
   permission: 's3:PutBucketQuota',
   credentials: AUTHENTICATED,
   body: z
-    .strictObject({ bytes: quotaLimit, objects: quotaLimit, used: responseField })
+    .strictObject({ bytes: quotaLimit, objects: quotaLimit, used: responseField, isUsageDenied: responseField })
     .refine(({ bytes, objects }) => bytes !== null || objects !== null, 'Specify bytes, objects, or both'),
   output: quotaSchema,
   errors: BUCKET_NOT_FOUND,

@@ -44,6 +44,27 @@ export class QuotaLedger {
     return this.#reports.values().reduce((sum, { net }) => addAmounts(sum, net), own);
   }
 
+  /** Whether the nodes have had to exchange their writes since `count` began. */
+  get isNearLimit(): boolean {
+    return this.#exchangedMs !== null;
+  }
+
+  /**
+   * Returns the usage within the bounds that `count` and the writes since then allow. Unlike an exchange, this changes
+   * nothing, so a reader cannot affect which writes are admitted.
+   *
+   * @param reports - About `count`, by node ID.
+   */
+  estimate(reports: ReadonlyMap<string, QuotaReport>): StorageAmount {
+    const known = new Map(this.#reconciled === this.count ? this.#reports : []);
+    for (const [nodeId, report] of reports) known.set(`${nodeId}/${report.openedMs}`, report);
+    const ledgers = [{ ...this.#counted, net: addAmounts(this.#history.net, this.#pending) }, ...known.values()];
+    const addUncounted = (bound: keyof CountedWrites): StorageAmount =>
+      ledgers.reduce<StorageAmount>((sum, it) => addAmounts(sum, addAmounts(it.net, it[bound], -1)), this.count);
+    const atLeast = combineAmounts(Math.max, addUncounted('maxCounted'), this.used);
+    return combineAmounts(Math.max, NO_STORAGE, combineAmounts(Math.min, addUncounted('minCounted'), atLeast));
+  }
+
   reserve(amount: StorageAmount): void {
     this.#pending = addAmounts(this.#pending, amount);
     this.#unchecked = addAmounts(this.#unchecked, amount);

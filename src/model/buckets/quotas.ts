@@ -6,6 +6,7 @@
  */
 import { LRUCache } from 'lru-cache';
 import { formatBallot } from '../../common/domain/registers/ballot.ts';
+import { formatBytes } from '../../common/domain/formatting/byte-text.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { createNoSuchUploadError, ModelError } from '../../common/domain/errors/model-error.ts';
@@ -20,7 +21,7 @@ import type {
   QuotaResponder,
 } from '../../common/ports/quota-peers.ts';
 import { SETTINGS_CACHE } from '../../documents/document-cache.ts';
-import type { Bucket, QuotaLimits, StorageAmount } from './bucket.ts';
+import type { Bucket, QuotaLimits, StorageAmount, Usage } from './bucket.ts';
 import { Overwrites, type ReplacedVersion, type Write } from './overwrites.ts';
 import { QuotaLedger } from './quota-ledger.ts';
 import { addAmounts, AMOUNT_KINDS, combineAmounts, NO_STORAGE, readUsage } from './usage.ts';
@@ -145,6 +146,24 @@ export class Quotas implements QuotaResponder {
       throw error;
     });
     return reservation;
+  }
+
+  /**
+   * Returns the usage that writes are checked against, or null before the first count. Starts no count.
+   *
+   * @throws DhtError if the bucket's usage cannot be read.
+   */
+  async estimateUsage(bucket: Bucket): Promise<Usage | null> {
+    const key = getBucketKey(bucket);
+    const state = this.#open(key);
+    if (this.#isStale(bucket, state)) await this.#refreshOnce(bucket, state);
+    if (state.measurementId === null) return null;
+    const { ledger } = state;
+    const { count } = ledger;
+    // A node that replies loses its share, so a bucket that is far below its limit is left alone.
+    const peers = ledger.isNearLimit ? await this.#deps.getQuotaPeers?.()?.fetchReports(key, count) : null;
+    const { reports } = peers && ledger.count === count ? peers : NO_PEERS;
+    return { ...ledger.estimate(reports), countedMs: ledger.count.countedMs };
   }
 
   /** Counts a bucket whose quota was just set, so that the next write finds its present usage. Never rejects. */
@@ -386,11 +405,11 @@ export class QuotaReservation implements Write {
   #createRejection(isOverMetadata: boolean): ModelError {
     const { limits } = this.#deps;
     const amounts = [
-      ...(limits.bytes === null ? [] : [`${limits.bytes} bytes`]),
-      ...(limits.objects === null ? [] : [`${limits.objects} objects`]),
-      ...(isOverMetadata ? [`${getMetadataLimit(limits)} bytes of metadata`] : []),
+      ...(limits.bytes === null ? [] : [formatBytes(limits.bytes)]),
+      ...(limits.objects === null ? [] : [`${limits.objects} object${limits.objects === 1 ? '' : 's'}`]),
+      ...(isOverMetadata ? [`${formatBytes(getMetadataLimit(limits))} of metadata`] : []),
     ];
-    return new ModelError('QuotaExceeded', `Bucket quota exceeded (limit ${amounts.join(' and ')}).`);
+    return new ModelError('QuotaExceeded', `The bucket quota is exceeded (limit ${amounts.join(' and ')}).`);
   }
 }
 

@@ -133,11 +133,11 @@ export class Authorizer {
     return this.authorizeVersion({ ...query, mode }, bucket, null, null);
   }
 
-  #isWriter({ principal, conditionValues: requestValues }: AccessQuery, bucket: Bucket): boolean {
+  #isWriter(query: AccessQuery, bucket: Bucket): boolean {
+    const { principal, conditionValues: requestValues, sharedBudget = { steps: MAX_EVALUATION_STEPS } } = query;
     if (principal.kind !== 'user') return false;
     // The headers of an upload could have any value.
     const conditionValues: ConditionValues = (key) => (appliesToAllActions(key) ? requestValues(key) : undefined);
-    const sharedBudget = { steps: MAX_EVALUATION_STEPS };
     const upload = { principal, action: 's3:PutObject', conditionValues, sharedBudget, isProvisional: true } as const;
     return ['x', ...listExampleUploadKeys(principal, bucket.name, bucket.access.policy, requestValues)]
       .slice(0, MAX_EXAMPLE_KEYS)

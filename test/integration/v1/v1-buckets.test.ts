@@ -129,16 +129,18 @@ async function readQuota(credential: Credential): Promise<unknown> {
   await gateway.store.buckets.update('photos', () => ({ quota: { bytes: 100, objects: null } }));
   await gateway.store.jobs.runScan();
   const { status, text } = await gateway.send('GET', '/v1/buckets/photos/quota', { credential });
+  const { buckets } = JSON.parse((await gateway.send('GET', '/v1/buckets', { credential })).text) as BucketListJson;
+  expect(buckets[0]?.quota).toEqual(status === 200 ? { bytes: 100, objects: null } : undefined);
   return status === 200 ? JSON.parse(text) : status;
 }
 
-const LIMITS_ONLY = { bytes: 100, objects: null, used: null };
+const LIMITS_ONLY = { bytes: 100, objects: null, used: null, isUsageDenied: true };
 
 test.each([
   ['photos/', ['write'], LIMITS_ONLY],
   ['photos/in/', ['write', 'list'], LIMITS_ONLY],
   ['photos/', ['administer'], LIMITS_ONLY],
-  ['photos/', ['write', 'list'], { ...LIMITS_ONLY, used: expect.objectContaining({ bytes: 5 }) }],
+  ['photos/', ['write', 'list'], { bytes: 100, objects: null, used: expect.objectContaining({ bytes: 5 }) }],
   ['photos/', ['read', 'list', 'delete'], 403],
   ['other/', ['write'], 403],
 ] as const)('a user of %s with %j reads the quota as %j', async (resource, permissions, expected) => {
@@ -154,6 +156,26 @@ test.each([
   const Statement = [{ Effect: 'Deny', Principal: '*', Action, Resource: `arn:aws:s3:::${resource}` }];
   expect((await gateway.send('PUT', '/photos?policy', { body: JSON.stringify({ Statement }) })).status).toBe(204);
   expect(await readQuota(writer)).toEqual(expected);
+});
+
+test('a reader is told that write permission reveals the quota', async () => {
+  const credential = await gateway.addUser('reader', [{ resource: 'photos/', permissions: ['read'] }]);
+  const { text } = await gateway.send('GET', '/v1/buckets/photos/quota', { credential });
+  expect(text).toContain('requires write or administer permission');
+});
+
+test('the usage of a quota includes the writes since the count', async () => {
+  await gateway.send('PUT', '/v1/buckets/photos/quota', { body: '{"bytes":2048}' });
+  await gateway.send('PUT', '/photos/b', { body: 'x'.repeat(2000) });
+  const { text } = await gateway.send('GET', '/v1/buckets/photos/quota');
+  expect(JSON.parse(text)).toMatchObject({ used: { bytes: 2005, objects: 2 } });
+});
+
+test('a quota refusal starts with its title, which the CLI then omits, and gives the limit in units', async () => {
+  await gateway.send('PUT', '/v1/buckets/photos/quota', { body: '{"bytes":2048}' });
+  const { text } = await gateway.send('PUT', '/v1/objects/photos/b', { body: 'x'.repeat(3000) });
+  const title = 'The bucket quota is exceeded';
+  expect(JSON.parse(text)).toMatchObject({ title, detail: `${title} (limit 2.0 KiB).` });
 });
 
 test('a transfer moves access from the previous owner to the new one', async () => {

@@ -191,9 +191,8 @@ export async function authorizeAction(
   context.audit?.recordDecision(authz !== null, action);
   if (authz === null) {
     if (bucketName === undefined) throw new DhtError('DHT_ERR_FORBIDDEN', `Access denied: a policy denies ${action}.`);
-    const required = ADMIN_ACTIONS.includes(action)
-      ? 'the admin role'
-      : `${getRequiredPermission(action)} permission on the bucket`;
+    const permission = action === 's3:GetBucketQuota' ? 'write or administer' : getRequiredPermission(action);
+    const required = ADMIN_ACTIONS.includes(action) ? 'the admin role' : `${permission} permission on the bucket`;
     throw new DhtError('DHT_ERR_FORBIDDEN', `Access denied: requires ${required}.`);
   }
   if (bucketName !== undefined && bucket === null)

@@ -151,15 +151,16 @@ async function runSandbox(context: CommandContext, bucket: string, { exempt, cle
 }
 
 function formatAge({ deps }: CommandContext, { counted }: UsageJson): string {
-  return `measured ${formatDuration(Math.max(0, deps.clock.wallNow() - Date.parse(counted)) / 1000)} ago`;
+  return `counted ${formatDuration(Math.max(0, deps.clock.wallNow() - Date.parse(counted)) / 1000)} ago`;
 }
 
-function formatQuota(context: CommandContext, { bytes, objects, used }: QuotaJson): string {
+function formatQuota(context: CommandContext, { bytes, objects, used, isUsageDenied }: QuotaJson): string {
   if (bytes === null && objects === null)
     return used === null ? 'no quota' : `no quota, ${formatUsage(used)}, ${formatAge(context, used)}`;
+  const noUsage = isUsageDenied ? 'usage requires permission to list the whole bucket' : 'usage not counted yet';
   return [
     ...(bytes === null ? [] : [`${used ? `${formatBytes(used.bytes)} of ` : ''}${formatBytes(bytes)}`]),
     ...(objects === null ? [] : [`${used ? `${used.objects} of ` : ''}${formatObjectCount(objects)}`]),
-    used === null ? 'usage not measured yet, or you may not list the bucket' : formatAge(context, used),
+    used === null ? noUsage : formatAge(context, used),
   ].join(', ');
 }

@@ -1,12 +1,12 @@
 /** The response body with the figures of each bucket. See schema-parts.ts. */
 import * as z from 'zod';
-import { usageSchema } from './bucket-types.ts';
-import { count, int, string, strings, type InferJson } from './schema-parts.ts';
+import { quotaLimitsSchema, usageSchema } from './bucket-types.ts';
+import { count, string, strings, type InferJson } from './schema-parts.ts';
 
 const bucketSchema = z.object({
   name: string,
-  used: usageSchema.nullable().describe('Null if it has not been measured yet.'),
-  quota: z.object({ bytes: int.nullable(), objects: int.nullable() }).nullable(),
+  used: usageSchema.nullable().describe('Null if it has not been counted yet.'),
+  quota: quotaLimitsSchema.nullable(),
   requests: count,
   clientErrors: count.describe('Responses with a 4xx status.'),
   serverErrors: count.describe('Responses with a 5xx status.'),

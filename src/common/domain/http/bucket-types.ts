@@ -38,7 +38,7 @@ export type RewindPageJson = InferJson<typeof rewindPageSchema>;
 export const usageSchema = z.object({
   bytes: int.describe('Includes noncurrent versions and the parts of open multipart uploads.'),
   objects: int.describe('Includes noncurrent versions.'),
-  counted: timestamp.describe('When the usage was measured.'),
+  counted: timestamp.describe('When the bucket was counted.'),
 });
 export type UsageJson = InferJson<typeof usageSchema>;
 
@@ -46,6 +46,12 @@ export const currentUsageSchema = z.object({
   used: usageSchema.nullable().describe('Null until the first count, or if the caller may not list the whole bucket.'),
   isCounting: boolean.describe('Whether a newer count is queued or running.'),
 });
+
+export const quotaLimitsSchema = z.object({
+  bytes: int.nullable().describe('Null if unlimited.'),
+  objects: int.nullable().describe('Null if unlimited. Includes noncurrent versions.'),
+});
+export type QuotaLimitsJson = InferJson<typeof quotaLimitsSchema>;
 
 const bucketFeature = z.enum(['public', 'locked', 'versioned', 'encrypted', 'replicated']);
 export type BucketFeature = InferJson<typeof bucketFeature>;
@@ -60,6 +66,7 @@ export const bucketSummarySchema = z.object({
     .nullable()
     .describe('Null until the first count, or if the caller may neither list the whole bucket nor read its quota.'),
   features: z.array(bucketFeature).optional().describe('Omits those whose setting the caller may not read.'),
+  quota: quotaLimitsSchema.optional().describe('Absent if there is none, or if the caller may not read it.'),
   isLost: boolean.optional().describe("The bucket's record is lost, so only its name is known."),
 });
 export type BucketSummaryJson = InferJson<typeof bucketSummarySchema>;
@@ -77,9 +84,10 @@ export const sandboxSchema = z.object({
   exemptHosts: strings.describe('Each HOST[:PORT] under which public and presigned objects have no sandbox.'),
 });
 
-export const quotaSchema = z.object({
-  bytes: int.nullable().describe('Null if unlimited.'),
-  objects: int.nullable().describe('Null if unlimited. Includes noncurrent versions.'),
-  used: usageSchema.nullable().describe('Null until the first count.'),
+export const quotaSchema = quotaLimitsSchema.extend({
+  used: usageSchema
+    .nullable()
+    .describe('Null until the first count. With a quota, includes the later writes that the node knows of.'),
+  isUsageDenied: boolean.optional().describe('`used` is null because the caller may not list the whole bucket.'),
 });
 export type QuotaJson = InferJson<typeof quotaSchema>;

@@ -78,6 +78,33 @@ async function storeUsage(usage: Partial<Usage>): Promise<void> {
   fixture.peer.quotas.invalidateUsage();
 }
 
+describe('the estimated usage', () => {
+  const estimate = async (node: ObjectModel): Promise<number | undefined> =>
+    (await fixture.run(node.quotas.estimateUsage(await node.buckets.get(BUCKET))))?.bytes;
+
+  test('includes the writes of other nodes near the limit, and starts no count', async () => {
+    await createBucket({ bytes: 100 });
+    const [writer, idle] = createCluster();
+    await fixture.run(writer.jobs.recountUsage(BUCKET));
+    expect([await fixture.run(put('a', 90, writer)), await fixture.run(put('b', 20, writer))]).toEqual([STORED, FULL]);
+    const recountUsage = jest.spyOn(idle.jobs, 'recountUsage');
+    expect([await estimate(writer), await estimate(idle)]).toEqual([90, 90]);
+    expect(recountUsage).not.toHaveBeenCalled();
+  });
+
+  test('follows a new count without a message, far below the limit', async () => {
+    await createBucket({ bytes: 1000 });
+    const [writer, idle] = createCluster();
+    await fixture.run(idle.jobs.recountUsage(BUCKET));
+    expect(await estimate(idle)).toBe(0);
+    await fixture.run(put('a', 10, writer));
+    await fixture.run(idle.jobs.recountUsage(BUCKET));
+    const report = jest.spyOn(writer.quotas, 'report');
+    expect(await estimate(idle)).toBe(10);
+    expect(report).not.toHaveBeenCalled();
+  });
+});
+
 describe('a byte quota', () => {
   test('rejects a write that exceeds it and accepts one that fits', async () => {
     await createBucket({ bytes: 100 });

@@ -1,4 +1,4 @@
-/** `dht bucket`: requests and output. `counted` is the API's field name for the time of measurement. */
+/** `dht bucket`: requests and output. */
 import { expect, jest, test } from '@jest/globals';
 import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../../src/common/domain/errors/exit-codes.ts';
@@ -76,18 +76,16 @@ test.each([
 
 test('shows the quota with its usage, and clears it', async () => {
   expect(await run(QUOTA)).toMatchObject({
-    stdout: '512.0 MiB of 10.0 GiB, 3 of 5 objects, measured 3 min ago\n',
+    stdout: '512.0 MiB of 10.0 GiB, 3 of 5 objects, counted 3 min ago\n',
     request: ['GET', '/v1/buckets/photos/quota', null],
   });
-  expect((await run({ ...QUOTA, objects: null, used: null })).stdout).toBe(
-    '10.0 GiB, usage not measured yet, or you may not list the bucket\n',
-  );
-  expect((await run({ bytes: null, objects: 1, used: null })).stdout).toBe(
-    '1 object, usage not measured yet, or you may not list the bucket\n',
+  expect((await run({ ...QUOTA, objects: null, used: null })).stdout).toBe('10.0 GiB, usage not counted yet\n');
+  expect((await run({ bytes: null, objects: 1, used: null, isUsageDenied: true })).stdout).toBe(
+    '1 object, usage requires permission to list the whole bucket\n',
   );
   expect((await run({ bytes: null, objects: null, used: null })).stdout).toBe('no quota\n');
   expect((await run({ ...QUOTA, bytes: null, objects: null })).stdout).toBe(
-    'no quota, 512.0 MiB, 3 objects, measured 3 min ago\n',
+    'no quota, 512.0 MiB, 3 objects, counted 3 min ago\n',
   );
   expect((await run({}, '--clear')).request).toEqual(['DELETE', '/v1/buckets/photos/quota', null]);
 });
@@ -99,7 +97,7 @@ test('lists buckets with their usage, if it is known', async () => {
     { name: 'photos', created, used: null },
   ];
   const response = { buckets: listed.map((bucket) => ({ ...bucket, owner: null, may: [], folders: [''] })) };
-  expect((await runBucket(response, 'list')).stdout).toBe('logs    512.0 MiB, 3 objects, measured 3 min ago\nphotos\n');
+  expect((await runBucket(response, 'list')).stdout).toBe('logs    512.0 MiB, 3 objects, counted 3 min ago\nphotos\n');
   expect(JSON.parse((await runBucket(response, 'list', '--json')).stdout)).toEqual(listed);
 });
 
