@@ -5,22 +5,24 @@ import { formatDuration } from '../../src/common/domain/formatting/duration-text
 import { getQuotaShare } from '../../src/common/domain/status/bucket-figures.ts';
 import { GetBucketActivity } from '../../src/common/operations/cluster.ts';
 import { api } from './api.ts';
+import { formatLimits, HIGH_QUOTA_SHARE, useCurrentUsage } from './bucket-usage.ts';
 import { FigureTable } from './charts.tsx';
 import { useAge, useRead } from './data.ts';
 import { formatBytes, formatCount, formatPercent } from './formats.ts';
 import { ErrorMessage } from './widgets.tsx';
 
 const REFRESH_MS = 30_000;
-/** The threshold of the alert DhtBucketNearQuota. */
-const HIGH_QUOTA_SHARE = 0.9;
-const COLUMNS = ['Size', 'Objects', 'Quota', 'Measured', 'Requests', '4xx', '5xx', 'Received', 'Sent'];
+const COLUMNS = ['Size', 'Objects', 'Quota', 'Counted', 'Requests', '4xx', '5xx', 'Received', 'Sent'];
 
 export function BucketMetrics(): JSX.Element {
   const read = useRead(['bucket-activity'], (signal) => api.until(signal).call(GetBucketActivity), {
     refreshMs: REFRESH_MS,
   });
   const age = formatDuration(useAge(read) / 1000);
-  const { buckets = [], omittedBuckets = 0, missingNodes = [] } = read.value ?? {};
+  const { omittedBuckets = 0, missingNodes = [] } = read.value ?? {};
+  const buckets = useCurrentUsage(read.value?.buckets ?? null).toSorted(
+    (a, b) => (b.used?.bytes ?? 0) - (a.used?.bytes ?? 0),
+  );
   return (
     <section class="card full-width" aria-label="Usage by bucket">
       <h2>Usage by bucket</h2>
@@ -34,7 +36,7 @@ export function BucketMetrics(): JSX.Element {
             ))}
           </FigureTable>
           <small>
-            Traffic of the last 15 minutes, read {age} ago. Sizes include old versions, but not replicas.
+            Traffic of the last 15 minutes, read {age} ago. Sizes include noncurrent versions, but not replicas.
             {omittedBuckets > 0 && ` Not shown: ${formatCount(omittedBuckets, 'smaller bucket')}.`}
             {missingNodes.length > 0 && ` The traffic of ${missingNodes.join(', ')} is missing.`}
           </small>
@@ -46,8 +48,6 @@ export function BucketMetrics(): JSX.Element {
 
 function BucketRow({ name, used, quota, ...traffic }: BucketActivityJson['buckets'][number]): JSX.Element {
   const share = used && getQuotaShare({ used, quota });
-  const { bytes = null, objects = null } = quota ?? {};
-  const limits = [bytes !== null && formatBytes(bytes), objects !== null && formatCount(objects, 'object')];
   const ageSeconds = used && Math.max(0, Date.now() - Date.parse(used.counted)) / 1000;
   return (
     <tr>
@@ -56,7 +56,7 @@ function BucketRow({ name, used, quota, ...traffic }: BucketActivityJson['bucket
       <td class="number">{used?.objects.toLocaleString() ?? '–'}</td>
       <td class={(share ?? 0) >= HIGH_QUOTA_SHARE ? 'number bad' : 'number'}>
         {share !== null && `${formatPercent(share)} of `}
-        {limits.filter(Boolean).join(' or ') || 'None'}
+        {quota === null ? 'None' : formatLimits(quota)}
       </td>
       <td class="number">{ageSeconds === null ? 'Not yet' : `${formatDuration(ageSeconds)} ago`}</td>
       <td class="number">{traffic.requests.toLocaleString()}</td>

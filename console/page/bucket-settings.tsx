@@ -9,7 +9,7 @@ import { toFolderHash } from './object-browser.tsx';
 import { showToast } from './toast.tsx';
 import { toBucketUrl, listEntries, setVersioning, type AllowedActions } from './objects.ts';
 import { EncryptionForm, ObjectLockForm } from './protection-forms.tsx';
-import { QuotaForm } from './quota-form.tsx';
+import { QuotaForm, QuotaView } from './quota-form.tsx';
 import { ReplicationForm } from './replication-form.tsx';
 import { CorsForm, LifecycleForm, NotificationsForm } from './rules-forms.tsx';
 import { SandboxForm } from './sandbox-form.tsx';
@@ -18,6 +18,8 @@ import { ActionForm, Dialog, ErrorMessage } from './widgets.tsx';
 interface BucketSettingsProps {
   readonly bucket: string;
   readonly allowedActions: AllowedActions;
+  /** Whether the bucket has a quota that the user may read. */
+  readonly showsQuota: boolean;
   readonly onClose: () => void;
 }
 
@@ -26,7 +28,7 @@ export function BucketSettings(props: BucketSettingsProps): JSX.Element {
   return <SettingsDialog key={props.bucket} {...props} />;
 }
 
-function SettingsDialog({ bucket, allowedActions, onClose }: BucketSettingsProps): JSX.Element {
+function SettingsDialog({ bucket, allowedActions, showsQuota, onClose }: BucketSettingsProps): JSX.Element {
   const versioning = useSetting(bucket, 'versioning');
   const isVersioned = getElementText(parseXml(versioning.stored ?? ''), 'Status') === 'Enabled';
   const switchVersioning = useChange(
@@ -68,7 +70,11 @@ function SettingsDialog({ bucket, allowedActions, onClose }: BucketSettingsProps
       {allowedActions.includes('s3:PutLifecycleConfiguration') && <LifecycleForm bucket={bucket} />}
       {allowedActions.includes('s3:PutBucketCORS') && <CorsForm bucket={bucket} />}
       {allowedActions.includes('s3:PutBucketNotification') && <NotificationsForm bucket={bucket} />}
-      {allowedActions.includes('s3:PutBucketQuota') && <QuotaForm bucket={bucket} />}
+      {allowedActions.includes('s3:PutBucketQuota') ? (
+        <QuotaForm bucket={bucket} />
+      ) : (
+        showsQuota && <QuotaView bucket={bucket} />
+      )}
       {/* Both need the admin role. */}
       {allowedActions.includes('s3:PutBucketQuota') && <SandboxForm bucket={bucket} />}
       {allowedActions.includes('s3:DeleteBucket') && (

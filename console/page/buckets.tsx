@@ -5,11 +5,11 @@ import type { BucketFeature } from '../../src/common/domain/http/bucket-types.ts
 import { ListBuckets } from '../../src/common/operations/buckets.ts';
 import { api, apiFetch, toStepError } from './api.ts';
 import { BucketSettings } from './bucket-settings.tsx';
-import { useCurrentUsage, type CountedBucket } from './bucket-usage.ts';
+import { formatLimits, formatUsage, useCurrentUsage, type Count } from './bucket-usage.ts';
 import { CountAge, ReadStatus } from './controls.tsx';
 import { useRead } from './data.ts';
 import { toFolderHash } from './object-browser.tsx';
-import { formatBytes, formatCount, formatDate } from './formats.ts';
+import { formatDate } from './formats.ts';
 import { toBucketUrl, setVersioning, type BucketInfo } from './objects.ts';
 import { ActionForm, Dialog, Field, Icon, getFormValue } from './widgets.tsx';
 
@@ -67,6 +67,7 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
               <Icon name={folder === '' ? 'bucket' : 'folder'} />
               <strong>{`${bucket.name}/${folder}`.slice(0, -1)}</strong>
               {folder === '' && <Size {...bucket} />}
+              {bucket.quota && <small>Quota: {formatLimits(bucket.quota)}</small>}
               <small>{bucket.isLost ? 'Its settings are lost' : `Created ${formatDate(bucket.created)}`}</small>
               <span class="badges">
                 {bucket.features?.map((feature) => (
@@ -110,6 +111,7 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
         <BucketSettings
           bucket={settingsBucket.name}
           allowedActions={settingsBucket.may}
+          showsQuota={settingsBucket.quota !== undefined}
           onClose={() => {
             setSettingsBucket(null);
             reload();
@@ -120,11 +122,11 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
   );
 }
 
-function Size({ used, isCounting }: CountedBucket): JSX.Element | null {
+function Size({ used, isCounting }: Count): JSX.Element | null {
   if (used === null) return isCounting ? <small>Counting…</small> : null;
   return (
-    <span class="size" title="Includes noncurrent versions and incomplete uploads">
-      {formatBytes(used.bytes)}, {formatCount(used.objects, 'object')} <CountAge counted={used.counted} />
+    <span class="size" title="Includes noncurrent versions and incomplete multipart uploads">
+      {formatUsage(used)} <CountAge counted={used.counted} />
     </span>
   );
 }

@@ -111,7 +111,7 @@ function createLogScale(peak: number): Scale {
 
 export interface Bar {
   readonly label: string;
-  readonly text: string;
+  readonly text: ComponentChildren;
   /** From 0 to 1. Null if the value is unknown. */
   readonly fraction: number | null;
   readonly tone?: Line['tone'];

@@ -12,8 +12,9 @@ import {
 } from '../../src/common/operations/cluster.ts';
 import { api } from './api.ts';
 import { BucketMetrics } from './bucket-metrics.tsx';
-import { useCurrentUsage } from './bucket-usage.ts';
+import { formatUsage, useCurrentUsage } from './bucket-usage.ts';
 import { Bars, type Bar } from './charts.tsx';
+import { CountAge } from './controls.tsx';
 import { useRead } from './data.ts';
 import { formatBytes, formatCount, formatDate, formatPercent } from './formats.ts';
 import { useLiveRead } from './live-read.ts';
@@ -50,8 +51,7 @@ export function Metrics({ isAdmin }: { readonly isAdmin: boolean }): JSX.Element
       )}
       <div class="metrics">
         {activity !== null && <RequestMetrics activity={activity} />}
-        {isAdmin && <BucketMetrics />}
-        <BucketSizes isAdmin={isAdmin} />
+        {isAdmin ? <BucketMetrics /> : <BucketSizes />}
         <DiskUse />
         <Card title="Replication lag">
           {isAdmin ? <LagByBucket /> : activity && <TotalLag {...activity.replication} />}
@@ -77,27 +77,28 @@ function Card(props: {
 }
 
 /** The node returns only the buckets and sizes that the user may see. */
-function BucketSizes({ isAdmin }: { readonly isAdmin: boolean }): JSX.Element {
+function BucketSizes(): JSX.Element {
   const { value, error } = useLiveRead(['bucket-sizes'], listBuckets, SLOW_FRESHNESS);
-  const measured = useCurrentUsage(value).flatMap(({ name, used }) => (used === null ? [] : [{ name, ...used }]));
-  measured.sort((a, b) => b.bytes - a.bytes);
-  const bars = measured.slice(0, MAX_BUCKETS).map(({ name, bytes, objects }) => ({
+  const sizes = useCurrentUsage(value).flatMap(({ name, used }) => (used === null ? [] : [{ name, ...used }]));
+  sizes.sort((a, b) => b.bytes - a.bytes);
+  const bars = sizes.slice(0, MAX_BUCKETS).map(({ name, ...used }) => ({
     label: name,
-    text: `${formatBytes(bytes)}, ${formatCount(objects, 'object')}`,
-    fraction: bytes / (measured[0]?.bytes || 1),
+    text: (
+      <>
+        {formatUsage(used)} <CountAge counted={used.counted} />
+      </>
+    ),
+    fraction: used.bytes / (sizes[0]?.bytes || 1),
   }));
-  const total = formatBytes(measured.reduce((sum, { bytes }) => sum + bytes, 0));
-  const [counted] = measured.map((bucket) => bucket.counted).sort();
-  const unknownCount = (value?.length ?? 0) - measured.length;
+  const total = formatBytes(sizes.reduce((sum, { bytes }) => sum + bytes, 0));
+  const unknownCount = (value?.length ?? 0) - sizes.length;
   return (
     <Card title="Bucket sizes" error={error}>
-      {value?.length === 0 && <p class="muted">{isAdmin ? 'No buckets.' : 'You have access to no buckets.'}</p>}
+      {value?.length === 0 && <p class="muted">You have access to no buckets.</p>}
       <Bars label="Largest buckets" bars={bars} />
       <small>
-        {counted !== undefined &&
-          `${total} in ${formatCount(measured.length, 'bucket')} as of ${formatDate(counted)}, without replicas. `}
-        {unknownCount > 0 &&
-          `${formatCount(unknownCount, 'bucket')} not measured yet${isAdmin ? '' : ', or not fully visible to you'}.`}
+        {sizes.length > 0 && `${total} in ${formatCount(sizes.length, 'bucket')}, without replicas. `}
+        {unknownCount > 0 && `${formatCount(unknownCount, 'bucket')} not counted yet, or not fully visible to you.`}
       </small>
     </Card>
   );

@@ -9,6 +9,7 @@ import { ObjectDetails } from './object-details.tsx';
 import { ObjectGrid } from './object-grid.tsx';
 import { ListingStatus, PrefixFilter, SelectAll } from './listing-controls.tsx';
 import { reloadListing, useListing, type SortKey } from './listing.ts';
+import { QuotaView } from './quota-form.tsx';
 import { RewindDialog } from './rewind-dialog.tsx';
 import { showErrorToast } from './toast.tsx';
 import { getVersioning, listBuckets, listEntries, getAllowedActions, type Entry } from './objects.ts';
@@ -231,13 +232,21 @@ export function ObjectBrowser({
 /** Only the list of all buckets has the user's permissions for the settings, so it is read on demand. */
 function Settings({ bucket, onClose }: { readonly bucket: string; readonly onClose: () => void }): JSX.Element {
   const { value, error } = useRead(['settings-permissions'], listBuckets);
-  const allowedActions = value?.find(({ name }) => name === bucket)?.may ?? [];
+  const { may: allowedActions = [], quota } = value?.find(({ name }) => name === bucket) ?? {};
   if (allowedActions.length > 0)
-    return <BucketSettings bucket={bucket} allowedActions={allowedActions} onClose={onClose} />;
+    return (
+      <BucketSettings
+        bucket={bucket}
+        allowedActions={allowedActions}
+        showsQuota={quota !== undefined}
+        onClose={onClose}
+      />
+    );
   return (
     <Dialog title={bucket} onClose={onClose} isSidePanel>
       <ErrorMessage text={error} />
       {error === '' && <p>{value === null ? 'Loading…' : 'You cannot change the settings of this bucket.'}</p>}
+      {quota && <QuotaView bucket={bucket} />}
     </Dialog>
   );
 }

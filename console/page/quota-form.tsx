@@ -1,10 +1,12 @@
 /** Bucket quota form, with current usage. */
 import type { JSX } from 'preact';
-import type { QuotaJson as Quota } from '../../src/common/domain/http/bucket-types.ts';
+import type { QuotaJson as Quota, QuotaLimitsJson } from '../../src/common/domain/http/bucket-types.ts';
 import { DeleteBucketQuota, GetBucketQuota, PutBucketQuota } from '../../src/common/operations/buckets.ts';
 import { api } from './api.ts';
+import { formatLimits, formatUsage, HIGH_QUOTA_SHARE, useCurrentUsage } from './bucket-usage.ts';
+import { Bars, type Bar } from './charts.tsx';
 import { CountAge, ReadStatus } from './controls.tsx';
-import { useRead } from './data.ts';
+import { useRead, type Read } from './data.ts';
 import { formatBytes, formatCount } from './formats.ts';
 import { ActionForm, Field, getFormValue } from './widgets.tsx';
 
@@ -13,24 +15,48 @@ type Unit = keyof typeof UNITS;
 const UNIT_NAMES = Object.keys(UNITS) as readonly Unit[];
 const POLL_INTERVAL_MS = 3_000;
 
-export function QuotaForm({ bucket }: { readonly bucket: string }): JSX.Element {
-  const { value, error, reload } = useRead(
-    ['bucket-quota', bucket],
-    (signal) => api.until(signal).call(GetBucketQuota, { bucket }),
-    { refreshMs: POLL_INTERVAL_MS },
+function useQuota(bucket: string): Read<Quota> {
+  return useRead(['bucket-quota', bucket], (signal) => api.until(signal).call(GetBucketQuota, { bucket }), {
+    refreshMs: POLL_INTERVAL_MS,
+  });
+}
+
+/** For a user who may read the quota, but not change it. */
+export function QuotaView({ bucket }: { readonly bucket: string }): JSX.Element {
+  const { value, error } = useQuota(bucket);
+  return (
+    <details open>
+      <summary>Quota</summary>
+      <ReadStatus value={value} error={error} />
+      {value !== null && <Usage {...value} />}
+    </details>
   );
-  // `used` is null until the first usage scan finishes. `used.counted` is the time of the latest scan.
-  const isScanning = value !== null && value.used === null && (value.bytes ?? value.objects) !== null;
+}
+
+export function QuotaForm({ bucket }: { readonly bucket: string }): JSX.Element {
+  const { value, error, reload } = useQuota(bucket);
+  // Without a quota, the response has only the last scan, which may be too old for the warning.
+  const isUnlimited = value !== null && (value.bytes ?? value.objects) === null;
+  const [unlimited] = useCurrentUsage(isUnlimited ? [{ name: bucket, used: value.used }] : null);
+  const used = (unlimited ?? value)?.used ?? null;
   const currentBytes = value?.bytes ?? null;
   const unit = chooseUnit(currentBytes);
   const size = currentBytes === null ? '' : formatInUnit(currentBytes, unit);
-  const save = async (fields: FormData): Promise<void> => {
+  const readLimits = (fields: FormData): QuotaLimitsJson => {
     const [sizeInput, objectsInput] = [getFormValue(fields, 'size'), getFormValue(fields, 'objects')];
     const unitInput = getFormValue(fields, 'unit') as Unit;
     // The displayed size may be rounded, so keep the exact value unless the user edited it.
     const isUnchanged = sizeInput === size && unitInput === unit;
     const bytes = sizeInput === '' ? null : isUnchanged ? currentBytes : toBytes(sizeInput, unitInput);
-    const objects = objectsInput === '' ? null : Number(objectsInput);
+    return { bytes, objects: objectsInput === '' ? null : Number(objectsInput) };
+  };
+  const getWarning = (fields: FormData): string | null => {
+    const { bytes, objects } = readLimits(fields);
+    if (used === null || (used.bytes <= (bytes ?? Infinity) && used.objects <= (objects ?? Infinity))) return null;
+    return 'The bucket already exceeds this quota. Its objects are kept, but uploads will fail.';
+  };
+  const save = async (fields: FormData): Promise<void> => {
+    const { bytes, objects } = readLimits(fields);
     if (bytes === null && objects === null) await api.call(DeleteBucketQuota, { bucket });
     else await api.call(PutBucketQuota, { bucket, body: { bytes, objects } });
     reload();
@@ -40,9 +66,13 @@ export function QuotaForm({ bucket }: { readonly bucket: string }): JSX.Element 
       <summary>Quota</summary>
       <ReadStatus value={value} error={error} />
       {value !== null && <Usage {...value} />}
-      {isScanning && <p class="muted">Calculating usage…</p>}
+      {unlimited?.used && (
+        <p>
+          {formatUsage(unlimited.used)} <CountAge counted={unlimited.used.counted} />
+        </p>
+      )}
       {value !== null && (
-        <ActionForm action={save} label="Save" doneText="Saved.">
+        <ActionForm action={save} label="Save" doneText="Saved." getWarning={getWarning}>
           <div class="pair" key={`${size} ${unit}`}>
             <Field
               label="Size"
@@ -89,19 +119,29 @@ function chooseUnit(bytes: number | null): Unit {
   return UNIT_NAMES.findLast(isExact) ?? (bytes < UNITS.GiB ? 'MiB' : 'GiB');
 }
 
-function Usage({ bytes, objects, used }: Quota): JSX.Element | null {
-  if (used === null || (bytes ?? objects) === null) return null;
-  const renderMeter = (usage: number, limit: number, text: string): JSX.Element => (
-    <label class="field">
-      <span>{text}</span>
-      <meter max={Math.max(limit, 1)} high={0.85 * Math.max(limit, 1)} value={usage} />
-    </label>
-  );
+function Usage({ bytes, objects, used, isUsageDenied }: Quota): JSX.Element | null {
+  if ((bytes ?? objects) === null) return null;
+  if (used === null)
+    return (
+      <p>
+        Limit: {formatLimits({ bytes, objects })}.{' '}
+        {isUsageDenied ? 'The usage requires permission to list the whole bucket.' : 'Counting…'}
+      </p>
+    );
+  const toBar = (label: string, usage: number, limit: number, text: string): Bar => {
+    const share = usage / Math.max(limit, 1);
+    return { label, text, fraction: Math.min(1, share), tone: share >= HIGH_QUOTA_SHARE ? 'bad' : 'accent' };
+  };
+  const bars: Bar[] = [];
+  if (bytes !== null)
+    bars.push(toBar('Size', used.bytes, bytes, `${formatBytes(used.bytes)} of ${formatBytes(bytes)}`));
+  if (objects !== null) {
+    const text = `${used.objects.toLocaleString()} of ${formatCount(objects, 'object')}`;
+    bars.push(toBar('Objects', used.objects, objects, text));
+  }
   return (
     <>
-      {bytes !== null && renderMeter(used.bytes, bytes, `${formatBytes(used.bytes)} of ${formatBytes(bytes)}`)}
-      {objects !== null &&
-        renderMeter(used.objects, objects, `${used.objects.toLocaleString()} of ${formatCount(objects, 'object')}`)}
+      <Bars label="Quota usage" bars={bars} />
       <CountAge counted={used.counted} />
     </>
   );

@@ -217,7 +217,7 @@ describeWithBrowser('console bucket settings', () => {
     await page.keyboard.press('Escape');
     await page.getByRole('link', { name: 'small' }).click();
     await page.getByLabel('Files to upload').setInputFiles([createTextFile('two.txt', 'x'.repeat(600_000))]);
-    await page.getByText('bucket quota exceeded').waitFor();
+    await page.getByText('quota is exceeded (limit 1.0 MiB and 20 objects)').waitFor();
   });
 
   test.each([
@@ -246,6 +246,33 @@ describeWithBrowser('console bucket settings', () => {
     await section.getByRole('button', { name: button }).click();
     await section.getByText('Saved.').waitFor();
   };
+
+  test('warns of a quota below the usage, and marks the exceeded limit', async () => {
+    await request('/overfull', { method: 'PUT' });
+    for (const key of ['a', 'b']) await request(`/overfull/${key}`, { method: 'PUT', body: key });
+    const section = await openSettings('overfull', 'Quota');
+    await section.getByText('2 B, 2 objects').waitFor();
+    await section.getByLabel('Number of objects').fill('1');
+    await acknowledge(section, 'Save', 'already exceeds this quota');
+    await section.locator('.bad', { hasText: '2 of 1 object' }).waitFor();
+  });
+
+  test('shows a writer the quota, but no form', async () => {
+    await request('/team', { method: 'PUT' });
+    await request('/v1/buckets/team/quota', { method: 'PUT', body: JSON.stringify({ bytes: 45 * 2 ** 20 }) });
+    const grants = [{ resource: 'team/', permissions: ['list', 'read', 'write', 'delete'] }];
+    await request('/v1/users/wanda', { method: 'PUT', body: JSON.stringify({ grants }) });
+    const key = await request('/v1/users/wanda/keys', { method: 'POST', body: '{}' });
+    const { accessKey, secretKey } = JSON.parse(key) as { accessKey: string; secretKey: string };
+    const writerPage = await fixture.openSignedIn({}, { id: accessKey, secret: secretKey });
+    const card = writerPage.getByRole('link', { name: 'team' });
+    expect(await card.textContent()).toContain('Quota: 45.0 MiB');
+    await card.click();
+    await writerPage.getByRole('button', { name: 'Settings' }).click();
+    await writerPage.getByText('0 B of 45.0 MiB').waitFor();
+    expect(await writerPage.getByRole('button', { name: 'Save' }).count()).toBe(0);
+    expect(await findA11yViolations(writerPage)).toEqual([]);
+  });
 
   test('sets a policy, Object Lock and encryption after their warnings, and marks the bucket in the list', async () => {
     await request('/vault', { method: 'PUT' });

@@ -30,6 +30,8 @@ describeWithBrowser('console metrics', () => {
     await page.getByRole('link', { name: 'Metrics' }).click();
     await page.getByRole('row', { name: /^GetObject 4 4 0 / }).waitFor();
     await page.getByRole('row', { name: /^payroll .* 4 4 0 0 B 0 B$/ }).waitFor();
+    expect(await page.getByRole('heading', { name: 'Bucket sizes' }).count()).toBe(0);
+    await page.getByRole('row', { name: /^payroll 0 B 0 None .* ago / }).waitFor();
     await page.getByText('payroll/may.csv').waitFor();
     await page.getByText('No bucket is replicated').waitFor();
     expect(await findA11yViolations(page)).toEqual([]);
