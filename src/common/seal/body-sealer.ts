@@ -190,7 +190,7 @@ class CellFiller {
 function splitEvenly(chunks: readonly Buffer[], count: number): readonly Buffer[] {
   if (count === 1) return chunks;
   const cellBytes = getShardSize(sumLengths(chunks), count);
-  // An unaligned copy within shared memory would be ten times slower than one that leaves the pool.
+  // An unaligned copy within a worker's pool would be ten times slower than one that leaves the pool.
   const cells = Array.from({ length: count }, () => allocateChunk(cellBytes));
   let position = 0;
   for (const chunk of chunks) {

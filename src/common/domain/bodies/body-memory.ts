@@ -2,8 +2,9 @@
  * Buffer pool for the chunks of large bodies. Chunks are freed explicitly, because V8 counts them against its small
  * heap and would otherwise collect garbage dozens of times per second.
  *
- * Each thread has one pool: a page-aligned block of shared memory, which suits direct I/O, the WebAssembly kernels and
- * other threads. If it is exhausted or unavailable, ordinary buffers are used.
+ * Each thread has one pool: a page-aligned block, which suits direct I/O and the WebAssembly kernels. If it is exhausted
+ * or unavailable, ordinary buffers are used. A worker's pool is shared memory, so that it can pass chunks by address.
+ * The main thread's is not, because a socket that reads into shared memory (`onread`) throws a TypeError in Node 26.
  *
  * Each Buffer that this module returns is one reference to its chunk, and belongs to one owner. The chunk is reused
  * once every reference has been freed or garbage collected. Code that holds a slice must therefore also hold the Buffer.
@@ -17,22 +18,23 @@
  * - Download, replica: peer/frame-stream.ts frees the body of a fetch reply after the socket write.
  * - Aborted download: response-body.ts frees the chunk being sent, and bodies/body-reader.ts the undelivered ones.
  */
+import { isMainThread } from 'node:worker_threads';
 import { assertDefined } from '../errors/assert.ts';
 import { CHUNK_BYTES } from '../limits.ts';
 
 /** TypeScript declares WebAssembly only in its DOM library. */
 declare const WebAssembly: {
-  readonly Memory: new (pages: { initial: number; maximum: number; shared: true }) => WasmMemory;
+  readonly Memory: new (pages: { initial: number; maximum: number; shared: boolean }) => WasmMemory;
 };
 
 interface WasmMemory {
-  readonly buffer: SharedArrayBuffer;
+  readonly buffer: ArrayBufferLike;
 }
 
 /** One reference to a chunk. */
 interface Reference {
   /** The reference count of each chunk in the pool. Only the pool's own thread raises one from zero. */
-  readonly counts: Int32Array<SharedArrayBuffer>;
+  readonly counts: Int32Array;
   readonly slot: number;
 }
 
@@ -70,13 +72,13 @@ let isPoisoning = false;
 
 function allocatePool(): WasmMemory | null {
   try {
-    return new WebAssembly.Memory({ initial: POOL_PAGES, maximum: POOL_PAGES, shared: true });
+    return new WebAssembly.Memory({ initial: POOL_PAGES, maximum: POOL_PAGES, shared: !isMainThread });
   } catch {
     return null;
   }
 }
 
-function getCounts(pool: SharedArrayBuffer): Reference['counts'] {
+function getCounts(pool: ArrayBufferLike): Reference['counts'] {
   return new Int32Array(pool, COUNTS_ADDRESS, POOL_CHUNKS);
 }
 
@@ -127,14 +129,14 @@ export function retainChunk(chunk: Uint8Array): Buffer | null {
   return createView(reference, chunk.length);
 }
 
-/** Gives up a chunk that this thread has allocated. Another thread must pass the result to `importChunk`, once. */
+/** Gives up a chunk that this worker has allocated. Another thread must pass the result to `importChunk`, once. */
 export function exportChunk(chunk: Buffer): ExportedChunk {
   const reference = takeReference(chunk);
   return reference === undefined ? chunk : { slot: reference.slot, length: chunk.length };
 }
 
 /** @param pool - The memory of the thread that exported the chunk. */
-export function importChunk(pool: SharedArrayBuffer | null, chunk: ExportedChunk): Buffer {
+export function importChunk(pool: ArrayBufferLike | null, chunk: ExportedChunk): Buffer {
   if (chunk instanceof Uint8Array) return Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
   return createView({ counts: getCounts(assertDefined(pool, 'the pool')), slot: chunk.slot }, chunk.length);
 }
@@ -164,7 +166,7 @@ export function countAllocatedChunks(): number {
 
 /** Whether the bytes are in the pool of any thread. */
 export function isPooled(bytes: Uint8Array): boolean {
-  return bytes.buffer instanceof SharedArrayBuffer;
+  return bytes.buffer === poolMemory?.buffer || bytes.buffer instanceof SharedArrayBuffer;
 }
 
 export function isPageAligned(bytes: Uint8Array): boolean {
@@ -191,7 +193,7 @@ export function freeBuffer(bytes: Uint8Array): void {
 }
 
 function detach({ buffer }: Uint8Array): void {
-  if (!(buffer instanceof ArrayBuffer)) return;
+  if (buffer === poolMemory?.buffer || !(buffer instanceof ArrayBuffer)) return;
   // Either transfer empties every view of the buffer, so a stale slice never sees the next owner's data.
   if (isSpareSize(buffer.byteLength)) keepSpare(buffer.transfer());
   else buffer.transfer(0);

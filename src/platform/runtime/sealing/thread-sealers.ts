@@ -35,7 +35,7 @@ interface Link {
 export class ThreadSealers {
   readonly #link: Link;
   readonly #sealers = new Map<number, ThreadSealer>();
-  #pool: SharedArrayBuffer | null = null;
+  #pool: ArrayBufferLike | null = null;
   #nextId = 0;
 
   constructor(worker: Worker, onClose: () => void) {

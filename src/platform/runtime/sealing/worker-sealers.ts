@@ -33,7 +33,7 @@ export type SealerReply = { readonly sealerId: number } & (
   | InputReply
   | { readonly kind: 'finished'; readonly plaintext: PlaintextSummary }
   /** Precedes the first stripe. */
-  | { readonly kind: 'pool'; readonly pool: SharedArrayBuffer | null }
+  | { readonly kind: 'pool'; readonly pool: ArrayBufferLike | null }
 );
 
 type Send = (reply: SealerReply, transferList: ArrayBuffer[]) => void;

@@ -1,5 +1,8 @@
+import { once } from 'node:events';
+import { connect, createServer, type AddressInfo } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { Worker } from 'node:worker_threads';
 import { beforeAll, expect, test } from '@jest/globals';
 import {
   allocateBuffer,
@@ -9,6 +12,7 @@ import {
   freeBody,
 } from '../../../../../src/common/domain/bodies/body-memory.ts';
 import { CHUNK_BYTES } from '../../../../../src/common/domain/limits.ts';
+import { checkCodec } from '../../../../../src/common/encoding/reed-solomon.ts';
 import { reclaimLeakedChunks } from '../../../../support/chunk-pool.ts';
 
 beforeAll(reclaimLeakedChunks);
@@ -70,4 +74,23 @@ test('reclaims a leaked chunk after garbage collection', async () => {
     await new Promise((resolve) => setImmediate(resolve));
   }
   expect(countAllocatedChunks()).toBeLessThanOrEqual(before);
+});
+
+test('a socket can read into a chunk', async () => {
+  const server = createServer((socket) => socket.end('bytes')).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const chunk = allocateChunk(CHUNK_BYTES);
+  const { port } = server.address() as AddressInfo;
+  await once(connect({ host: '127.0.0.1', port, onread: { buffer: chunk, callback: () => true } }), 'close');
+  server.close();
+  expect([isPageAligned(chunk), chunk.toString('latin1', 0, 5)]).toEqual([true, 'bytes']);
+  freeBody(chunk);
+});
+
+test('the kernels load on both the private pool of the main thread and the shared one of a worker', async () => {
+  const url = new URL('../../../../../src/common/encoding/reed-solomon.ts', import.meta.url).href;
+  const source = `const { parentPort, workerData } = require('node:worker_threads');
+    import(workerData).then((codec) => parentPort.postMessage(codec.checkCodec()));`;
+  const worker = new Worker(source, { eval: true, workerData: url });
+  expect([checkCodec(), await once(worker, 'message')]).toEqual(['simd', ['simd']]);
 });
