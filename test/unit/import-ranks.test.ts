@@ -360,8 +360,9 @@ function checkImport({ file, specifier }: Import): string | null {
   }
   // eslint.config.js limits this import to BlockList and the address validators, which do no I/O.
   if (file === 'src/iam/access/ip-range.ts' && specifier === 'node:net') return null;
-  // Only `require` loads a module on first use without making every hash asynchronous.
+  // It reads only `isMainThread`.
   if (file === 'src/common/domain/bodies/body-memory.ts' && specifier === 'node:worker_threads') return null;
+  // Only `require` loads a module on first use without making every hash asynchronous.
   if (file === 'src/common/encoding/blake3.ts' && specifier === 'node:module') return null;
   if (isBuiltin(specifier)) {
     const isAllowed =
