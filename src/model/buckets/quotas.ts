@@ -66,7 +66,7 @@ const NEW_QUOTA_WAIT_MS = 3_000;
 const COUNT_RETRY_MS = 10_000;
 /** The pause after an exchange, for each member. A node thus sends at most 200 requests per second for a bucket. */
 const EXCHANGE_PAUSE_MS = 5;
-const NO_PEERS: PeerReports = { reports: new Map(), downNodes: [] };
+const NO_PEERS: PeerReports = { reports: new Map(), missingNodes: [] };
 
 /** What one node knows about a bucket with a quota. */
 class BucketState {
@@ -308,10 +308,10 @@ export class Quotas implements QuotaResponder {
   async #fetchReports(bucket: Bucket, ledger: QuotaLedger): Promise<number> {
     const { clock, getQuotaPeers } = this.#deps;
     const complete = ledger.beginExchange(clock.wallNow());
-    const { reports, downNodes } =
+    const { reports, missingNodes } =
       (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), ledger.count)) ?? NO_PEERS;
     complete(reports);
-    this.#downSince = new Map(downNodes.map((nodeId) => [nodeId, this.#downSince.get(nodeId) ?? clock.wallNow()]));
+    this.#downSince = new Map(missingNodes.map((nodeId) => [nodeId, this.#downSince.get(nodeId) ?? clock.wallNow()]));
     return Math.max(0, ...reports.values().map(({ startedMs }) => startedMs), ...this.#downSince.values());
   }
 }
@@ -334,6 +334,10 @@ export class QuotaReservation implements Write {
   readonly #max: StorageAmount;
   readonly #startMs: number;
   #reserved = NO_STORAGE;
+  /** Unset once the commit turns out to keep that version. */
+  #replaced: ReplacedVersion | undefined;
+  /** What the write must reserve again, without credit, before it commits. */
+  #owed = NO_STORAGE;
   #commit: PromiseWithResolvers<void> | null = null;
 
   constructor(deps: ReservationDeps) {
@@ -342,6 +346,7 @@ export class QuotaReservation implements Write {
     const metadataBytes = getMetadataLimit(limits);
     this.#max = { bytes: limits.bytes ?? Infinity, objects: limits.objects ?? Infinity, metadataBytes };
     this.#startMs = clock.wallNow();
+    this.#replaced = replaced;
     if (replaced) overwrites.add(replaced, this);
   }
 
@@ -355,11 +360,11 @@ export class QuotaReservation implements Write {
 
   /** Like `add`, but first finds out what could change the outcome: the other nodes' writes, and replaced versions. */
   async extend(amount: StorageAmount): Promise<void> {
-    const { ledger, overwrites, replaced, countMembers, exchange } = this.#deps;
+    const { ledger, overwrites, countMembers, exchange } = this.#deps;
     if (ledger.needsExchange(this.#max, amount, countMembers()) || this.#findExceeded(amount) !== null)
       await exchange();
-    if (replaced && (overwrites.isSurveying || this.#findExceeded(amount) !== null))
-      await overwrites.measure(replaced.name);
+    if (this.#replaced && (overwrites.isSurveying || this.#findExceeded(amount) !== null))
+      await overwrites.measure(this.#replaced.name);
     if (this.#findExceeded(amount) !== null) await overwrites.measureAll();
     this.add(amount);
   }
@@ -376,13 +381,35 @@ export class QuotaReservation implements Write {
   }
 
   /** Call before the write can become visible. Other writes may then wait for `settle`. */
-  beginCommit(): void {
+  async beginCommit({ versioning }: Bucket): Promise<void> {
+    // `keepReplaced` cannot wait for the other nodes.
+    if (this.#replaced && versioning === 'enabled') await this.#deps.exchange();
     this.#commit ??= Promise.withResolvers();
+  }
+
+  /**
+   * Call from each run of a plan that keeps the version that the write was expected to replace.
+   *
+   * @param sharedBytes - The data that the write takes over from that version, and has not reserved.
+   * @throws Like `add`, if the write does not fit beside that version.
+   */
+  keepReplaced(sharedBytes: number): void {
+    const { ledger, overwrites } = this.#deps;
+    if (this.#replaced) {
+      overwrites.delete(this.#replaced.name, this);
+      ledger.unreserve(this.#reserved);
+      this.#owed = { ...this.#reserved, bytes: this.#reserved.bytes + sharedBytes };
+      this.#reserved = NO_STORAGE;
+      this.#replaced = undefined;
+    }
+    this.add(this.#owed);
+    this.#owed = NO_STORAGE;
   }
 
   /** Ends the reservation. @param isStored - The write took effect, or may have. */
   settle(isStored: boolean): void {
-    const { ledger, overwrites, replaced, upload, clock } = this.#deps;
+    const { ledger, overwrites, upload, clock } = this.#deps;
+    const replaced = this.#replaced;
     ledger.unreserve(this.#reserved);
     if (isStored) ledger.record(this.#reserved, this.#startMs, clock.wallNow());
     if (isStored && upload !== null) upload.stored = addAmounts(upload.stored, this.#reserved);
@@ -395,10 +422,10 @@ export class QuotaReservation implements Write {
 
   /** Returns a limit that `amount` would exceed, or null. A limit to which it adds nothing is ignored. */
   #findExceeded(amount: StorageAmount): keyof StorageAmount | null {
-    const { ledger, overwrites, replaced } = this.#deps;
+    const { ledger, overwrites } = this.#deps;
     const find = (used: StorageAmount): keyof StorageAmount | null =>
       AMOUNT_KINDS.find((kind) => amount[kind] > 0 && used[kind] + amount[kind] > this.#max[kind]) ?? null;
-    return find(ledger.used) && find(addAmounts(ledger.used, overwrites.sumCredits(replaced?.name), -1));
+    return find(ledger.used) && find(addAmounts(ledger.used, overwrites.sumCredits(this.#replaced?.name), -1));
   }
 
   /** Omits the usage, because a client that may write need not be allowed to list. */

@@ -44,6 +44,7 @@ import {
 import {
   getAddedVersion,
   measureVersion,
+  planWithinQuota,
   releaseDestroyed,
   requestVersionQuota,
   withReservation,
@@ -476,11 +477,14 @@ export class Objects {
   ): Promise<Commit | null> {
     const event = { type: request.event, principal: getCanonicalId(principal) };
     if (bucket.quota !== null) await this.#deps.quotas.prepareRelease(bucket);
-    const plan = request.rejection ? rejectAfter(request.plan, request.rejection) : request.plan;
-    request.reservation?.beginCommit();
+    const { reservation = null } = request;
+    const plan = request.rejection
+      ? rejectAfter(request.plan, request.rejection)
+      : planWithinQuota(reservation, request.plan, keptBytes);
+    if (reservation !== null) await reservation.beginCommit(bucket);
     const commit = await this.#deps.transactions.run({ ...request, plan, name, bucket, event });
     releaseDestroyed(this.#deps.quotas, name, commit, keptBytes);
-    return releaseIfReplayed(request.reservation ?? null, commit);
+    return releaseIfReplayed(reservation, commit);
   }
 }
 

@@ -10,7 +10,7 @@ import type { MarkerDraft, ObjectDraft, Version } from '../records/object-versio
 import { measureMetadata } from '../records/record-codec.ts';
 import { assignIdentity } from './next-head.ts';
 import { listDestroyed, type ImportedIdentity } from './plans.ts';
-import type { Commit, Transactions } from './transaction.ts';
+import type { Commit, TransactionRequest, Transactions } from './transaction.ts';
 
 /** Approximate bytes that a record takes besides its name and metadata. */
 const RECORD_OVERHEAD_BYTES = 256;
@@ -56,6 +56,25 @@ export function requestVersionQuota(
     return version === null ? NO_STORAGE : measureStoredVersion(target.name, version);
   };
   return { amount, replaced: { name: target.name, measure } };
+}
+
+/**
+ * Charges a write in full if its plan adds a version beside the null version. Versioning may have been enabled since
+ * the reservation, and only the plan knows the settings of the commit.
+ *
+ * @param keptBytes - The data that the new version takes over without having reserved it.
+ */
+export function planWithinQuota(
+  reservation: QuotaReservation | null,
+  plan: TransactionRequest['plan'],
+  keptBytes = 0,
+): TransactionRequest['plan'] {
+  if (reservation === null) return plan;
+  return function* (context) {
+    const change = yield* plan(context);
+    if (change?.current.kind === 'added' && !change.current.isNull) reservation.keepReplaced(keptBytes);
+    return change;
+  };
 }
 
 /**

@@ -44,6 +44,7 @@ import {
 import {
   getAddedVersion,
   measureVersion,
+  planWithinQuota,
   releaseDestroyed,
   requestVersionQuota,
   withReservation,
@@ -418,11 +419,12 @@ export class Uploads {
       const earlyHead = transactions.prepareHead(name);
       await Promise.all([this.#writeManifest(upload, manifest), earlyHead]);
       const stored = await this.#measureForQuota(upload, bucket);
-      reservation?.beginCommit();
+      const currentBucket = await findAuthorizedBucket(this.#deps.buckets, authz);
+      if (reservation !== null) await reservation.beginCommit(currentBucket);
       const commit = await transactions.run({
         name,
-        bucket: await findAuthorizedBucket(this.#deps.buckets, authz),
-        plan: (context) => planAdd(context, { draft, guard, imported }),
+        bucket: currentBucket,
+        plan: planWithinQuota(reservation, (context) => planAdd(context, { draft, guard, imported })),
         event: { type: 'ObjectCreated:CompleteMultipartUpload', principal: getCanonicalId(authz.principal) },
         readsRows: true,
         earlyHead,

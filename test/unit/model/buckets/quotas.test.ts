@@ -228,6 +228,50 @@ describe('an overwrite at the limit', () => {
     }
   });
 
+  test.each([
+    [100, [FULL, FULL, FULL, FULL]],
+    [130, [STORED, FULL, FULL, FULL]],
+    [200, [STORED, STORED, STORED, STORED]],
+  ])(
+    'loses its credit if versioning is enabled during the upload, with a quota of %d bytes',
+    async (bytes, results) => {
+      await createBucket({ bytes });
+      await put('other', 20);
+      for (const key of 'abcd') await put(key, 20);
+      const overwrites = [];
+      for (const key of 'abcd') overwrites.push(await startPut(key, 20));
+      await fixture.peer.buckets.update(BUCKET, () => ({ versioning: 'enabled' }));
+      expect(await Promise.all(overwrites.map((finish) => finish()))).toEqual(results);
+      const free = bytes - 100 - 20 * results.filter((result) => result === STORED).length;
+      expect([await put('e', free + 1), await put('e', free)]).toEqual([FULL, STORED]);
+    },
+  );
+
+  test.each(['copy', 'completion'])(
+    'loses its credit if versioning is enabled just before a %s commits',
+    async (kind) => {
+      await createBucket(kind === 'copy' ? { bytes: 3 * MIB } : { objects: 1 });
+      await put('a', 2 * MIB);
+      const authz = await fixture.authorize('a', fixture.peer);
+      const found = await fixture.peer.reader.get(authz, { wantBody: true, versionId: null, customerKey: null });
+      if (found.kind === 'absent') throw new Error('The object is missing.');
+      const upload = await fixture.peer.uploads.create(authz, { ...PLAIN_OBJECT, owner: 'anna', checksum: null });
+      await putPart(upload, source(1));
+      const { quotas, buckets, objects, uploads } = fixture.peer;
+      const reserve = quotas.reserve.bind(quotas);
+      jest.spyOn(quotas, 'reserve').mockImplementation(async (bucket, request) => {
+        const reservation = await reserve(bucket, request);
+        await buckets.update(BUCKET, () => ({ versioning: 'enabled' }));
+        return reservation;
+      });
+      const result =
+        kind === 'copy'
+          ? objects.copy(authz, found, { ...PLAIN_OBJECT, checksumAlgorithm: null })
+          : uploads.complete(authz, upload.id, { parts: [{ number: 1, etag: null, checksum: null }] });
+      expect(await settle(result)).toBe(FULL);
+    },
+  );
+
   test('gets no credit for a version that it keeps', async () => {
     await createBucket({ bytes: 100 }, { versioning: 'enabled' });
     expect([await put('a', 60), await put('a', 60)]).toEqual([STORED, FULL]);
