@@ -31,7 +31,7 @@ import { collectValues, restrictOptions } from '../option-parsers.ts';
 import { printNotice, printResult } from '../output.ts';
 import { change, readPolicyFile, registerSwitches } from './policy-commands.ts';
 import { registerTrustCommands } from './trust-commands.ts';
-import { parsePrefix } from '../objects/s3-uri.ts';
+import { parsePrefix, S3_SCHEME } from '../objects/s3-uri.ts';
 import { readTextFile } from '../input-files.ts';
 
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
@@ -85,7 +85,7 @@ export function registerUserCommands(program: Command, context: CommandContext):
   user
     .command('revoke <name> <resource>')
     .description('remove the grant on BUCKET, BUCKET/PREFIX or "*"')
-    .action((name: string, target: string) => replaceGrant(new NodeClient(context), name, parsePrefix(target), null));
+    .action((name: string, target: string) => revokeGrant(context, name, target));
   registerSwitches(user, '<name>', 'a user, with all of its access keys and sessions', (targetUser, body) =>
     change(context, UpdateUser, { targetUser, body }),
   );
@@ -192,8 +192,9 @@ async function grantPermissions(
   if (invalid !== undefined)
     throw createUsageError(`invalid permission "${invalid}"; expected ${PERMISSIONS.join(', ')}`);
   const client = new NodeClient(context);
-  await replaceGrant(client, user, target, permissions);
-  const [bucket = ''] = toGrantResource(target).split('/', 1);
+  const resource = toGrantResource(target);
+  await updateGrants(client, user, (grants) => [...omitGrant(grants, resource), { resource, permissions }]);
+  const [bucket = ''] = resource.split('/', 1);
   if (bucket === '') return;
   if (!(await fetchBucketNames(client)).includes(bucket))
     printNotice(
@@ -205,27 +206,44 @@ async function grantPermissions(
     printNotice(context.deps.terminal, `backup is read-only until you enable versioning on bucket ${bucket}`);
 }
 
-/** Sets the user's permissions on `target`, or removes the grant if `permissions` is null. */
-async function replaceGrant(
+/** A grant that is stored exactly as typed comes first, because no other argument can name it. */
+async function revokeGrant(context: CommandContext, user: string, target: string): Promise<void> {
+  let resource: string | undefined;
+  const remaining = await updateGrants(new NodeClient(context), user, (grants) => {
+    const has = (wanted: string): boolean => grants.some((grant) => grant.resource === wanted);
+    // Chosen once, so that a concurrent revocation cannot redirect this one to another grant.
+    if (resource === undefined) {
+      resource = target !== '' && has(target) ? target : toGrantResource(parsePrefix(target));
+      if (!has(resource))
+        throw new CommandFailure(EXIT.ABSENT, `user ${user} has no grant on ${target}; see "dht user list"`);
+    }
+    return omitGrant(grants, resource);
+  });
+  const similar = toGrantResource(target.startsWith(S3_SCHEME) ? target.slice(S3_SCHEME.length) : target);
+  if (remaining.some((grant) => grant.resource === similar))
+    printNotice(context.deps.terminal, `user ${user} still has a grant on ${similar || 'all buckets'}`);
+}
+
+function omitGrant(grants: readonly GrantJson[], resource: string): GrantJson[] {
+  return grants.filter((grant) => grant.resource !== resource);
+}
+
+/** Returns the new grants. Calls `update` again if the user is changed concurrently. */
+async function updateGrants(
   client: NodeClient,
   userName: string,
-  target: string,
-  permissions: GrantJson['permissions'] | null,
-): Promise<void> {
-  const resource = toGrantResource(target);
+  update: (grants: readonly GrantJson[]) => GrantJson[],
+): Promise<GrantJson[]> {
   for (let attempt = 1; ; attempt++) {
     const user = await client.call(GetUser, { targetUser: userName });
-    const grants: GrantJson[] = user.grants.filter((existing) => existing.resource !== resource);
-    if (permissions !== null) grants.push({ resource, permissions });
-    else if (grants.length === user.grants.length && attempt === 1)
-      throw new CommandFailure(EXIT.ABSENT, `user ${userName} has no grant on ${target}; see "dht user list"`);
+    const grants = update(user.grants);
     const { mayCreateBuckets, roles, version } = user;
     try {
       await client.callFor(z.unknown(), PutUser, {
         targetUser: userName,
         body: { grants, mayCreateBuckets, roles, version },
       });
-      return;
+      return grants;
     } catch (error) {
       const isConflict = error instanceof CommandFailure && error.code === 'DHT_ERR_CONFLICT';
       if (!isConflict || attempt === MAX_GRANT_ATTEMPTS) throw error;

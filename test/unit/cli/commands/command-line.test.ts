@@ -937,6 +937,27 @@ describe('dht user', () => {
     expect(JSON.parse(String(adapters.requests.at(-1)?.body))).toMatchObject({ grants: [], roles: [], version: '2' });
   });
 
+  test.each(['s3://photos', 's3://', 'photos', `s3://photos/${'x'.repeat(1025)}`])(
+    'revoke prefers the grant that is stored exactly as typed (%#)',
+    async (typed) => {
+      const grants = ['photos/', typed].map((resource) => ({ resource, permissions: ['read'] }));
+      adapters.handler = () => jsonResponse(200, { ...anna, grants });
+      expect(await run(['user', 'revoke', 'anna', typed])).toBe(EXIT.OK);
+      expect(JSON.parse(String(adapters.requests.at(-1)?.body))).toMatchObject({ grants: [grants[0]] });
+      expect(adapters.stderr.includes('still has a grant on photos/')).toBe(typed.endsWith('photos'));
+    },
+  );
+
+  test('revoke does not turn to another grant after a conflict', async () => {
+    const responses = [
+      jsonResponse(200, { ...anna, grants: [...anna.grants, { resource: 's3://photos', permissions: ['read'] }] }),
+      jsonResponse(409, { code: 'DHT_ERR_CONFLICT' }),
+    ];
+    adapters.handler = () => responses.shift() ?? jsonResponse(200, anna);
+    expect(await run(['user', 'revoke', 'anna', 's3://photos'])).toBe(EXIT.OK);
+    expect(JSON.parse(String(adapters.requests.at(-1)?.body))).toMatchObject({ grants: anna.grants });
+  });
+
   test('revoke exits with 4 if there is no such grant', async () => {
     expect(await run(['user', 'revoke', 'anna', 'photso'])).toBe(EXIT.ABSENT);
     expect(await run(['user', 'revoke', 'anna', 'photos'])).toBe(EXIT.OK);
