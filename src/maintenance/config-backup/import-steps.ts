@@ -184,9 +184,9 @@ async function checkReferences(
 }
 
 function planUser({ documents, identities }: ImportDeps, user: Item<'users'>, config: ExportedConfig): Step {
-  const [note] = describeIneffectiveGrants(user.grants);
+  const note = describeIneffectiveGrants(user.grants).join(' ');
   return {
-    ...(note !== undefined && { note }),
+    ...(note !== '' && { note }),
     check: async () => {
       const existing = await identities.readUser(user.name);
       const imported = parseUserRecord({ value: user });

@@ -207,7 +207,11 @@ const key = object({
 });
 
 const grant = object({
-  resource: z.string().regex(/^$|\//, 'Expected BUCKET/, BUCKET/PREFIX, or "" for all buckets'),
+  resource: z
+    .string()
+    // Stored without a slash, "Photos" would match every name that starts with it. "Photos/" matches none.
+    .overwrite((text) => (text === '' || text.includes('/') || isBucketName(text) ? text : `${text}/`))
+    .regex(/^$|\//, 'Expected BUCKET/, BUCKET/PREFIX, or "" for all buckets'),
   permissions: subsetOf(USER_PERMISSIONS).refine(
     (permissions) => permissions.length > 0,
     'Expected at least one permission',

@@ -64,11 +64,11 @@ test('a stored grant gives no access, blocks no other edit, and cannot be added 
 });
 
 test('a declared or imported grant is reported, and stored unchanged with the rest of its user', async () => {
-  const grants = toGrants(['photos/*', 'logs/']);
+  const grants = toGrants(['photos/*', 'logs/', 'Logs/']);
   const declaration = { revision: 1, users: [{ name: 'dora', grants }] };
-  const report = expect.stringContaining('The grant on "photos/*" has no effect');
+  const warnings = ['photos/*', 'Logs/'].map((text) => expect.stringContaining(`grant on "${text}" has no effect`));
   const plan = await call('POST', 'declaration/validate', { text: JSON.stringify(declaration) });
-  expect(await plan.json()).toMatchObject({ entries: [{ action: 'create' }], warnings: [report] });
+  expect(await plan.json()).toMatchObject({ entries: [{ action: 'create' }], warnings });
   const node = new DeclarationNode(gateway.registers.connect(), new NodeClock(), new NodeRandom());
   expect(await node.reconcile(declaration)).toMatchObject({ state: 'applied' });
 
@@ -76,9 +76,25 @@ test('a declared or imported grant is reported, and stored unchanged with the re
   try {
     const file: unknown = await (await call('POST', 'config/export', {})).json();
     const { entries } = (await (await call('POST', 'config/import', { file }, fresh)).json()) as { entries: object[] };
-    expect(entries).toContainEqual({ kind: 'user', name: 'dora', outcome: 'created', detail: report });
+    for (const detail of warnings)
+      expect(entries).toContainEqual({ kind: 'user', name: 'dora', outcome: 'created', detail });
     expect(await fresh.identities.readUser('dora')).toMatchObject({ grants });
   } finally {
     await fresh.stop();
+  }
+});
+
+test('a declared grant on an invalid bucket name without a slash is reported, and matches no name', async () => {
+  const resources = ['Photos', 'photos ', 'ph', '*'];
+  const declaration = { revision: 2, users: [{ name: 'emil', grants: toGrants(resources) }] };
+  const plan = await call('POST', 'declaration/validate', { text: JSON.stringify(declaration) });
+  expect(await plan.json()).toMatchObject({ warnings: resources.map(() => expect.stringContaining('has no effect')) });
+  const node = new DeclarationNode(gateway.registers.connect(), new NodeClock(), new NodeRandom());
+  expect(await node.reconcile(declaration)).toMatchObject({ state: 'applied' });
+
+  const { id, secret } = await gateway.addUser('fred', (await node.deps.identities.readUser('emil'))?.grants ?? []);
+  for (const name of ['photos/a.jpg', 'Photos', 'Photos.txt', 'photos%20a', 'phone']) {
+    expect((await call('PUT', `objects/${name}`, {})).ok).toBe(true);
+    expect((await gateway.sendWithToken('GET', `/v1/objects/${name}`, { key: `${id}:${secret}` })).status).toBe(403);
   }
 });
