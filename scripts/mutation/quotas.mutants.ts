@@ -6,9 +6,12 @@ const TESTS = ['test/unit/model/buckets/quotas.test.ts', 'test/simulation/must-f
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/buckets/quotas.ts', TESTS, [
     ['a refusal needs no exchange', '|| this.#findExceeded(amount) !== null) await exchange', ') await exchange'],
-    ['the restart of another node is ignored', 'if (lossMs <= Math.max(', 'if (0 <= Math.max('],
-    ['an outage is ignored', ', ...this.#downSince.values());', ');'],
-    ['every refusal during an outage starts a count', 'this.#downSince.get(nodeId) ?? ', ''],
+    ['the restart of another node is ignored', 'Math.max(state.restartMs, ', 'Math.max(0, '],
+    ['an outage is ignored', ', ...this.#missingSince.values());', ');'],
+    ['every refusal during an outage starts a count', 'this.#missingSince.get(nodeId) ?? ', ''],
+    ['a slow node causes a stream of counts', '2 * state.gapPauseMs', 'state.gapPauseMs'],
+    ['a write is refused despite a gap', 'state.hasGap || state.isComplete', 'state.isComplete'],
+    ['a version that is kept is credited', 'this.add(this.#owed);', ''],
     ['an abort frees parts twice', '[own, ...others].reduce', '[own].reduce'],
     ['exchanges have no pause', 'if (pauseMs > 0)', 'if (false)'],
   ]),

@@ -22,7 +22,7 @@ export function connectQuotas(
     countMembers: () => listPeers().length + 1,
     fetchReports: async (bucket, window) => ({
       reports: await callAll((peer) => peer.report(bucket, window)),
-      downNodes: listPeers().flatMap((peer, index) => (peer === null ? String(index) : [])),
+      missingNodes: listPeers().flatMap((peer, index) => (peer === null ? String(index) : [])),
     }),
     cancelUpload: async (bucket, id) => [...(await callAll((peer) => peer.cancelUpload(bucket, id))).values()],
   };

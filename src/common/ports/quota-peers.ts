@@ -29,8 +29,8 @@ export interface QuotaReport extends CountedWrites {
 export interface PeerReports {
   /** By node ID. */
   readonly reports: ReadonlyMap<string, QuotaReport>;
-  /** The members that could not be asked. One that is only slow is not among them, because a count would add load. */
-  readonly downNodes: readonly string[];
+  /** The other members, which are down, slow or of an earlier release. A caller cannot tell which. */
+  readonly missingNodes: readonly string[];
 }
 
 /** The receiving side. `bucket` is a bucket's name and ID. */

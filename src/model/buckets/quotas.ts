@@ -64,6 +64,8 @@ const COUNT_WAIT_MS = 10_000;
 /** How long the request that sets a quota waits for its count. A large bucket takes minutes. */
 const NEW_QUOTA_WAIT_MS = 3_000;
 const COUNT_RETRY_MS = 10_000;
+/** The pause between counts for gaps doubles up to this, which is the interval of the regular scan. */
+const MAX_GAP_PAUSE_MS = 300_000;
 /** The pause after an exchange, for each member. A node thus sends at most 200 requests per second for a bucket. */
 const EXCHANGE_PAUSE_MS = 5;
 const NO_PEERS: PeerReports = { reports: new Map(), missingNodes: [] };
@@ -84,8 +86,14 @@ class BucketState {
   /** Settles when the count ends, or when writes have waited long enough for it. */
   countWait: Promise<unknown> | null = null;
   nextCountAt = -Infinity;
-  /** The latest loss of another node's ledger that this node has counted the bucket for, in Unix milliseconds. */
-  peerLossMs = 0;
+  /** The latest start of another node, in Unix milliseconds by its clock. */
+  peerStartedMs = 0;
+  /** The same, but no later than this node learned of it, so that a count covers it despite clock skew. */
+  restartMs = 0;
+  /** At the last exchange, another node's last writes and deletes were in neither a report nor the measurement. */
+  hasGap = false;
+  nextGapCountAt = -Infinity;
+  gapPauseMs = 0;
   /** Has not begun yet, so it will see every write that is already acknowledged. */
   nextExchange: Promise<void> | null = null;
   exchangePause: Promise<unknown> = Promise.resolve();
@@ -111,8 +119,8 @@ export class Quotas implements QuotaResponder {
   /** Bounded by size, because a bound on the number of entries would allocate all of them at once. */
   readonly #buckets = new LRUCache<string, BucketState>({ maxSize: MAX_BUCKETS, sizeCalculation: () => 1 });
   readonly #startedAt: MonotonicMs;
-  /** When an exchange first found each member down, in Unix milliseconds. */
-  #downSince = new Map<string, number>();
+  /** When an exchange first lacked each member's report, in Unix milliseconds. */
+  #missingSince = new Map<string, number>();
 
   constructor(deps: QuotasDeps) {
     this.#deps = deps;
@@ -122,15 +130,14 @@ export class Quotas implements QuotaResponder {
   /**
    * Reserves space for a write. The caller must settle the reservation.
    *
-   * @throws ModelError QuotaExceeded, or DhtError if the bucket's usage cannot be read.
+   * @throws ModelError QuotaExceeded, or DhtError if the bucket's usage cannot be read or is uncertain.
    */
   async reserve(bucket: Bucket, { amount, replaced, uploadId }: QuotaRequest): Promise<QuotaReservation> {
     const state = this.#open(getBucketKey(bucket));
     state.isComplete ??= this.#isCreatedSinceStart(bucket);
     if (!state.isComplete) await this.#waitForCount(bucket, state);
     if (this.#isStale(bucket, state)) await this.#refreshOnce(bucket, state);
-    if (!state.isComplete && state.measurementId === null)
-      throw new DhtError('DHT_ERR_OVERLOADED', 'The bucket has a quota, and its usage is still being counted.');
+    if (!state.isComplete && state.measurementId === null) throw new UncertainUsageError();
     const reservation = new QuotaReservation({
       limits: bucket.quota ?? { bytes: null, objects: null },
       ledger: state.ledger,
@@ -140,6 +147,7 @@ export class Quotas implements QuotaResponder {
       clock: this.#deps.clock,
       countMembers: () => this.#countMembers(),
       exchange: () => this.#queueExchange(bucket, state),
+      isUncertain: () => state.hasGap || state.isComplete === false,
     });
     await reservation.extend(amount).catch((error: unknown) => {
       reservation.settle(false);
@@ -294,25 +302,43 @@ export class Quotas implements QuotaResponder {
   }
 
   async #exchange(bucket: Bucket, state: BucketState): Promise<void> {
-    const { scope, recountUsage } = this.#deps;
-    const lossMs = await this.#fetchReports(bucket, state.ledger);
-    if (lossMs <= Math.max(bucket.createdMs, state.ledger.count.countedMs, state.peerLossMs)) return;
-    // Neither the measurement nor a report has the last writes of the node that restarted or is down.
-    state.peerLossMs = lossMs;
-    await scope.withTimeout(recountUsage(bucket.name), COUNT_WAIT_MS);
+    const { clock, scope, recountUsage } = this.#deps;
+    await this.#fetchReports(bucket, state);
+    const overdueMs = clock.monotonicNow() - state.nextGapCountAt;
+    if (!state.hasGap || overdueMs < 0) return;
+    const pauseMs = overdueMs > MAX_GAP_PAUSE_MS ? COUNT_RETRY_MS : Math.min(2 * state.gapPauseMs, MAX_GAP_PAUSE_MS);
+    state.gapPauseMs = pauseMs;
+    state.nextGapCountAt = Infinity;
+    const count = recountUsage(bucket.name).then(() => (state.nextGapCountAt = clock.monotonicNow() + pauseMs));
+    await scope.withTimeout(count, COUNT_WAIT_MS);
     await this.#refreshOnce(bucket, state).catch(ignoreOutage);
-    await this.#fetchReports(bucket, state.ledger);
+    await this.#fetchReports(bucket, state);
   }
 
-  /** Updates the ledger, and returns when another node last started or went down. */
-  async #fetchReports(bucket: Bucket, ledger: QuotaLedger): Promise<number> {
+  /** Updates the ledger, and finds out whether it has a gap. */
+  async #fetchReports(bucket: Bucket, state: BucketState): Promise<void> {
     const { clock, getQuotaPeers } = this.#deps;
-    const complete = ledger.beginExchange(clock.wallNow());
-    const { reports, missingNodes } =
-      (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), ledger.count)) ?? NO_PEERS;
+    const { count } = state.ledger;
+    const complete = state.ledger.beginExchange(clock.wallNow());
+    const { reports, missingNodes } = (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), count)) ?? NO_PEERS;
     complete(reports);
-    this.#downSince = new Map(missingNodes.map((nodeId) => [nodeId, this.#downSince.get(nodeId) ?? clock.wallNow()]));
-    return Math.max(0, ...reports.values().map(({ startedMs }) => startedMs), ...this.#downSince.values());
+    const nowMs = clock.wallNow();
+    this.#missingSince = new Map(missingNodes.map((nodeId) => [nodeId, this.#missingSince.get(nodeId) ?? nowMs]));
+    const startedMs = Math.max(0, ...reports.values().map((report) => report.startedMs));
+    if (startedMs > state.peerStartedMs) {
+      state.peerStartedMs = startedMs;
+      state.restartMs = Math.min(startedMs, nowMs);
+      state.nextGapCountAt = -Infinity;
+    }
+    const lossMs = Math.max(state.restartMs, ...this.#missingSince.values());
+    state.hasGap = lossMs > Math.max(bucket.createdMs, count.countedMs);
+  }
+}
+
+/** A write does not fit an estimate that may lack deletes, so the client is asked to retry. */
+export class UncertainUsageError extends DhtError {
+  constructor() {
+    super('DHT_ERR_OVERLOADED', 'The bucket has a quota, and its usage is still being counted.');
   }
 }
 
@@ -326,6 +352,8 @@ interface ReservationDeps {
   readonly countMembers: () => number;
   /** Brings the ledger up to date with the other nodes. */
   readonly exchange: () => Promise<void>;
+  /** Whether the ledger may lack some node's writes and deletes. */
+  readonly isUncertain: () => boolean;
 }
 
 /** The quota reserved by one write. */
@@ -369,11 +397,16 @@ export class QuotaReservation implements Write {
     this.add(amount);
   }
 
-  /** Reserves more space. @throws ModelError QuotaExceeded, which changes nothing, or NoSuchUpload after an abort. */
+  /**
+   * Reserves more space.
+   *
+   * @throws ModelError QuotaExceeded or UncertainUsageError, which change nothing, or NoSuchUpload after an abort.
+   */
   add(amount: StorageAmount): void {
     const { ledger, upload } = this.#deps;
     if (upload?.isAborted === true) throw createNoSuchUploadError();
     const exceeded = this.#findExceeded(amount);
+    if (exceeded !== null && this.#deps.isUncertain()) throw new UncertainUsageError();
     if (exceeded !== null) throw this.#createRejection(exceeded === 'metadataBytes');
     this.#reserved = addAmounts(this.#reserved, amount);
     ledger.reserve(amount);

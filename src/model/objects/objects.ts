@@ -13,7 +13,7 @@ import type { Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { matchesFilter } from '../buckets/notification-rules.ts';
 import type { KeyNames } from '../buckets/key-names.ts';
-import type { QuotaReservation, Quotas } from '../buckets/quotas.ts';
+import { UncertainUsageError, type QuotaReservation, type Quotas } from '../buckets/quotas.ts';
 import { NO_STORAGE } from '../buckets/usage.ts';
 import {
   requireProtectedKey,
@@ -457,7 +457,8 @@ export class Objects {
         (reservation) => run(guard).then((commit) => releaseIfReplayed(reservation, commit)),
       );
     } catch (error) {
-      if (!(error instanceof ModelError) || error.code !== 'QuotaExceeded') throw error;
+      const isExceeded = error instanceof ModelError && error.code === 'QuotaExceeded';
+      if (!isExceeded && !(error instanceof UncertainUsageError)) throw error;
       return await run(function* (current, context) {
         yield* guard(current, context);
         if (current?.kind !== 'object') throw error;

@@ -15,15 +15,14 @@ export function createQuotaPeers(caller: PeerCaller, self: string, view: Cluster
     fetchReports: async (bucket, { countedMs, publishedMs }) => {
       const request = { kind: 'quota-report', bucket, countedMs, publishedMs } as const;
       const reports = new Map<string, QuotaReport>();
-      const downNodes = members.flatMap(({ nodeId }) => (view.unreachable.has(nodeId) ? nodeId : []));
       const calls = listPeers().map(async (peer) => {
         const outcome = await caller.call<'quota-report'>(peer, request, TIMEOUT_MS);
         const reply = getReply(outcome, 'quota-report-reply');
         if (reply !== null) reports.set(peer.nodeId, reply);
-        else if (outcome.kind === 'not-sent') downNodes.push(peer.nodeId);
       });
       await Promise.all(calls);
-      return { reports, downNodes };
+      const missingNodes = members.map(({ nodeId }) => nodeId).filter((id) => id !== self && !reports.has(id));
+      return { reports, missingNodes };
     },
     cancelUpload: async (bucket, uploadId) => {
       const request = { kind: 'quota-abort', bucket, uploadId } as const;

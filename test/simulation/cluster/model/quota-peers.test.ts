@@ -17,10 +17,10 @@ test('an exchange reaches the other members, except for those that are down or r
     async (cluster) => {
       await cluster.getNode(4).node.stop();
       const peers = assertDefined(cluster.getNode(0).node.getQuotaPeers(), 'peers');
-      const { reports, downNodes } = await peers.fetchReports('team/1', { countedMs: 0, publishedMs: 0 });
+      const { reports, missingNodes } = await peers.fetchReports('team/1', { countedMs: 0, publishedMs: 0 });
       const freed = await peers.cancelUpload('team/1', 'upload');
       return [
-        [downNodes.length, peers.countMembers()],
+        [missingNodes.length, peers.countMembers()],
         [...reports.values()].map(({ net }) => net.bytes),
         freed.map(({ bytes }) => bytes),
       ];
@@ -32,4 +32,25 @@ test('an exchange reaches the other members, except for those that are down or r
     [-3, -2],
     [2, 3],
   ]);
+});
+
+test('a member that stops replying is missing from the first exchange, before it is known to be down', async () => {
+  const report = { startedMs: 1, openedMs: 2, net: NO_STORAGE, base: null };
+  const quotas: QuotaResponder = {
+    report: () => ({ ...report, minCounted: NO_STORAGE, maxCounted: NO_STORAGE }),
+    cancelUpload: () => NO_STORAGE,
+  };
+  const counts = await runAtScale(
+    3,
+    async (cluster) => {
+      const peers = assertDefined(cluster.getNode(0).node.getQuotaPeers(), 'peers');
+      const window = { countedMs: 0, publishedMs: 0 };
+      await peers.fetchReports('team/1', window);
+      cluster.network.partition(['node:1', 'node:2'], ['node:3']);
+      const { reports, missingNodes } = await peers.fetchReports('team/1', window);
+      return [reports.size, missingNodes.length];
+    },
+    { getQuotas: () => quotas },
+  );
+  expect(counts).toEqual([1, 1]);
 });

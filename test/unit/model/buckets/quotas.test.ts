@@ -10,7 +10,7 @@ import { authorizeOwner, createTestObjectStore } from '../../../support/object-m
 import { connectQuotas } from '../../../support/quota-peers.ts';
 import { BUCKET, buildLifecycleRule, buildPut, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
 
-const [STORED, FULL] = ['stored', 'QuotaExceeded'];
+const [STORED, FULL, RETRY] = ['stored', 'QuotaExceeded', 'DHT_ERR_OVERLOADED'];
 const MIB = 2 ** 20;
 
 /** All requests go through `fixture.peer`. */
@@ -413,7 +413,7 @@ describe('after a restart', () => {
     if (isMeasured) await recount();
     const node = await restart();
     const recover = fixture.failReads((name) => name === `${BUCKET}/`);
-    expect(await put('b', 1, node)).toBe(expected);
+    expect([await put('b', 1, node), await put('c', 41, node)]).toEqual([expected, RETRY]);
     recover();
     await fixture.advance(10_000);
     await put('c', 41, node);
@@ -465,6 +465,7 @@ describe('on two nodes', () => {
     const count = jest.spyOn(a.jobs, 'recountUsage');
     for (const outage of [1, 2]) {
       isDown = false;
+      await fixture.advance(10_000);
       expect([await fixture.run(put('a', 100, b)), await fixture.run(put('b', 101, a))]).toEqual([STORED, FULL]);
       await b.objects.delete(authorizeOwner(BUCKET, 'a'), {});
       if (!deletes)
@@ -476,6 +477,39 @@ describe('on two nodes', () => {
       expect(count).toHaveBeenCalledTimes(outage);
       await a.objects.delete(authorizeOwner(BUCKET, 'b'), {});
     }
+  });
+
+  test('a node that often misses an exchange causes few counts, no wrong refusal and no excess', async () => {
+    await createBucket({ bytes: 100 });
+    let isSlow = false;
+    const [a, b] = createCluster(() => isSlow);
+    const count = jest.spyOn(a.jobs, 'recountUsage');
+    const results = new Set<string>();
+    for (let round = 0; round < 60; round++) {
+      isSlow = false;
+      expect([await fixture.run(put('a', 100, b)), await fixture.run(put('b', 50, a))]).toEqual([STORED, FULL]);
+      await b.objects.delete(authorizeOwner(BUCKET, 'a'), {});
+      await fixture.advance(10_000);
+      isSlow = true;
+      results.add(await fixture.run(put('b', 100, a)));
+      expect(await fixture.run(put('c', 101, a))).not.toBe(STORED);
+      await a.objects.delete(authorizeOwner(BUCKET, 'b'), {});
+    }
+    expect(results).toEqual(new Set([STORED, RETRY]));
+    expect(count.mock.calls.length).toBeLessThanOrEqual(7);
+  });
+
+  test('until the count after an outage succeeds, writes that do not fit are to be retried, and deletes work', async () => {
+    await createBucket({ bytes: 100 }, { versioning: 'enabled' });
+    const [a] = createCluster(() => true);
+    await put('a', 10);
+    await storeUsage({ bytes: 100, metadataBytes: 64 * MIB });
+    await fixture.advance(10);
+    jest.spyOn(a.jobs, 'recountUsage').mockResolvedValueOnce(false);
+    expect(await fixture.run(put('b', 90, a))).toBe(RETRY);
+    await fixture.run(a.objects.delete(authorizeOwner(BUCKET, 'a'), {}));
+    await fixture.advance(10_000);
+    expect([await fixture.run(put('b', 91, a)), await fixture.run(put('b', 90, a))]).toEqual([FULL, STORED]);
   });
 
   test.each([
