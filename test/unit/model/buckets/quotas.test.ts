@@ -499,7 +499,7 @@ describe('on two nodes', () => {
     expect(count.mock.calls.length).toBeLessThanOrEqual(7);
   });
 
-  test('until the count after an outage succeeds, writes that do not fit are to be retried, and deletes work', async () => {
+  test('until the count after an outage succeeds, a write that does not fit must retry, and deletes work', async () => {
     await createBucket({ bytes: 100 }, { versioning: 'enabled' });
     const [a] = createCluster(() => true);
     await put('a', 10);
