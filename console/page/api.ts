@@ -1,4 +1,5 @@
 /** HTTP client for the gateway and admin APIs, which the node serves on the console port. Uses the session cookie. */
+import { identifySession, SESSION_HEADER } from '../../src/common/domain/http/console-session.ts';
 import { ApiClient } from '../../src/common/operations/client.ts';
 import { ConsoleSignIn, ConsoleSignInByOidc } from '../../src/common/operations/console.ts';
 import type { EncodedRequest, OperationRoute, Port } from '../../src/common/operations/operation.ts';
@@ -33,9 +34,6 @@ const LATE_ERROR_STATUSES: Readonly<Record<string, number>> = {
   SlowDown: 503,
 };
 
-/** CSRF protection: a cross-origin page cannot set a custom header. */
-export const CSRF_HEADERS = { 'x-console': '1' };
-
 /** Where an OIDC provider sends the browser back to. */
 export const CALLBACK_PATH = /\/(?:oidc\/callback|oauth_callback)$/;
 /** Empty, unless a proxy serves the console under a path, which it must strip. */
@@ -49,8 +47,11 @@ export const PORT_PREFIXES: Readonly<Record<Port, string>> = {
   admin: `${BASE_PATH}/admin`,
 };
 
-/** `onExpired` is called when a request is rejected with status 401. */
-export const session = { onExpired: (): void => undefined };
+/** The session that this tab shows. `recheck` is called when it may have ended, as after status 401. */
+export const session = { id: identifySession(null), recheck: (): void => undefined };
+
+/** `x-console` prevents CSRF: a cross-origin page cannot set a custom header. */
+export const getConsoleHeaders = (): Record<string, string> => ({ 'x-console': '1', [SESSION_HEADER]: session.id });
 
 interface ApiRequest extends RequestInit {
   /** False for a POST that changes nothing, such as a dry run. */
@@ -68,7 +69,7 @@ export async function apiFetch(path: string, init: ApiRequest = {}): Promise<Res
   const { method = 'GET', isWrite = method !== 'GET' && method !== 'HEAD' } = init;
   const { deadlineMs = isWrite ? WRITE_DEADLINE_MS : READ_DEADLINE_MS } = init;
   const headers = new Headers(init.headers);
-  for (const [name, value] of Object.entries(CSRF_HEADERS)) headers.set(name, value);
+  for (const [name, value] of Object.entries(getConsoleHeaders())) headers.set(name, value);
   const silence = new AbortController();
   const watchdog = startWatchdog(deadlineMs, () => silence.abort());
   const signal = AbortSignal.any(init.signal ? [init.signal, silence.signal] : [silence.signal]);
@@ -85,7 +86,7 @@ export async function apiFetch(path: string, init: ApiRequest = {}): Promise<Res
   const text = await response.clone().text();
   const status = response.ok ? findLateErrorStatus(text) : response.status;
   if (status === null) return response;
-  if (status === 401 && !SIGN_IN_PATHS.includes(path)) session.onExpired();
+  if (status === 401 && !SIGN_IN_PATHS.includes(path)) session.recheck();
   const { code, outcome } = (text.startsWith('{') ? JSON.parse(text) : {}) as Partial<Record<string, string>>;
   const isOutcomeUnknown = isWrite && (outcome === 'unknown' || status in PROXY_MESSAGES);
   throw new ApiError(status, parseErrorMessage(text, status), { code, isOutcomeUnknown });

@@ -1,15 +1,9 @@
 /** Console entry point: session handling and hash-based routing. */
 import { useIsMutating } from '@tanstack/preact-query';
 import { render, type JSX } from 'preact';
-import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { SessionJson as Session } from '../../src/common/domain/http/identity-types.ts';
-import {
-  ConsoleSignIn,
-  ConsoleSignInByOidc,
-  ConsoleSignOut,
-  GetConsoleSession,
-  StartOidcSignIn,
-} from '../../src/common/operations/console.ts';
+import { ConsoleSignIn, ConsoleSignInByOidc, StartOidcSignIn } from '../../src/common/operations/console.ts';
 import { OwnKeys } from './access-keys.tsx';
 import { api, BASE_PATH, CALLBACK_PATH, session } from './api.ts';
 import { Buckets } from './buckets.tsx';
@@ -19,6 +13,7 @@ import { formatCount } from './formats.ts';
 import { Metrics } from './metrics.tsx';
 import { NewKeyDialog } from './new-key-dialog.tsx';
 import { ObjectBrowser } from './object-browser.tsx';
+import { announce, endSession, loadSession, takeNotice } from './session.ts';
 import { hideToasts, showErrorToast, ToastRegion } from './toast.tsx';
 import { Users } from './users.tsx';
 import { Cluster } from './cluster.tsx';
@@ -53,6 +48,7 @@ async function signInFromUrl(): Promise<void> {
     history.replaceState(null, '', `${BASE_PATH}/`);
     await api.call(ConsoleSignInByOidc, { body: { query } });
   }
+  announce('signed-in');
 }
 
 /** Text that is not valid percent-encoding, as in an address typed by hand, stands for itself. */
@@ -87,8 +83,8 @@ function SessionGate({
   readonly urlError: string;
   readonly onSignIn: () => void;
 }): JSX.Element | null {
-  const { value, error, readAt, reload } = useRead(['session'], (signal) => api.until(signal).call(GetConsoleSession));
-  session.onExpired = reload;
+  const { value, error, readAt, reload } = useRead(['session'], loadSession);
+  session.recheck = reload;
   // An outage must not unmount the page, and uploads continue if the same user signs in again.
   const last = useRef<{ session: Session | null; user: string | null }>({ session: null, user: null }).current;
   last.session = value ?? last.session;
@@ -96,7 +92,7 @@ function SessionGate({
   const current = last.session;
   const isSignedIn = current !== null && (current.user !== null || current.isOpen);
   const uploads = useMemo(() => new UploadQueue(), [last.user]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const onBeforeUnload = (event: Event): void => void (uploads.unfinished.length > 0 && event.preventDefault());
     addEventListener('beforeunload', onBeforeUnload);
     return () => {
@@ -106,31 +102,21 @@ function SessionGate({
   }, [uploads]);
   useEffect(() => void (isSignedIn && value !== null && uploads.start()), [readAt]);
   useEffect(() => void (isSignedIn && urlError !== '' && showErrorToast(urlError)), [isSignedIn, urlError]);
-  const [hasSignedOut, setSignedOut] = useState(false);
-  const signOut = async (): Promise<void> => {
-    await uploads.remove(uploads.items);
-    hideToasts();
-    uploads.clearCompleted();
-    setSignedOut(true);
-    // The browser drops its cookie even if the node reports an error.
-    await api.call(ConsoleSignOut).finally(reload);
-    location.hash = '#/';
-  };
+  const signOut = (): Promise<void> => uploads.remove(uploads.items).then(endSession);
   if (current === null) return error === '' ? null : <Unavailable error={error} />;
   if (isSignedIn)
     return (
       <IsTemporary.Provider value={current.user?.isTemporary ?? false}>
-        <Console key={current.user?.name} {...current} {...{ hash, uploads, signOut }} />
+        <Console key={session.id} {...current} {...{ hash, uploads, signOut }} />
       </IsTemporary.Provider>
     );
   const onDone = (): void => {
     onSignIn();
-    setSignedOut(false);
-    last.user = hasSignedOut ? null : last.user;
+    announce('signed-in');
     hideToasts();
     reload();
   };
-  const reason = last.user === null || hasSignedOut ? urlError : describeEndedSession(uploads);
+  const reason = last.user === null ? urlError : describeEndedSession(uploads);
   return <SignIn error={error || reason} providers={current.providers} onDone={onDone} />;
 }
 
@@ -292,3 +278,5 @@ if (root !== null)
     </>,
     root,
   );
+const notice = takeNotice();
+if (notice !== '') showErrorToast(notice);

@@ -9,7 +9,7 @@ import {
   apiFetch,
   fetchXml,
   toObjectUrl,
-  CSRF_HEADERS,
+  getConsoleHeaders,
   parseErrorMessage,
   getElementText,
   formatError,
@@ -176,7 +176,7 @@ export class UploadQueue {
     if (status !== 401) return;
     this.#isSuspended = true;
     requeue(upload);
-    session.onExpired();
+    session.recheck();
   }
 
   async #putObject(upload: Upload, signal: AbortSignal): Promise<void> {
@@ -243,7 +243,7 @@ export class UploadQueue {
           abort();
         });
         request.open('PUT', path);
-        for (const [name, value] of Object.entries({ ...CSRF_HEADERS, ...headers }))
+        for (const [name, value] of Object.entries({ ...getConsoleHeaders(), ...headers }))
           request.setRequestHeader(name, value);
         request.upload.onprogress = ({ loaded }) => {
           watchdog.reset();

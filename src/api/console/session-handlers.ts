@@ -1,5 +1,6 @@
 /** Signs users of the console in and out, with an access key, a sign-in link or single sign-on. */
 import type { IncomingMessage } from 'node:http';
+import { identifySession, SESSION_HEADER, type SessionUser } from '../../common/domain/http/console-session.ts';
 import type { SessionJson } from '../../common/domain/http/identity-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { RemoveMember } from '../../common/operations/cluster.ts';
@@ -62,7 +63,7 @@ export class SessionHandlers {
   implement(): Implementation[] {
     return [
       implement(operations.GetConsoleSession, async (_input, context) =>
-        this.#describe(context, await this.attachCaller(context)),
+        this.#describe(context, await this.#authenticate(context)),
       ),
       implement(operations.ConsoleSignIn, (input, context) => this.#signIn(input, context)),
       implement(operations.ConsoleSignOut, (_input, context) => this.#signOut(context)),
@@ -78,8 +79,19 @@ export class SessionHandlers {
     ];
   }
 
-  /** Makes the request's session, if it has a valid one, the credential that the gate will see. */
+  /**
+   * Makes the request's session, if it has a valid one, the credential that the gate will see.
+   *
+   * @throws DhtError DHT_ERR_UNAUTHORIZED if the request names another session.
+   */
   async attachCaller(context: RequestContext): Promise<Caller | null> {
+    const caller = await this.#authenticate(context);
+    // The gate rejects a missing session, unless authentication is disabled.
+    if (caller !== null || this.#deps.access.isAuthDisabled) checkExpectedSession(context.req, caller);
+    return caller;
+  }
+
+  async #authenticate(context: RequestContext): Promise<Caller | null> {
     const { req, audit } = context;
     const caller = await (hasSsoCookie(req) ? this.#sso : this.#sessions).authenticate(req);
     if (caller === null && hasSsoCookie(req) && !this.#deps.access.isAuthDisabled) audit?.recordInvalidSession();
@@ -137,6 +149,9 @@ export class SessionHandlers {
 
   async #signOut(context: RequestContext): Promise<SessionJson> {
     const { req, res, requestId } = context;
+    // A session that cannot be read must not prevent a sign-out.
+    const caller = SESSION_HEADER in req.headers ? await this.#reload(req).catch(() => null) : null;
+    if (caller !== null) checkExpectedSession(req, caller);
     // The browser drops the cookie even if the revocation fails.
     res.setHeader('set-cookie', this.#sessions.createCookie(null, req));
     recordCallerInAudit(context, await (hasSsoCookie(req) ? this.#sso : this.#sessions).revoke(req));
@@ -150,12 +165,10 @@ export class SessionHandlers {
     const { access } = this.#deps;
     const mayRun = (await authorize(access, context, RemoveMember)) === null;
     const user = caller && {
-      name: caller.user.displayName ?? caller.user.name,
-      ...('parent' in caller && { id: caller.user.id }),
+      ...identifyCaller(caller),
       roles: listRoles(caller.user),
       mayCreateBuckets: mayCreateSomeBucket(caller.user),
       isTemporary: isTemporary(caller.user),
-      accessKey: 'parent' in caller ? null : caller.id,
       mayManageOwnKeys: mayManageOwnKeys(caller.user, caller.expiresMs),
     };
     return { isOpen: access.isAuthDisabled, user, mayRun, providers: this.#sso.listProviders() };
@@ -169,6 +182,17 @@ export class SessionHandlers {
       log.warn('Failed to delete expired console sessions', { detail: String(error) });
     });
   }
+}
+
+function identifyCaller(caller: Caller): SessionUser {
+  const name = caller.user.displayName ?? caller.user.name;
+  return 'parent' in caller ? { name, id: caller.user.id, accessKey: null } : { name, accessKey: caller.id };
+}
+
+function checkExpectedSession({ headers }: IncomingMessage, caller: Caller | null): void {
+  const expected = headers[SESSION_HEADER];
+  if (expected !== undefined && expected !== identifySession(caller && identifyCaller(caller)))
+    throw new DhtError('DHT_ERR_UNAUTHORIZED', 'The session of this tab has been replaced by another sign-in.');
 }
 
 function recordCallerInAudit({ audit }: RequestContext, caller: Caller | null): void {
