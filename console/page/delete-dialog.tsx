@@ -5,8 +5,10 @@ import { formatCount, getBaseName } from './formats.ts';
 import { reloadListing } from './listing.ts';
 import {
   deleteObjects,
+  deleteUnchanged,
   getVersioning,
   listEntries,
+  MAX_REPORTED_KEYS,
   type DeletedObject,
   type Entry,
   type Versioning,
@@ -17,6 +19,8 @@ import { ActionForm, Dialog } from './widgets.tsx';
 export interface Deletion {
   readonly bucket: string;
   readonly entries: readonly Entry[];
+  /** The selected objects, and those that the selected folders had before the user was asked to confirm. */
+  readonly objects: readonly Entry[];
   /** Unknown if the user may not read it. */
   readonly versioning: Exclude<Versioning, ''> | 'Disabled' | 'Unknown';
 }
@@ -30,38 +34,48 @@ const CONSEQUENCES = {
   Unknown: 'This cannot be undone, unless the bucket has versioning enabled.',
 } as const;
 
-/** Reads the versioning status anew, because it may have been suspended since the page was loaded. */
 export async function readDeletion(bucket: string, entries: readonly Entry[]): Promise<Deletion> {
-  try {
-    return { bucket, entries, versioning: (await getVersioning(bucket)) || 'Disabled' };
-  } catch (error) {
-    if (error instanceof ApiError && error.status === 403) return { bucket, entries, versioning: 'Unknown' };
-    throw error;
-  }
-}
-
-export async function deleteEntries({ bucket, entries }: Deletion): Promise<void> {
-  const objects: Pick<Entry, 'key'>[] = [];
+  const objects: Entry[] = [];
   for (const entry of entries) {
     if (!entry.isFolder) objects.push(entry);
     else for await (const page of listEntries(bucket, entry.key, undefined, true)) objects.push(...page);
   }
-  const deleted: DeletedObject[] = [];
-  await deleteObjects(bucket, objects, deleted).catch((failure: unknown) => {
-    reloadListing();
-    if (deleted.length > 0) reportDeleted(bucket, deleted);
-    throw failure;
-  });
-  reportDeleted(bucket, deleted);
+  try {
+    // Versioning may have been suspended since the page was loaded.
+    return { bucket, entries, objects, versioning: (await getVersioning(bucket)) || 'Disabled' };
+  } catch (error) {
+    if (error instanceof ApiError && error.status === 403) return { bucket, entries, objects, versioning: 'Unknown' };
+    throw error;
+  }
 }
 
-function reportDeleted(bucket: string, deleted: readonly DeletedObject[]): void {
+/** Returns whether the entries are gone, which they are not if another client has written to them. */
+export async function deleteEntries({ bucket, entries, objects }: Deletion): Promise<boolean> {
+  const deleted: DeletedObject[] = [];
+  try {
+    const kept = new Set(await deleteUnchanged(bucket, objects, deleted));
+    for (const folder of entries.filter(({ isFolder }) => isFolder)) {
+      const { value: page } = await listEntries(bucket, folder.key, undefined, true).next();
+      for (const { key } of page ?? []) kept.add(key);
+    }
+    reportDeleted(bucket, deleted, [...kept].sort());
+    return kept.size === 0;
+  } catch (failure) {
+    reloadListing();
+    if (deleted.length > 0) reportDeleted(bucket, deleted, []);
+    throw failure;
+  }
+}
+
+function reportDeleted(bucket: string, deleted: readonly DeletedObject[], kept: readonly string[]): void {
   // Undo deletes the delete markers. Skip markers with version ID "null": a new object may have reused that ID.
   const markers = deleted.flatMap(({ key, deleteMarkerId }) =>
     deleteMarkerId === null || deleteMarkerId === 'null' ? [] : [{ key, versionId: deleteMarkerId }],
   );
   const undo = (): Promise<void> => deleteObjects(bucket, markers).finally(reloadListing);
-  showToast(`${formatCount(deleted.length, 'object')} deleted.`, markers.length === 0 ? null : undo);
+  const names = kept.slice(0, MAX_REPORTED_KEYS).join(', ') + (kept.length > MAX_REPORTED_KEYS ? ' and more' : '');
+  const note = kept.length === 0 ? '' : ` New or changed objects were kept: ${names}.`;
+  showToast(`${formatCount(deleted.length, 'object')} deleted.${note}`, markers.length === 0 ? null : undo);
 }
 
 export function DeleteDialog({

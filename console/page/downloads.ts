@@ -4,6 +4,7 @@ import { encodeRequest } from '../../src/common/operations/operation.ts';
 import { apiFetch, PORT_PREFIXES, toObjectUrl } from './api.ts';
 import { getBaseName } from './formats.ts';
 import type { Entry } from './objects.ts';
+import { showToast } from './toast.tsx';
 
 /** Reverse proxies commonly limit the request line to 8 KiB. */
 const MAX_URL_LENGTH = 8000;
@@ -28,12 +29,15 @@ export async function downloadSelection({ bucket, prefix, selected, unselected }
     return PORT_PREFIXES.gateway + encodeRequest(DownloadArchive, { bucket, prefix, [parameter]: names }).target;
   };
   let url = toUrl('only', selected);
-  if (url.length > MAX_URL_LENGTH && unselected !== null) url = toUrl('except', unselected);
+  const isByExclusion = url.length > MAX_URL_LENGTH && unselected !== null;
+  if (isByExclusion) url = toUrl('except', unselected);
   if (url.length > MAX_URL_LENGTH)
     throw new Error('Too many items are selected for one download. Select fewer, or the whole folder.');
   // The browser would not say why a download was refused.
   await apiFetch(`${url}&dryRun=true`, { deadlineMs: CHECK_DEADLINE_MS });
   save(url, `${getBaseName(single?.key ?? prefix.replace(/[^/]*$/, '')) || bucket}.zip`);
+  if (isByExclusion)
+    showToast('The archive of this large selection also has any items added since the list was loaded.');
 }
 
 function save(href: string, name: string): void {

@@ -49,12 +49,13 @@ export function ObjectBrowser({
   const mayWrite = allowedActions.includes('s3:PutObject');
 
   useEffect(() => {
-    uploads.onDone = ({ bucket: uploadBucket, key, file }) => {
+    uploads.onDone = ({ bucket: uploadBucket, key, file, etag }) => {
       if (uploadBucket !== bucket || !key.startsWith(folder + filter)) return;
       const slash = key.indexOf('/', (folder + filter).length);
       const isFolder = slash >= 0;
       const modified = isFolder ? '' : new Date().toISOString();
-      listing.add({ key: isFolder ? key.slice(0, slash + 1) : key, isFolder, size: file.size, modified });
+      const entry = { key: isFolder ? key.slice(0, slash + 1) : key, isFolder, size: file.size, modified };
+      listing.add(isFolder ? entry : { ...entry, etag, isLocal: true });
     };
   });
 
@@ -77,8 +78,8 @@ export function ObjectBrowser({
   const selectedEntries = entries.filter(({ key }) => selected.has(key));
 
   const applyDeletion = async (confirmed: Deletion): Promise<void> => {
-    await deleteEntries(confirmed);
-    listing.remove(confirmed.entries.map(({ key }) => key));
+    if (await deleteEntries(confirmed)) listing.remove(confirmed.entries.map(({ key }) => key));
+    else reloadListing();
     setSelected(new Set());
   };
   const startDeletion = useChange(async (targets: readonly Entry[]) => {

@@ -63,7 +63,9 @@ export function ObjectDetails({
     const newKey = key.slice(0, key.length - getBaseName(key).length) + name;
     if (name.split('/').includes('')) throw new Error('A name cannot start or end with a slash, or have two in a row.');
     if (newKey === key) return;
-    const etag = await copyObject(bucket, key, newKey).catch((error: unknown) => {
+    const shownEtag = head.value?.get('etag') ?? entry.etag;
+    const etag = await copyObject(bucket, key, newKey, { shownEtag }).catch((error: unknown) => {
+      onChange();
       throw error instanceof ApiError && error.status === 412 ? new Error(`“${name}” already exists.`) : error;
     });
     await deleteObjects(bucket, [{ key, conditions: { ETag: etag } }]).catch((error: unknown) => {

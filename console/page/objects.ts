@@ -20,6 +20,10 @@ export interface Entry {
   readonly isFolder: boolean;
   readonly size: number;
   readonly modified: string;
+  /** Only an object has one. */
+  readonly etag?: string;
+  /** Added by an upload rather than listed, so `modified` is by the browser's clock. */
+  readonly isLocal?: boolean;
 }
 
 export interface Version {
@@ -41,7 +45,7 @@ export const toBucketUrl = (bucket: string): string => `${PORT_PREFIXES.gateway}
 const XML_HEADERS = { 'content-type': 'application/xml' };
 /** A quarter of the S3 limit, so that busy drives finish a batch within the deadline of a request. */
 const DELETE_BATCH_SIZE = 250;
-const MAX_REPORTED_KEYS = 3;
+export const MAX_REPORTED_KEYS = 3;
 
 export async function listBuckets(signal?: AbortSignal): Promise<readonly BucketInfo[]> {
   return (await api.until(signal).call(ListBuckets)).buckets;
@@ -80,6 +84,7 @@ export async function* listEntries(
       isFolder: false,
       size: Number(getElementText(element, 'Size')),
       modified: getElementText(element, 'LastModified'),
+      etag: getElementText(element, 'ETag'),
     }));
     yield [...folders, ...objects];
     token = getElementText(page, 'NextContinuationToken');
@@ -208,7 +213,39 @@ export async function deleteObjects(
   objects: readonly DeleteTarget[],
   deleted: DeletedObject[] = [],
 ): Promise<void> {
-  const refusals: string[] = [];
+  throwIfRefused(await sendDeletes(bucket, objects, deleted), objects.length);
+}
+
+/** Like `deleteObjects`, but keeps each object that has been replaced since it was listed. Returns their keys. */
+export async function deleteUnchanged(
+  bucket: string,
+  objects: readonly Entry[],
+  deleted: DeletedObject[],
+): Promise<readonly string[]> {
+  const byEtag = objects.map(({ key, etag = '' }) => ({ key, conditions: { ETag: etag } }));
+  const first = await sendDeletes(bucket, byEtag, deleted);
+  // Comparing an ETag requires read permission. Comparing the time, to the second, and the size does not.
+  const denied = new Set(first.filter(({ code }) => code === 'AccessDenied').map(({ key }) => key));
+  const byTime = objects
+    .filter(({ key }) => denied.has(key))
+    .map(({ key, size, modified, isLocal = false }) => ({
+      key,
+      conditions: { Size: String(size), ...(!isLocal && { LastModifiedTime: modified }) },
+    }));
+  const refusals = [...first.filter(({ key }) => !denied.has(key)), ...(await sendDeletes(bucket, byTime, deleted))];
+  const failures = refusals.filter(({ code }) => code !== 'PreconditionFailed');
+  throwIfRefused(failures, objects.length);
+  return refusals.map(({ key }) => key);
+}
+
+type Refusal = Readonly<Record<'key' | 'code' | 'message', string>>;
+
+async function sendDeletes(
+  bucket: string,
+  objects: readonly DeleteTarget[],
+  deleted: DeletedObject[],
+): Promise<readonly Refusal[]> {
+  const refusals: Refusal[] = [];
   for (let start = 0; start < objects.length; start += DELETE_BATCH_SIZE) {
     const elements = objects
       .slice(start, start + DELETE_BATCH_SIZE)
@@ -224,12 +261,22 @@ export async function deleteObjects(
     for (const element of result.getElementsByTagName('Deleted'))
       deleted.push({ key: getText(element, 'Key'), deleteMarkerId: getText(element, 'DeleteMarkerVersionId') || null });
     for (const element of result.getElementsByTagName('Error'))
-      refusals.push(`${getText(element, 'Key')}: ${getText(element, 'Message').replace(/\.$/, '')}.`);
+      refusals.push({
+        key: getText(element, 'Key'),
+        code: getText(element, 'Code'),
+        message: getText(element, 'Message'),
+      });
   }
-  if (refusals.length > 0) {
-    const count = objects.length === 1 ? '' : `${refusals.length} of ${objects.length} were refused. `;
-    throw new ApiError(403, count + refusals.slice(0, MAX_REPORTED_KEYS).join(' '));
-  }
+  return refusals;
+}
+
+function throwIfRefused(refusals: readonly Refusal[], total: number): void {
+  if (refusals.length === 0) return;
+  const count = total === 1 ? '' : `${refusals.length} of ${total} were refused. `;
+  const texts = refusals
+    .slice(0, MAX_REPORTED_KEYS)
+    .map(({ key, message }) => `${key}: ${message.replace(/\.$/, '')}.`);
+  throw new ApiError(403, count + texts.join(' '));
 }
 
 /** Percent-encodes what would end the parsing of a response. DeleteObjects has no `encoding-type`. */
@@ -247,17 +294,18 @@ const PRESERVED_HEADERS = [
   'x-amz-website-redirect-location',
 ];
 
-/** Copies an object within its bucket, and returns the ETag of the source that was copied. */
+/** Copies an object within its bucket, and returns the ETag of the source, which must be `shownEtag` if given. */
 export async function copyObject(
   bucket: string,
   sourceKey: string,
   targetKey: string,
-  versionId = '',
+  { versionId = '', shownEtag }: { readonly versionId?: string; readonly shownEtag?: string },
 ): Promise<string> {
   const version = versionId === '' ? '' : `?versionId=${encodeURIComponent(versionId)}`;
   const source = toResourcePath(bucket, sourceKey) + version;
   const sourceHeaders = (await apiFetch(toObjectUrl(bucket, sourceKey) + version, { method: 'HEAD' })).headers;
   const etag = sourceHeaders.get('etag') ?? '';
+  if (etag !== (shownEtag ?? etag)) throw new Error('The object has changed since it was shown. Open it again.');
   const headers = new Headers({ 'x-amz-copy-source': source, 'x-amz-copy-source-if-match': etag });
   for (const [name, value] of sourceHeaders) if (PRESERVED_HEADERS.includes(name)) headers.set(name, value);
   // A rename must not overwrite another object.
@@ -274,7 +322,7 @@ export async function restoreVersion(bucket: string, key: string, versionId: str
         throw new Error('Versioning is suspended, so this would destroy another version. Enable versioning first.');
       if (page.at(-1)?.key !== key) break;
     }
-  await copyObject(bucket, key, key, versionId);
+  await copyObject(bucket, key, key, { versionId });
 }
 
 export type Versioning = 'Enabled' | 'Suspended' | '';

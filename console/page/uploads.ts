@@ -45,6 +45,8 @@ export class Upload {
   onConflict: 'ask' | 'overwrite' | 'skip' = 'ask';
   /** Multipart upload ID. Null for a single PUT, or before the multipart upload is created. */
   uploadId: string | null = null;
+  /** Of the object, once the upload is done. */
+  etag = '';
   readonly etags = new Map<number, string>();
   /** Bytes sent so far for each in-flight part, by part number. */
   readonly inFlightBytes = new Map<number, number>();
@@ -181,7 +183,7 @@ export class UploadQueue {
 
   async #putObject(upload: Upload, signal: AbortSignal): Promise<void> {
     const { file } = upload;
-    await this.#send(upload, 1, toUploadUrl(upload), file, signal, {
+    upload.etag = await this.#send(upload, 1, toUploadUrl(upload), file, signal, {
       ...toContentTypeHeader(file),
       ...toConditionalHeaders(upload),
     });
@@ -217,9 +219,10 @@ export class UploadQueue {
     );
     const body = `<CompleteMultipartUpload>${elements.join('')}</CompleteMultipartUpload>`;
     const headers = { 'content-type': 'application/xml', ...toConditionalHeaders(upload) };
-    await this.#withRetries(upload, signal, () =>
-      apiFetch(`${path}?uploadId=${uploadId}`, { method: 'POST', body, headers, signal }),
+    const result = await this.#withRetries(upload, signal, () =>
+      fetchXml(`${path}?uploadId=${uploadId}`, { method: 'POST', body, headers, signal }),
     );
+    upload.etag = getElementText(result, 'ETag');
   }
 
   /** Sends one PUT with progress reporting and retries. Returns the ETag. */

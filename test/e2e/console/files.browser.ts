@@ -13,6 +13,7 @@ import {
   findA11yViolations,
   ROOT_CREDENTIALS,
   signIn,
+  upload,
 } from './console-fixture.ts';
 
 const describeWithBrowser = BROWSER_PATH === null ? describe.skip : describe;
@@ -237,6 +238,63 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
 
   if (nodeCount > 1) return;
 
+  test('a delete keeps what another client wrote after the user asked, and says so', async () => {
+    await put('plain/raced/top', 'plain/raced/d/old', 'plain/raced/d/changed', 'plain/raced/gone');
+    await visit('files/plain/raced/');
+    await button('Select all').click();
+    await button('Delete').click();
+    await dialog().waitFor();
+    for (const name of ['top', 'd/new', 'd/changed']) await request('PUT', `plain/raced/${name}`, 'unseen');
+    await request('DELETE', 'plain/raced/gone');
+    await button('Delete permanently').click();
+    expect(await page.getByText(/objects? deleted/).innerText()).toMatch(
+      / deleted. New or changed objects were kept: raced.d.changed, raced.d.new, raced.top.$/,
+    );
+    for (const name of ['top', 'd/new', 'd/changed'])
+      expect(await request('GET', `plain/raced/${name}`)).toBe('unseen');
+    expect(await request('GET', 'plain/raced/d/old')).toContain('NoSuchKey');
+    await page.getByText('2 items').waitFor();
+  });
+
+  test('a delete of an upload from this page keeps what another client wrote over it', async () => {
+    await visit('files/plain/own/');
+    await button('Upload').waitFor();
+    await upload(page, [createTextFile('a.txt', 'mine'), createTextFile('b.txt', 'mine')]);
+    await request('PUT', 'plain/own/b.txt', 'ours');
+    await button('Select all').click();
+    await button('Delete').click();
+    await button('Delete permanently').click();
+    expect(await page.getByText(/objects? deleted/).innerText()).toMatch(/^1 object deleted.* kept: own.b.txt.$/);
+  });
+
+  test('a user who may not read objects can delete them, except those that another client changed', async () => {
+    const key = { id: 'cleaner-key', secret: 'cleaner-secret' };
+    const grants = [{ resource: 'plain/', permissions: ['list', 'delete'] }];
+    await request('PUT', 'v1/users/cleaner', JSON.stringify({ grants }));
+    await request('POST', 'v1/users/cleaner/keys', JSON.stringify({ accessKey: key.id, secretKey: key.secret }));
+    await put('plain/blind/a.txt', 'plain/blind/b.txt');
+    const other = await fixture.openSignedIn({}, key);
+    await other.goto(`${fixture.url}#/files/plain/blind/`);
+    await button('Select all', other).click();
+    await request('PUT', 'plain/blind/b.txt', 'unseen');
+    await button('Delete', other).click();
+    await other.getByRole('dialog').getByRole('button', { name: 'Delete' }).click();
+    expect(await other.getByText(/objects? deleted/).innerText()).toMatch(/^1 object deleted.* kept: blind.b.txt.$/);
+    await other.context().close();
+  });
+
+  test('a rename refuses an object that another client has replaced', async () => {
+    await put('plain/replaced/a.txt');
+    await visit('files/plain/replaced/');
+    await row('a.txt').click();
+    await page.locator('pre').waitFor();
+    await request('PUT', 'plain/replaced/a.txt', 'unseen');
+    await page.locator('summary', { hasText: 'Rename' }).click();
+    await page.getByLabel('New name').fill('b.txt');
+    await button('Rename').click();
+    expect(await page.locator('dialog [role=alert], .toast').innerText()).toContain('has changed');
+  });
+
   test('a stray click or key keeps the draft, and a rename explains what it refuses', async () => {
     await put('plain/renamed/a.txt', 'plain/renamed/b.txt');
     await visit('files/plain/renamed/');
@@ -293,13 +351,13 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
   test('an upload that hangs is retried, and says that it may have met its own first attempt', async () => {
     await visit('files/plain/stalled/');
     await button('Upload').waitFor();
-    const upload = await hold(/\/object\//);
+    const held = await hold(/\/object\//);
     await page.getByLabel('Files to upload').setInputFiles(createTextFile('a.txt', 'stalled'));
-    await upload.arrived;
+    await held.arrived;
     await put('plain/stalled/a.txt');
     await page.clock.fastForward(WRITE_DEADLINE_MS);
     await page.getByText('did not respond in time. Retrying').waitFor();
-    upload.release();
+    held.release();
     await page.getByText('possibly from an earlier attempt').waitFor();
   });
 
@@ -441,7 +499,7 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
   });
 
   test('downloads a selection whose names do not fit in a URL, and whose check is slow', async () => {
-    const names = Array.from({ length: 12 }, (_, i) => `${i}${'x'.repeat(900)}`);
+    const names = Array.from({ length: 40 }, (_, i) => `${i}${'x'.repeat(240)}`);
     await put('plain/long/-omitted', ...names.map((name) => `plain/long/${name}`));
     await visit('files/plain/long/');
     await button('Select all').click();
@@ -450,6 +508,7 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
     await page.route(/dryRun/, (route) => page.clock.fastForward(WRITE_DEADLINE_MS).then(() => route.continue()));
     const [download] = await Promise.all([page.waitForEvent('download'), button('Download').click()]);
     expect(Object.keys(await unzip(await readFile(await download.path()))).sort()).toEqual(names.sort());
+    expect(await page.locator('.toast').allInnerTexts()).toEqual([expect.stringContaining('added since')]);
   });
 
   test('a file that changed on disk fails with that reason', async () => {
@@ -482,9 +541,9 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
     await visit('files/plain/canceled/');
     await page.getByText('The console is unavailable').waitFor();
     await page.clock.fastForward(5_000);
-    const upload = await hold(/\/object\//);
+    const held = await hold(/\/object\//);
     await page.getByLabel('Files to upload').setInputFiles(createTextFile('a.txt', 'canceled'));
-    await upload.arrived;
+    await held.arrived;
     await button('Sign out').click();
     await button('Cancel uploads and sign out').click();
     await page.getByRole('heading', { name: 'Sign in' }).waitFor();
