@@ -31,6 +31,10 @@ const MIN_PART_BYTES = 16 * 2 ** 20;
 const MAX_PARTS = 10_000;
 /** Backoff schedule, about ten minutes in total. */
 const RETRY_DELAYS_MS = [500, 1000, 2000, 4000, 8000, ...Array.from({ length: 60 }, () => 10_000)];
+/** A proxy or tunnel accepts data long before it has forwarded it. The browser sees no progress in the meantime. */
+const RELAY_BUFFER_BYTES = 4 * 2 ** 20;
+const RELAY_BYTES_PER_MS = 16;
+const MAX_DEADLINE_FACTOR = 8;
 
 let uploadCount = 0;
 
@@ -234,6 +238,8 @@ export class UploadQueue {
     signal: AbortSignal,
     headers: Readonly<Record<string, string>>,
   ): Promise<string> {
+    const deadlineMs = WRITE_DEADLINE_MS + Math.floor(Math.min(body.size, RELAY_BUFFER_BYTES) / RELAY_BYTES_PER_MS);
+    let factor = 1;
     const attempt = (): Promise<string> =>
       new Promise((resolve, reject) => {
         // fetch() does not report upload progress.
@@ -241,7 +247,8 @@ export class UploadQueue {
         const abort = (): void => request.abort();
         signal.addEventListener('abort', abort);
         let lossMessage = DISCONNECTED_MESSAGE;
-        const watchdog = startWatchdog(WRITE_DEADLINE_MS, () => {
+        const watchdog = startWatchdog(deadlineMs * factor, () => {
+          factor = Math.min(2 * factor, MAX_DEADLINE_FACTOR);
           lossMessage = TIMEOUT_MESSAGE;
           abort();
         });

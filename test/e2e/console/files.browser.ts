@@ -2,6 +2,7 @@
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
 import { waitUntil } from '../../support/real-cluster.ts';
@@ -293,6 +294,27 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
     await page.getByLabel('New name').fill('b.txt');
     await button('Rename').click();
     expect(await page.locator('dialog [role=alert], .toast').innerText()).toContain('has changed');
+  });
+
+  test('an upload waits longer for a larger file, and longer again after each timeout', async () => {
+    await visit('files/plain/relayed/');
+    await button('Upload').waitFor();
+    await page.route(/\/object\//, () => undefined);
+    const waitForAttempt = (): Promise<unknown> => page.waitForRequest(/\/object\//);
+    const file = createTextFile('a.txt', 'x'.repeat(2e6));
+    await Promise.all([waitForAttempt(), page.getByLabel('Files to upload').setInputFiles(file)]);
+    let abortCount = 0;
+    page.on('requestfailed', () => abortCount++);
+    const countAbortsAfter = async (ms: number): Promise<number> => {
+      await page.clock.fastForward(ms);
+      await sleep(500);
+      return abortCount;
+    };
+    // A relay of 20 kB/s needs 100 seconds.
+    expect(await countAbortsAfter(110_000)).toBe(0);
+    await Promise.all([waitForAttempt(), page.clock.fastForward(110_000)]);
+    expect(await countAbortsAfter(220_000)).toBe(1);
+    await button('Cancel relayed/a.txt').click();
   });
 
   test('a stray click or key keeps the draft, and a rename explains what it refuses', async () => {
