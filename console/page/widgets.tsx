@@ -151,6 +151,11 @@ export function ActionForm({
     run(fields);
   };
   const clearDone = (): void => void (isDone && reset());
+  // A button that adds, removes or corrects something edits the draft without an `input` event.
+  const onClick = ({ target }: Event): void => {
+    clearDone();
+    if ((target as Element).closest('button[type=button]') !== null) setEdited(true);
+  };
   const onInput = ({ target }: Event): void => {
     clearDone();
     setEdited(true);
@@ -168,7 +173,7 @@ export function ActionForm({
       data-unsaved={isEdited || isBusy || undefined}
       onSubmit={onSubmit}
       onInput={onInput}
-      onClickCapture={clearDone}
+      onClickCapture={onClick}
     >
       {children}
       {warning !== null && (

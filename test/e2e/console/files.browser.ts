@@ -296,6 +296,16 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
     expect(await page.locator('dialog [role=alert], .toast').innerText()).toContain('has changed');
   });
 
+  test('Escape keeps a draft that was edited with a button', async () => {
+    await visit('files/plain/');
+    await button('Settings').click();
+    await page.locator('summary', { hasText: 'Lifecycle rules' }).click();
+    await button('Add rule').first().click();
+    await page.keyboard.press('Escape');
+    await dialog().getByText('Escape does not close').waitFor({ timeout: 5_000 });
+    await button('Close').click();
+  });
+
   test('an upload waits longer for a larger file, and longer again after each timeout', async () => {
     await visit('files/plain/relayed/');
     await button('Upload').waitFor();
