@@ -49,7 +49,10 @@ try {
   await page.getByRole('link', { name: 'Metrics' }).click();
   for (const name of [/^GetObject /, /^logs .* ago /]) await page.getByRole('row', { name }).waitFor();
   await page.getByText('No bucket is replicated').waitFor();
-  await page.screenshot({ path: path.join(GUIDES_DIR, 'console-metrics.png'), fullPage: true });
+  // The view scrolls inside the page, so `fullPage` would not show the rest.
+  await page.setViewportSize({ ...VIEWPORT, height: 1400 });
+  await page.screenshot({ path: path.join(GUIDES_DIR, 'console-metrics.png') });
+  await page.setViewportSize(VIEWPORT);
 
   await page.getByRole('link', { name: 'Cluster' }).click();
   await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
