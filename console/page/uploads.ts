@@ -9,7 +9,7 @@ import {
   apiFetch,
   fetchXml,
   toObjectUrl,
-  CSRF_HEADERS,
+  getConsoleHeaders,
   parseErrorMessage,
   getElementText,
   formatError,
@@ -31,6 +31,10 @@ const MIN_PART_BYTES = 16 * 2 ** 20;
 const MAX_PARTS = 10_000;
 /** Backoff schedule, about ten minutes in total. */
 const RETRY_DELAYS_MS = [500, 1000, 2000, 4000, 8000, ...Array.from({ length: 60 }, () => 10_000)];
+/** A proxy or tunnel accepts data long before it has forwarded it. The browser sees no progress in the meantime. */
+const RELAY_BUFFER_BYTES = 4 * 2 ** 20;
+const RELAY_BYTES_PER_MS = 16;
+const MAX_DEADLINE_FACTOR = 8;
 
 let uploadCount = 0;
 
@@ -45,6 +49,8 @@ export class Upload {
   onConflict: 'ask' | 'overwrite' | 'skip' = 'ask';
   /** Multipart upload ID. Null for a single PUT, or before the multipart upload is created. */
   uploadId: string | null = null;
+  /** Of the object, once the upload is done. */
+  etag = '';
   readonly etags = new Map<number, string>();
   /** Bytes sent so far for each in-flight part, by part number. */
   readonly inFlightBytes = new Map<number, number>();
@@ -176,12 +182,12 @@ export class UploadQueue {
     if (status !== 401) return;
     this.#isSuspended = true;
     requeue(upload);
-    session.onExpired();
+    session.recheck();
   }
 
   async #putObject(upload: Upload, signal: AbortSignal): Promise<void> {
     const { file } = upload;
-    await this.#send(upload, 1, toUploadUrl(upload), file, signal, {
+    upload.etag = await this.#send(upload, 1, toUploadUrl(upload), file, signal, {
       ...toContentTypeHeader(file),
       ...toConditionalHeaders(upload),
     });
@@ -217,9 +223,10 @@ export class UploadQueue {
     );
     const body = `<CompleteMultipartUpload>${elements.join('')}</CompleteMultipartUpload>`;
     const headers = { 'content-type': 'application/xml', ...toConditionalHeaders(upload) };
-    await this.#withRetries(upload, signal, () =>
-      apiFetch(`${path}?uploadId=${uploadId}`, { method: 'POST', body, headers, signal }),
+    const result = await this.#withRetries(upload, signal, () =>
+      fetchXml(`${path}?uploadId=${uploadId}`, { method: 'POST', body, headers, signal }),
     );
+    upload.etag = getElementText(result, 'ETag');
   }
 
   /** Sends one PUT with progress reporting and retries. Returns the ETag. */
@@ -231,6 +238,8 @@ export class UploadQueue {
     signal: AbortSignal,
     headers: Readonly<Record<string, string>>,
   ): Promise<string> {
+    const deadlineMs = WRITE_DEADLINE_MS + Math.floor(Math.min(body.size, RELAY_BUFFER_BYTES) / RELAY_BYTES_PER_MS);
+    let factor = 1;
     const attempt = (): Promise<string> =>
       new Promise((resolve, reject) => {
         // fetch() does not report upload progress.
@@ -238,12 +247,13 @@ export class UploadQueue {
         const abort = (): void => request.abort();
         signal.addEventListener('abort', abort);
         let lossMessage = DISCONNECTED_MESSAGE;
-        const watchdog = startWatchdog(WRITE_DEADLINE_MS, () => {
+        const watchdog = startWatchdog(deadlineMs * factor, () => {
+          factor = Math.min(2 * factor, MAX_DEADLINE_FACTOR);
           lossMessage = TIMEOUT_MESSAGE;
           abort();
         });
         request.open('PUT', path);
-        for (const [name, value] of Object.entries({ ...CSRF_HEADERS, ...headers }))
+        for (const [name, value] of Object.entries({ ...getConsoleHeaders(), ...headers }))
           request.setRequestHeader(name, value);
         request.upload.onprogress = ({ loaded }) => {
           watchdog.reset();
