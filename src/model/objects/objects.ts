@@ -13,7 +13,7 @@ import type { Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { matchesFilter } from '../buckets/notification-rules.ts';
 import type { KeyNames } from '../buckets/key-names.ts';
-import type { QuotaReservation, Quotas } from '../buckets/quotas.ts';
+import { UncertainUsageError, type QuotaReservation, type Quotas } from '../buckets/quotas.ts';
 import { NO_STORAGE } from '../buckets/usage.ts';
 import {
   requireProtectedKey,
@@ -44,6 +44,7 @@ import {
 import {
   getAddedVersion,
   measureVersion,
+  planWithinQuota,
   releaseDestroyed,
   requestVersionQuota,
   withReservation,
@@ -456,7 +457,8 @@ export class Objects {
         (reservation) => run(guard).then((commit) => releaseIfReplayed(reservation, commit)),
       );
     } catch (error) {
-      if (!(error instanceof ModelError) || error.code !== 'QuotaExceeded') throw error;
+      const isExceeded = error instanceof ModelError && error.code === 'QuotaExceeded';
+      if (!isExceeded && !(error instanceof UncertainUsageError)) throw error;
       return await run(function* (current, context) {
         yield* guard(current, context);
         if (current?.kind !== 'object') throw error;
@@ -476,11 +478,14 @@ export class Objects {
   ): Promise<Commit | null> {
     const event = { type: request.event, principal: getCanonicalId(principal) };
     if (bucket.quota !== null) await this.#deps.quotas.prepareRelease(bucket);
-    const plan = request.rejection ? rejectAfter(request.plan, request.rejection) : request.plan;
-    request.reservation?.beginCommit();
+    const { reservation = null } = request;
+    const plan = request.rejection
+      ? rejectAfter(request.plan, request.rejection)
+      : planWithinQuota(reservation, request.plan, keptBytes);
+    if (reservation !== null) await reservation.beginCommit(bucket);
     const commit = await this.#deps.transactions.run({ ...request, plan, name, bucket, event });
     releaseDestroyed(this.#deps.quotas, name, commit, keptBytes);
-    return releaseIfReplayed(request.reservation ?? null, commit);
+    return releaseIfReplayed(reservation, commit);
   }
 }
 
