@@ -2,7 +2,6 @@
  * Request bodies, both object data and XML or JSON documents: decodes aws-chunked, and verifies the length, payload
  * hash, Content-MD5 and checksum against the digests that the model computes. A body that fails has no effect.
  */
-import { freeBuffer } from '../../common/domain/bodies/body-memory.ts';
 import type { SealRequest } from '../../common/domain/bodies/seal-plan.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
@@ -54,7 +53,7 @@ export async function withUploadBody<T>(
   }
   try {
     const { size, rawBody, awsChunked } = body;
-    const data = { size, next: () => rawBody.next(), free: freeBuffer };
+    const data = { size, next: () => rawBody.next(), free: (chunk: Buffer) => rawBody.free(chunk) };
     const encoding = { awsChunked, pace: (length: number) => request.context.waitToParse(length) };
     return await write({ data, encoding, checksumAlgorithm, needsSha256, verify });
   } catch (error) {
@@ -208,9 +207,10 @@ export async function readDocument(
   let length = 0;
   try {
     for (let raw; length <= maxBytes && (raw = await body.rawBody.next()) !== null;) {
-      const chunk = await body.decode(raw);
       // A chunk must not pin a buffer that is mostly framing.
-      if (chunk.length > 0) chunks.push(compactBuffer(chunk));
+      const chunk = compactBuffer(await body.decode(raw));
+      if (chunk.length > 0) chunks.push(chunk);
+      if (chunk.buffer !== raw.buffer) body.rawBody.free(raw);
       checkBodyLength((length += chunk.length), body.size, false);
     }
   } catch (error) {

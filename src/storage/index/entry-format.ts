@@ -9,7 +9,7 @@
  * The kind byte has two bits for the kind, two for the damage, and four flags. Unless a shard is in the log, the last
  * three bytes of its body distance or position are k, the shard number, and 0 or BODY_IN_FILE. An inline shard needs
  * its position, but its body is small. It therefore has a kind of its own, and k and its number are the high bits of
- * the size.
+ * the size. They start at bit 19, or for a body of at least 512 KiB at bit 32, which needs the full format.
  *
  * An entry is compact if its three ballots are equal and its values fit, which is typical unless a write is in flight.
  */
@@ -93,8 +93,9 @@ const FULL_SIZE_OFFSET = 71;
 
 const KINDS: readonly RegisterKind[] = ['none', 'object', 'tombstone', 'object'];
 const INLINE_SHARD_KIND = 3;
-/** Exceeds the size of any inline body. */
-const INLINE_SIZE_LIMIT = 2 ** 19;
+/** The factor of an inline shard's ID in the size field. With the narrow one, the field stays below the wide one. */
+const NARROW_SHARD_FACTOR = 2 ** 19;
+const WIDE_SHARD_FACTOR = 2 ** 32;
 const KIND_MASK = 0x03;
 const DAMAGES: readonly (DamageKind | undefined)[] = [undefined, 'corrupt', 'mismatch'];
 const DAMAGE_SHIFT = 2;
@@ -110,14 +111,23 @@ export function getStoredSize({ size, shard }: Pick<AcceptedEntry, 'size' | 'sha
   return getShardSize(size, shard?.dataShards);
 }
 
+function encodeSize({ size, shard, bodyAt }: IndexEntry): number {
+  if (shard === undefined || bodyAt <= BODY_IN_FILE) return size;
+  return size + packShardId(shard) * (size < NARROW_SHARD_FACTOR ? NARROW_SHARD_FACTOR : WIDE_SHARD_FACTOR);
+}
+
+function getShardFactor(sizeField: number): number {
+  return sizeField < WIDE_SHARD_FACTOR ? NARROW_SHARD_FACTOR : WIDE_SHARD_FACTOR;
+}
+
 export function selectEntryFormat(entry: IndexEntry): EntryFormat {
-  const { promised, accepted, version, recordAt, recordBytes, bodyAt, size } = entry;
+  const { promised, accepted, version, recordAt, recordBytes, bodyAt } = entry;
   const bodyDistance = recordAt - bodyAt;
   const isCompact =
     equalBallots(promised, accepted) &&
     equalBallots(version, accepted) &&
     recordBytes < 2 ** 16 &&
-    size < 2 ** 32 &&
+    encodeSize(entry) < 2 ** 32 &&
     (bodyAt <= BODY_IN_FILE || (bodyDistance > BODY_IN_FILE && bodyDistance < 2 ** 32));
   return isCompact ? COMPACT_FORMAT : FULL_FORMAT;
 }
@@ -132,7 +142,7 @@ export function writeEntry(
   const { recordAt, recordBytes, bodyAt, bodyId } = entry;
   const inlineShard = bodyAt > BODY_IN_FILE ? entry.shard : undefined;
   const shard = inlineShard === undefined ? entry.shard : undefined;
-  const size = entry.size + (inlineShard === undefined ? 0 : packShardId(inlineShard) * INLINE_SIZE_LIMIT);
+  const size = encodeSize(entry);
   writeBallot(bytes, offset + format.accepted, entry.accepted, nodeIds);
   bytes.writeUIntBE(recordAt, offset + format.recordAt, 6);
   if (bodyId === null) for (let i = 0; i < BODY_ID_BYTES; i++) bytes[offset + format.bodyId + i] = 0;
@@ -218,8 +228,10 @@ function hasInlineShard(format: EntryFormat, bytes: Buffer, offset: number): boo
 }
 
 export function readEntryShard(format: EntryFormat, bytes: Buffer, offset: number): ShardId | undefined {
-  if (hasInlineShard(format, bytes, offset))
-    return unpackShardId(Math.floor(readSizeField(format, bytes, offset) / INLINE_SIZE_LIMIT));
+  if (hasInlineShard(format, bytes, offset)) {
+    const field = readSizeField(format, bytes, offset);
+    return unpackShardId(Math.floor(field / getShardFactor(field)));
+  }
   if (!isEntryCoded(format, bytes, offset)) return undefined;
   return { dataShards: bytes.readUInt8(offset + format.shard), index: bytes.readUInt8(offset + format.shard + 1) };
 }
@@ -233,7 +245,7 @@ export function readEntryBodyPosition(format: EntryFormat, bytes: Buffer, offset
 
 export function readEntrySize(format: EntryFormat, bytes: Buffer, offset: number): number {
   const field = readSizeField(format, bytes, offset);
-  return hasInlineShard(format, bytes, offset) ? field % INLINE_SIZE_LIMIT : field;
+  return hasInlineShard(format, bytes, offset) ? field % getShardFactor(field) : field;
 }
 
 function readSizeField(format: EntryFormat, bytes: Buffer, offset: number): number {

@@ -41,9 +41,12 @@ test('the position in an accept or a checkpoint', () => {
 });
 
 test.each([
-  ['compact', 1, `00010000${ID}788a000013`],
-  ['full', 2, `fedcba987654${ID}0000788a000013`],
-])('the end of a %s index entry', (_, promised, hex) => {
+  ['compact', 128 * 1024, 1, `00010000${ID}788a000013`],
+  ['full', 128 * 1024, 2, `fedcba987654${ID}0000788a000013`],
+  ['compact', 512 * 1024 - 1, 1, `00010000${ID}788fffff13`],
+  ['full', 512 * 1024, 1, `fedcba987654${ID}0f110008000013`],
+  ['full', 15 * 256 * 1024, 2, `fedcba987654${ID}0f11003c000013`],
+])('the end of a %s index entry for %d bytes', (_, size, promised, hex) => {
   const entry: IndexEntry = {
     promised: ballot(promised),
     accepted: ballot(1),
@@ -53,7 +56,7 @@ test.each([
     recordBytes: 200,
     bodyAt: AT,
     bodyId: ID,
-    size: 128 * 1024,
+    size,
     shard: SHARD,
     hasWork: false,
     isHidden: false,

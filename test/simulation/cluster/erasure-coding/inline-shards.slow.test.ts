@@ -87,6 +87,17 @@ test('a shard is inline if it is at most one chunk', () =>
     expect(scenario.cluster.newestLayout()).toMatchObject({ epoch: 1, minVersion: LOGGED_STRIPES_VERSION });
   }));
 
+test('the largest inline shards of a wide code survive a power failure', () =>
+  run('6+2', async ({ scenario, nodes, registers, countFiles }) => {
+    const text = generateText('raw photo', 6 * CHUNK_BYTES);
+    await write(registers, 'x', text);
+    await commitBody(registers, requireStaged(await copyToRow(registers, 'x')));
+    await scenario.waitUntilComplete('x');
+    const restarted = await restartAll({ scenario, nodes });
+    for (const name of ['x', getRowName('x')]) expect(await readText(restarted, name)).toEqual({ text, dataShards: 6 });
+    expect(countFiles()).toBe(0);
+  }));
+
 test('the shards of a stripe are files until every member can have them in its log', async () => {
   const scenario = new CodedScenario('2+2', { hasInlineShards: true, tuning: { bodies: BODY_LIMITS, store: STORE } });
   for (const i of [1, 2, 3, 4]) scenario.protocolMax.set(`node:${i}`, LOGGED_STRIPES_VERSION - 1);
@@ -120,7 +131,7 @@ test('a shard of a whole chunk serves ranges, and is rebuilt into the log', () =
     await scenario.waitUntilComplete('x');
     const found = await registers.get({ name: 'x', wantBody: true });
     if (found.kind !== 'found') throw new Error(found.kind);
-    for (const node of nodes.slice(0, 2)) corruptShard(node, found.record.body.bodyId);
+    corruptShard(scenario.listReplicas('x')[1] as SimNode, found.record.body.bodyId);
     for (const offset of [0, 99, CHUNK_BYTES + 7, 2 * CHUNK_BYTES - 4096])
       expect(String(await found.open({ offset, length: 4096 }).next())).toBe(text.slice(offset, offset + 4096));
     await scenario.waitUntilComplete('x');
