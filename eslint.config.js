@@ -343,10 +343,13 @@ export default defineConfig(
       }),
     },
   },
-  // Buffer reuse has no observable effect, so it may depend on garbage collection.
+  // Buffer reuse has no observable effect, so it may depend on garbage collection and on the thread.
   {
     files: ['src/common/domain/bodies/body-memory.ts'],
-    rules: { 'no-restricted-globals': restrictedGlobals('FinalizationRegistry', 'WeakRef') },
+    rules: {
+      'no-restricted-globals': restrictedGlobals('FinalizationRegistry', 'WeakRef'),
+      '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['worker_threads'] }),
+    },
   },
   // The composition roots need `process`. The guarded disk writes to standard error, because commands have no log.
   {

@@ -89,7 +89,7 @@ const VECTOR: Arithmetic = {
     `(i32x4.add ${load('v128', getWordAddress(group, getWord(step)))} ${load('v128', MD5_SCRATCH.sines + 16 * step)})`,
 };
 
-/** Returns terms whose sum is the round's function. Only the last one waits for `b`, the result of the previous step. */
+/** Returns terms whose sum is the round's function. Only the last one waits for `b`, the previous step's result. */
 function listTerms(type: string, round: number, b: string, c: string, d: string): string[] {
   const and = (x: string, y: string): string => `(${type}.and ${x} ${y})`;
   const xor = (x: string, y: string): string => `(${type}.xor ${x} ${y})`;

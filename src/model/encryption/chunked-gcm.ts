@@ -9,7 +9,7 @@
 import { createDecipheriv } from 'node:crypto';
 import { allocateBuffer, freeBody, freeBuffer } from '../../common/domain/bodies/body-memory.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
-import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
 import {
   CIPHER_ALGORITHM,
   countChunks,

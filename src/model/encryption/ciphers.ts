@@ -11,13 +11,11 @@
  * wraps the data keys of SSE-S3. Name keys do not depend on it, so that listings and conditions need no key service.
  */
 import { hash, hkdfSync } from 'node:crypto';
-import type { DigestAlgorithm } from '../../common/domain/bodies/digests.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
-import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { Sealers } from '../../common/ports/sealers.ts';
 import { deriveKey, unwrap, wrap } from '../../iam/identity/key-wrapping.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
 import { appendKeyId, FIRST_KEY_ID, splitKeyId } from '../../iam/identity/stored-keyring.ts';

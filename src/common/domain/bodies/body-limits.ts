@@ -19,7 +19,7 @@ export interface BodyLimits {
   readonly inlineBytesMax: number;
   /** With an erasure code, a body of at least this size is stored as shard files even if it could be inline. */
   readonly codedBytesMin: number;
-  /** The shards that are stored in the log: those of any one stripe, or only in tests of a body that could be inline. */
+  /** The bodies whose shards are stored in the log: any of one stripe, or (for tests) those that could be inline. */
   readonly inlineShards: 'stripes' | 'small' | 'none';
   /** The unit of transfers, checksums and failover between replicas. */
   readonly chunkBytes: number;

@@ -2,12 +2,12 @@
  * Buffer pool for the chunks of large bodies. Chunks are freed explicitly, because V8 counts them against its small
  * heap and would otherwise collect garbage dozens of times per second.
  *
- * Each thread has one pool: a page-aligned block, which suits direct I/O and the WebAssembly kernels. If it is exhausted
- * or unavailable, ordinary buffers are used. A worker's pool is shared memory, so that it can pass chunks by address.
- * The main thread's is not, because a socket that reads into shared memory (`onread`) throws a TypeError in Node 26.
+ * Each thread has one pool: a page-aligned block, which suits direct I/O and the WebAssembly kernels. If it is
+ * exhausted or unavailable, ordinary buffers are used. A worker's pool is shared memory, so that it can pass chunks by
+ * address. The main thread's is not, because a socket that reads into shared memory (`onread`) throws in Node 26.
  *
  * Each Buffer that this module returns is one reference to its chunk, and belongs to one owner. The chunk is reused
- * once every reference has been freed or garbage collected. Code that holds a slice must therefore also hold the Buffer.
+ * once every reference has been freed or garbage collected. Code that holds a slice must also hold the Buffer.
  *
  * Ownership:
  * - Upload, coordinator: seal/body-sealer.ts allocates the cells; bodies/upload-fan-out.ts frees one once all replicas
