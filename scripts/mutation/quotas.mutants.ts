@@ -7,8 +7,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/buckets/quotas.ts', TESTS, [
     ['a refusal needs no exchange', '|| this.#findExceeded(amount) !== null) await exchange', ') await exchange'],
     ['the restart of another node is ignored', 'Math.max(state.restartMs, ', 'Math.max(0, '],
-    ['an outage is ignored', ', ...this.#missingSince.values());', ');'],
-    ['every refusal during an outage starts a count', 'this.#missingSince.get(nodeId) ?? ', ''],
+    ['an outage is ignored', 'state.restartMs, downMs)', 'state.restartMs)'],
+    ['no count covers an outage', 'downSince.includes(null) ?', 'downSince.length > 0 ?'],
+    ['a count covers a node that is cut off', 'downSince.includes(null) ?', 'false ?'],
+    ['a new outage waits for the pause', 'if (downAt > state.peerDownAt)', 'if (false)'],
     ['a slow node causes a stream of counts', '2 * state.gapPauseMs', 'state.gapPauseMs'],
     ['a write is refused despite a gap', 'state.hasGap || state.isComplete', 'state.isComplete'],
     ['a version that is kept is credited', 'this.add(this.#owed);', ''],

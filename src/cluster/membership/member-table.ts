@@ -28,6 +28,8 @@ interface MemberEntry {
   rumor: Rumor;
   /** When the current state and incarnation were first recorded. */
   stateChangedAt: MonotonicMs;
+  /** When this incarnation was first recorded in a state other than `alive`. Null while it is alive. */
+  outageStartedAt: MonotonicMs | null;
   /** Continuous downtime. `observedForMs` is the part that this node observed directly. */
   downForMs: number;
   observedForMs: number;
@@ -51,7 +53,15 @@ export interface MemberTableOptions {
   readonly restartGraceMs: number;
 }
 
-export class MemberTable {
+/** Since when nodes are known to have been down, by this node's clock. */
+export interface Outages {
+  /** Null if the member may be running. A member that returns has a higher incarnation, which ends its outage. */
+  getDownSince(nodeId: NodeId): MonotonicMs | null;
+  /** Since when all removed members have been down or removed. Null if this process has seen no removal. */
+  readonly removedDownSince: MonotonicMs | null;
+}
+
+export class MemberTable implements Outages {
   readonly #self: NodeRef;
   readonly #options: MemberTableOptions;
   readonly #metrics: MembershipMetrics;
@@ -61,6 +71,7 @@ export class MemberTable {
   /** Cached, because every message and tick needs it. Null after a change. */
   #unhealthyIds: readonly NodeId[] | null = null;
   #lastTickAt: MonotonicMs | null = null;
+  #removedDownSince: MonotonicMs | null = null;
 
   constructor(self: NodeRef, options: MemberTableOptions, metrics: MembershipMetrics = NOOP_MEMBERSHIP_METRICS) {
     this.#self = self;
@@ -71,14 +82,26 @@ export class MemberTable {
   /** Adds the members of a newly adopted layout and drops all other nodes. */
   applyLayout(layout: Layout, now: MonotonicMs): void {
     const ids = new Set(layout.members.map((member) => member.nodeId));
-    for (const id of this.#entries.keys()) if (!ids.has(id)) this.#entries.delete(id);
+    for (const [id, { outageStartedAt }] of this.#entries) {
+      if (ids.has(id)) continue;
+      this.#entries.delete(id);
+      const downSince = outageStartedAt ?? now;
+      if (downSince > (this.#removedDownSince ?? -Infinity)) this.#removedDownSince = downSince;
+    }
     for (const id of this.#reportedEpochs.keys()) if (!ids.has(id)) this.#reportedEpochs.delete(id);
     for (const { nodeId, name, advertise } of layout.members) {
       if (nodeId === this.#self.nodeId) continue;
       const ref = { nodeId, name, advertise };
       const entry = this.#entries.get(nodeId);
       if (entry === undefined)
-        this.#entries.set(nodeId, { ref, rumor: INITIAL_RUMOR, stateChangedAt: now, downForMs: 0, observedForMs: 0 });
+        this.#entries.set(nodeId, {
+          ref,
+          rumor: INITIAL_RUMOR,
+          stateChangedAt: now,
+          outageStartedAt: null,
+          downForMs: 0,
+          observedForMs: 0,
+        });
       else entry.ref = ref;
     }
     this.#others = [...this.#entries.keys()];
@@ -176,6 +199,14 @@ export class MemberTable {
     return this.#entries.get(nodeId)?.rumor.state ?? null;
   }
 
+  getDownSince(nodeId: NodeId): MonotonicMs | null {
+    return this.#entries.get(nodeId)?.outageStartedAt ?? null;
+  }
+
+  get removedDownSince(): MonotonicMs | null {
+    return this.#removedDownSince;
+  }
+
   /** Returns how many times the member is known to have started, or 0. */
   getBootCount(nodeId: NodeId): number {
     return getIncarnationBootCount(this.#entries.get(nodeId)?.rumor.incarnation ?? 0);
@@ -206,6 +237,9 @@ export class MemberTable {
       member.downForMs = 0;
       member.observedForMs = 0;
     }
+    if (rumor.state === 'alive') member.outageStartedAt = null;
+    else if (member.outageStartedAt === null || rumor.incarnation !== member.rumor.incarnation)
+      member.outageStartedAt = now;
     this.#recordTransition(member.rumor, rumor);
     if (rumor.state !== member.rumor.state) this.#unhealthyIds = null;
     member.rumor = rumor;

@@ -37,7 +37,7 @@ import { Join, findMemberWithSameName, describeReplacement } from './join.ts';
 import { LayoutState } from './layout-state.ts';
 import { LeaveProcedure } from './leave.ts';
 import { LocationSync } from './location-sync.ts';
-import { MemberTable } from './member-table.ts';
+import { MemberTable, type Outages } from './member-table.ts';
 import type { MembershipEffect } from './membership-effect.ts';
 import type { MembershipEvent } from './membership-event.ts';
 import { NOOP_MEMBERSHIP_METRICS, type MembershipMetrics, type PeerSuspicion } from './membership-metrics.ts';
@@ -66,6 +66,7 @@ interface NewerEpochPeer {
 }
 
 export class Membership {
+  readonly outages: Outages;
   readonly #options: MembershipOptions;
   readonly #effectTracker = new EffectTracker();
   readonly #memberTable: MemberTable;
@@ -132,6 +133,7 @@ export class Membership {
       random: random.fork('chain'),
     });
     this.#recovery = new RecoveryCoordinator({ ...commonDeps, isUp, random: random.fork('recover') });
+    this.outages = table;
     this.#forkDetector = new ForkDetector(commonDeps);
     this.#leader = new LayoutLeader(
       {

@@ -1,4 +1,5 @@
 /** How nodes exchange what they have written to a bucket with a quota. Source: docs/internals/protocol/quotas.md. */
+import type { MonotonicMs } from '../domain/instant.ts';
 
 /** Each may be negative. */
 export type QuotaAmount = Readonly<Record<'bytes' | 'objects' | 'metadataBytes', number>>;
@@ -29,8 +30,11 @@ export interface QuotaReport extends CountedWrites {
 export interface PeerReports {
   /** By node ID. */
   readonly reports: ReadonlyMap<string, QuotaReport>;
-  /** The other members, which are down, slow or of an earlier release. A caller cannot tell which. */
-  readonly missingNodes: readonly string[];
+  /**
+   * Since when each member without a report, and the last to be removed, is known to have been down. Null for one that
+   * may still be writing: it is slow, cut off from this node, of an earlier release, or has only just failed.
+   */
+  readonly downSince: readonly (MonotonicMs | null)[];
 }
 
 /** The receiving side. `bucket` is a bucket's name and ID. */

@@ -68,7 +68,7 @@ const COUNT_RETRY_MS = 10_000;
 const MAX_GAP_PAUSE_MS = 300_000;
 /** The pause after an exchange, for each member. A node thus sends at most 200 requests per second for a bucket. */
 const EXCHANGE_PAUSE_MS = 5;
-const NO_PEERS: PeerReports = { reports: new Map(), missingNodes: [] };
+const NO_PEERS: PeerReports = { reports: new Map(), downSince: [] };
 
 /** What one node knows about a bucket with a quota. */
 class BucketState {
@@ -90,6 +90,8 @@ class BucketState {
   peerStartedMs = 0;
   /** The same, but no later than this node learned of it, so that a count covers it despite clock skew. */
   restartMs = 0;
+  /** The start of the latest known outage of another node, by the monotonic clock. */
+  peerDownAt = -Infinity;
   /** At the last exchange, another node's last writes and deletes were in neither a report nor the measurement. */
   hasGap = false;
   nextGapCountAt = -Infinity;
@@ -119,8 +121,6 @@ export class Quotas implements QuotaResponder {
   /** Bounded by size, because a bound on the number of entries would allocate all of them at once. */
   readonly #buckets = new LRUCache<string, BucketState>({ maxSize: MAX_BUCKETS, sizeCalculation: () => 1 });
   readonly #startedAt: MonotonicMs;
-  /** When an exchange first lacked each member's report, in Unix milliseconds. */
-  #missingSince = new Map<string, number>();
 
   constructor(deps: QuotasDeps) {
     this.#deps = deps;
@@ -320,18 +320,23 @@ export class Quotas implements QuotaResponder {
     const { clock, getQuotaPeers } = this.#deps;
     const { count } = state.ledger;
     const complete = state.ledger.beginExchange(clock.wallNow());
-    const { reports, missingNodes } = (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), count)) ?? NO_PEERS;
+    const { reports, downSince } = (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), count)) ?? NO_PEERS;
     complete(reports);
     const nowMs = clock.wallNow();
-    this.#missingSince = new Map(missingNodes.map((nodeId) => [nodeId, this.#missingSince.get(nodeId) ?? nowMs]));
     const startedMs = Math.max(0, ...reports.values().map((report) => report.startedMs));
     if (startedMs > state.peerStartedMs) {
       state.peerStartedMs = startedMs;
       state.restartMs = Math.min(startedMs, nowMs);
       state.nextGapCountAt = -Infinity;
     }
-    const lossMs = Math.max(state.restartMs, ...this.#missingSince.values());
-    state.hasGap = lossMs > Math.max(bucket.createdMs, count.countedMs);
+    const downAt = Math.max(...downSince.filter((at) => at !== null));
+    if (downAt > state.peerDownAt) {
+      state.peerDownAt = downAt;
+      state.nextGapCountAt = -Infinity;
+    }
+    // A member that may be running can write after any count.
+    const downMs = downSince.includes(null) ? Infinity : nowMs - (clock.monotonicNow() - downAt);
+    state.hasGap = Math.max(state.restartMs, downMs) > Math.max(bucket.createdMs, count.countedMs);
   }
 }
 

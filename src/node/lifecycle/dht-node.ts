@@ -515,7 +515,7 @@ export class DhtNode implements NodeService {
   getQuotaPeers(): QuotaPeers | null {
     const { member, caller } = this.#components;
     const view = member.driver.current();
-    return view && createQuotaPeers(caller, this.nodeId, view);
+    return view && createQuotaPeers(caller, view, member.membership.outages);
   }
 
   /** Returns the members that `fetchChanges` polls, each named by its current address. */

@@ -1,4 +1,5 @@
 /** Implements `QuotaPeers` with peer messages. */
+import type { Outages } from '../../cluster/membership/member-table.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { QuotaPeers, QuotaReport } from '../../common/ports/quota-peers.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
@@ -6,7 +7,8 @@ import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 /** A client waits for the replies. */
 const TIMEOUT_MS = 2_000;
 
-export function createQuotaPeers(caller: PeerCaller, self: string, view: ClusterView): QuotaPeers {
+export function createQuotaPeers(caller: PeerCaller, view: ClusterView, outages: Outages): QuotaPeers {
+  const { self } = view;
   const { members } = view.layout;
   const listPeers = (): typeof members =>
     members.filter(({ nodeId }) => nodeId !== self && !view.unreachable.has(nodeId));
@@ -21,8 +23,10 @@ export function createQuotaPeers(caller: PeerCaller, self: string, view: Cluster
         if (reply !== null) reports.set(peer.nodeId, reply);
       });
       await Promise.all(calls);
-      const missingNodes = members.map(({ nodeId }) => nodeId).filter((id) => id !== self && !reports.has(id));
-      return { reports, missingNodes };
+      const missing = members.filter(({ nodeId }) => nodeId !== self && !reports.has(nodeId));
+      const downSince = missing.map(({ nodeId }) => outages.getDownSince(nodeId));
+      if (outages.removedDownSince !== null) downSince.push(outages.removedDownSince);
+      return { reports, downSince };
     },
     cancelUpload: async (bucket, uploadId) => {
       const request = { kind: 'quota-abort', bucket, uploadId } as const;

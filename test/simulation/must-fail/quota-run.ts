@@ -23,8 +23,7 @@ import { FaultyRegisters } from '../harness/s3/faulty-registers.ts';
 
 export interface QuotaRunOptions {
   /**
-   * `counts` measures the bucket while clients write. With `silent-node`, a fifth member neither writes nor replies,
-   * like one that is down or runs an earlier release.
+   * `counts` measures the bucket while clients write. With `silent-node`, a fifth member is down throughout.
    */
   readonly disturbance: 'none' | 'counts' | 'restarts' | 'silent-node';
   /** The bug that the run must find: the nodes do not reply to each other. */
@@ -93,10 +92,11 @@ class QuotaRun {
     const random = this.#sim.random.fork(`model ${this.#startCount++}`);
     const registers = this.#registers.connect(gate, 0);
     const { disturbance, skipsExchange = false } = this.#options;
+    const down = { downSince: clock.monotonicNow() };
     const peers = connectQuotas(
       () => [
-        ...this.#nodes.filter((_, i) => i !== index).map(({ model }) => (skipsExchange ? null : model.quotas)),
-        ...(disturbance === 'silent-node' ? [null] : []),
+        ...this.#nodes.filter((_, i) => i !== index).map(({ model }) => (skipsExchange ? down : model.quotas)),
+        ...(disturbance === 'silent-node' ? [down] : []),
       ],
       () => gate.guard('timer', () => this.#sim.clock.sleep(between(this.#random, 0, 5))),
     );

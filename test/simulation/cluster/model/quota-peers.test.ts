@@ -17,10 +17,10 @@ test('an exchange reaches the other members, except for those that are down or r
     async (cluster) => {
       await cluster.getNode(4).node.stop();
       const peers = assertDefined(cluster.getNode(0).node.getQuotaPeers(), 'peers');
-      const { reports, missingNodes } = await peers.fetchReports('team/1', { countedMs: 0, publishedMs: 0 });
+      const { reports, downSince } = await peers.fetchReports('team/1', { countedMs: 0, publishedMs: 0 });
       const freed = await peers.cancelUpload('team/1', 'upload');
       return [
-        [missingNodes.length, peers.countMembers()],
+        [downSince.length, peers.countMembers()],
         [...reports.values()].map(({ net }) => net.bytes),
         freed.map(({ bytes }) => bytes),
       ];
@@ -34,7 +34,7 @@ test('an exchange reaches the other members, except for those that are down or r
   ]);
 });
 
-test('a member that stops replying is missing from the first exchange, before it is known to be down', async () => {
+test('a member that is cut off from this node alone is missing at once, and never known to be down', async () => {
   const report = { startedMs: 1, openedMs: 2, net: NO_STORAGE, base: null };
   const quotas: QuotaResponder = {
     report: () => ({ ...report, minCounted: NO_STORAGE, maxCounted: NO_STORAGE }),
@@ -46,11 +46,29 @@ test('a member that stops replying is missing from the first exchange, before it
       const peers = assertDefined(cluster.getNode(0).node.getQuotaPeers(), 'peers');
       const window = { countedMs: 0, publishedMs: 0 };
       await peers.fetchReports('team/1', window);
-      cluster.network.partition(['node:1', 'node:2'], ['node:3']);
-      const { reports, missingNodes } = await peers.fetchReports('team/1', window);
-      return [reports.size, missingNodes.length];
+      cluster.network.partition(['node:1'], ['node:3']);
+      const { reports, downSince } = await peers.fetchReports('team/1', window);
+      await cluster.sim.clock.sleep(60_000);
+      const later = await cluster.getNode(0).node.getQuotaPeers()?.fetchReports('team/1', window);
+      return [reports.size, downSince, later?.downSince];
     },
     { getQuotas: () => quotas },
   );
-  expect(counts).toEqual([1, 1]);
+  expect(counts).toEqual([1, [null], [null]]);
+});
+
+test('a member that stops is down since its announcement, however its state changes afterward', async () => {
+  const [first, later] = await runAtScale(3, async (cluster) => {
+    const fetchDownSince = async (): Promise<unknown> => {
+      const peers = assertDefined(cluster.getNode(0).node.getQuotaPeers(), 'peers');
+      const { downSince } = await peers.fetchReports('team/1', { countedMs: 0, publishedMs: 0 });
+      return downSince.filter((at) => at !== null);
+    };
+    await cluster.getNode(2).node.stop();
+    const announced = await fetchDownSince();
+    await cluster.sim.clock.sleep(120_000);
+    return [announced, await fetchDownSince()];
+  });
+  expect(first).toEqual([expect.any(Number)]);
+  expect(later).toEqual(first);
 });

@@ -112,3 +112,32 @@ describe('failure detector counters', () => {
     expect(counts).toEqual({ suspected: 1, refuted: 0, down: 1 });
   });
 });
+
+describe('the start of an outage', () => {
+  test('stays while the incarnation does, and moves even if the return in between was missed', () => {
+    const table = createTable();
+    const states = [
+      ['restarting', 7],
+      ['down', 7],
+      ['down', 8],
+      ['alive', 9],
+      ['suspect', 9],
+    ] as const;
+    const starts = states.map(([state, incarnation], ms) => {
+      table.merge(createGossipEntry(state, incarnation, 0), toMonotonicMs(ms));
+      return table.getDownSince(toSortableNodeId('b:1'));
+    });
+    expect(starts).toEqual([0, 0, 2, null, 4]);
+  });
+
+  test.each([
+    ['down', 10],
+    ['alive', 20],
+  ] as const)('outlasts the removal of a member that was %s', (state, expected) => {
+    const table = createTable();
+    table.merge(createGossipEntry(state, 7, 0), toMonotonicMs(10));
+    expect(table.removedDownSince).toBeNull();
+    table.applyLayout(buildStableLayout([self, third] as never), toMonotonicMs(20));
+    expect(table.removedDownSince).toBe(expected);
+  });
+});

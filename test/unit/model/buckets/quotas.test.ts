@@ -7,7 +7,7 @@ import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import type { PutObjectInput } from '../../../../src/model/objects/objects.ts';
 import type { Upload } from '../../../../src/model/uploads/upload-records.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
-import { connectQuotas } from '../../../support/quota-peers.ts';
+import { connectQuotas, type MissingPeer } from '../../../support/quota-peers.ts';
 import { BUCKET, buildLifecycleRule, buildPut, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
 
 const [STORED, FULL, RETRY] = ['stored', 'QuotaExceeded', 'DHT_ERR_OVERLOADED'];
@@ -21,14 +21,16 @@ async function createBucket(limits: Partial<QuotaLimits>, settings: Partial<Buck
 }
 
 /** Returns nodes that exchange their writes. Their requests must run within `fixture.run`. */
-function createCluster(isPeerDown = () => false): readonly [ObjectModel, ObjectModel] {
+function createCluster(getMissing = (): MissingPeer | null => null): readonly [ObjectModel, ObjectModel] {
   const createNode = (index: 0 | 1): ObjectModel =>
     createTestObjectStore(fixture.registers, `member-${index}`, fixture.clock, {
-      getQuotaPeers: () => connectQuotas(() => [isPeerDown() ? null : nodes[index === 0 ? 1 : 0].quotas]),
+      getQuotaPeers: () => connectQuotas(() => [getMissing() ?? nodes[index === 0 ? 1 : 0].quotas]),
     });
   const nodes: readonly [ObjectModel, ObjectModel] = [createNode(0), createNode(1)];
   return nodes;
 }
+
+const beginOutage = (): MissingPeer => ({ downSince: fixture.clock.monotonicNow() });
 
 /** Resolves to STORED or the error's code. */
 const settle = (write: Promise<unknown>): Promise<string> =>
@@ -460,18 +462,18 @@ describe('on two nodes', () => {
     ['writes', false, FULL],
   ])('the last %s of a node that is down are found by one count for each outage', async (_title, deletes, expected) => {
     await createBucket({ bytes: 100 });
-    let isDown = false;
-    const [a, b] = createCluster(() => isDown);
+    let missing: MissingPeer | null = null;
+    const [a, b] = createCluster(() => missing);
     const count = jest.spyOn(a.jobs, 'recountUsage');
     for (const outage of [1, 2]) {
-      isDown = false;
+      missing = null;
       await fixture.advance(10_000);
       expect([await fixture.run(put('a', 100, b)), await fixture.run(put('b', 101, a))]).toEqual([STORED, FULL]);
       await b.objects.delete(authorizeOwner(BUCKET, 'a'), {});
       if (!deletes)
         expect([await fixture.run(put('b', 101, a)), await fixture.run(put('a', 100, b))]).toContain(STORED);
       await fixture.advance(10);
-      isDown = true;
+      missing = beginOutage();
       expect(await fixture.run(put('b', 100, a))).toBe(expected);
       for (let i = 0; i < 5; i++) expect(await fixture.run(put('c', 1, a))).toBe(FULL);
       expect(count).toHaveBeenCalledTimes(outage);
@@ -479,10 +481,38 @@ describe('on two nodes', () => {
     }
   });
 
+  test.each([
+    ['deletes', 100, STORED],
+    ['writes', 0, FULL],
+  ])('the %s of a node between two outages are found without an exchange in between', async (_title, size, result) => {
+    await createBucket({ bytes: 100 });
+    await fixture.advance(10);
+    let missing: MissingPeer | null = beginOutage();
+    const [a, b] = createCluster(() => missing);
+    expect([await fixture.run(put('a', size, a)), await fixture.run(put('b', 101, a))]).toEqual([STORED, FULL]);
+    await fixture.advance(10);
+    missing = null;
+    expect(await fixture.run(put('a', 100 - size, b))).toBe(STORED);
+    await fixture.advance(10);
+    missing = beginOutage();
+    expect(await fixture.run(put('b', 100, a))).toBe(result);
+  });
+
+  test('no count covers a node that is only cut off, because it may still delete', async () => {
+    await createBucket({ bytes: 100 });
+    await fixture.advance(10);
+    const [a, b] = createCluster(() => ({ downSince: null }));
+    expect(await fixture.run(put('a', 100, a))).toBe(STORED);
+    await fixture.run(b.objects.delete(authorizeOwner(BUCKET, 'a'), {}));
+    expect(await fixture.run(put('b', 100, a))).toBe(RETRY);
+    await fixture.advance(10_000);
+    expect(await fixture.run(put('b', 100, a))).toBe(STORED);
+  });
+
   test('a node that often misses an exchange causes few counts, no wrong refusal and no excess', async () => {
     await createBucket({ bytes: 100 });
     let isSlow = false;
-    const [a, b] = createCluster(() => isSlow);
+    const [a, b] = createCluster(() => (isSlow ? { downSince: null } : null));
     const count = jest.spyOn(a.jobs, 'recountUsage');
     const results = new Set<string>();
     for (let round = 0; round < 60; round++) {
@@ -501,10 +531,11 @@ describe('on two nodes', () => {
 
   test('until the count after an outage succeeds, a write that does not fit must retry, and deletes work', async () => {
     await createBucket({ bytes: 100 }, { versioning: 'enabled' });
-    const [a] = createCluster(() => true);
+    const [a] = createCluster(() => outage);
     await put('a', 10);
     await storeUsage({ bytes: 100, metadataBytes: 64 * MIB });
     await fixture.advance(10);
+    const outage = beginOutage();
     jest.spyOn(a.jobs, 'recountUsage').mockResolvedValueOnce(false);
     expect(await fixture.run(put('b', 90, a))).toBe(RETRY);
     await fixture.run(a.objects.delete(authorizeOwner(BUCKET, 'a'), {}));
