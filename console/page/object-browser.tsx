@@ -55,7 +55,7 @@ export function ObjectBrowser({
       const isFolder = slash >= 0;
       const modified = isFolder ? '' : new Date().toISOString();
       const entry = { key: isFolder ? key.slice(0, slash + 1) : key, isFolder, size: file.size, modified };
-      listing.add(isFolder ? entry : { ...entry, etag, isLocal: true });
+      listing.add(isFolder ? entry : { ...entry, etag });
     };
   });
 

@@ -22,8 +22,6 @@ export interface Entry {
   readonly modified: string;
   /** Only an object has one. */
   readonly etag?: string;
-  /** Added by an upload rather than listed, so `modified` is by the browser's clock. */
-  readonly isLocal?: boolean;
 }
 
 export interface Version {
@@ -224,18 +222,38 @@ export async function deleteUnchanged(
 ): Promise<readonly string[]> {
   const byEtag = objects.map(({ key, etag = '' }) => ({ key, conditions: { ETag: etag } }));
   const first = await sendDeletes(bucket, byEtag, deleted);
-  // Comparing an ETag requires read permission. Comparing the time, to the second, and the size does not.
+  // A precondition also fails on a delete marker, so only a listing shows what was kept.
+  const current = await findCurrent(
+    bucket,
+    first.map(({ key }) => key),
+  );
+  // The server compares an ETag only with read permission. It compares the time, to the second, and the size without.
   const denied = new Set(first.filter(({ code }) => code === 'AccessDenied').map(({ key }) => key));
-  const byTime = objects
-    .filter(({ key }) => denied.has(key))
-    .map(({ key, size, modified, isLocal = false }) => ({
-      key,
-      conditions: { Size: String(size), ...(!isLocal && { LastModifiedTime: modified }) },
-    }));
-  const refusals = [...first.filter(({ key }) => !denied.has(key)), ...(await sendDeletes(bucket, byTime, deleted))];
+  const byTime = objects.flatMap(({ key, etag }) => {
+    const listed = current.get(key);
+    if (listed === undefined || listed.etag !== etag || !denied.has(key)) return [];
+    return { key, conditions: { Size: String(listed.size), LastModifiedTime: listed.modified } };
+  });
+  const second = await sendDeletes(bucket, byTime, deleted);
+  const refusals = [...first.filter(({ key }) => !denied.has(key)), ...second];
   const failures = refusals.filter(({ code }) => code !== 'PreconditionFailed');
   throwIfRefused(failures, objects.length);
-  return refusals.map(({ key }) => key);
+  for (const { key } of deleted) current.delete(key);
+  return [...current.keys()];
+}
+
+/** Returns the listed entries of those keys that exist. One listing of their common prefix serves all of them. */
+async function findCurrent(bucket: string, keys: readonly string[]): Promise<Map<string, Entry>> {
+  const [wanted, found] = [new Set(keys), new Map<string, Entry>()];
+  if (keys.length === 0) return found;
+  let prefix = keys[0] ?? '';
+  for (const key of keys) while (!key.startsWith(prefix)) prefix = prefix.replace(/.$/su, '');
+  const isRecursive = keys.some((key) => key.includes('/', prefix.length));
+  for await (const page of listEntries(bucket, prefix, undefined, isRecursive)) {
+    for (const entry of page) if (wanted.has(entry.key)) found.set(entry.key, entry);
+    if (found.size === wanted.size) break;
+  }
+  return found;
 }
 
 type Refusal = Readonly<Record<'key' | 'code' | 'message', string>>;

@@ -35,6 +35,8 @@ const RETRY_DELAYS_MS = [500, 1000, 2000, 4000, 8000, ...Array.from({ length: 60
 const RELAY_BUFFER_BYTES = 4 * 2 ** 20;
 const RELAY_BYTES_PER_MS = 16;
 const MAX_DEADLINE_FACTOR = 8;
+/** Client errors that are not final: an ended session, a conflict, and a proxy's timeout or rate limit. */
+const RESUMABLE_STATUSES: ReadonlySet<number> = new Set([401, 408, 412, 429]);
 
 let uploadCount = 0;
 
@@ -129,10 +131,7 @@ export class UploadQueue {
     for (const { controller } of uploads) controller.abort();
     this.items = this.items.filter((item) => !removed.has(item));
     this.#schedule();
-    const started = uploads.filter(({ uploadId, state }) => uploadId !== null && state !== 'done');
-    await Promise.allSettled(
-      started.map((upload) => apiFetch(`${toUploadUrl(upload)}?uploadId=${upload.uploadId}`, { method: 'DELETE' })),
-    );
+    await Promise.all(uploads.filter(({ state }) => state !== 'done').map(abortMultipart));
   }
 
   clearCompleted(): void {
@@ -179,6 +178,9 @@ export class UploadQueue {
     const origin = upload.wasRetried ? ', possibly from an earlier attempt of this upload' : '';
     upload.statusMessage = status === 412 ? `An object with this key already exists${origin}.` : formatError(error);
     if (status === 412 && upload.onConflict !== 'ask') this.resolve([upload], upload.onConflict);
+    // The parts of a refused upload would count toward the bucket's quota, unseen.
+    if (status !== null && status >= 400 && status < 500 && !RESUMABLE_STATUSES.has(status))
+      void abortMultipart(upload);
     if (status !== 401) return;
     this.#isSuspended = true;
     requeue(upload);
@@ -303,6 +305,15 @@ export class UploadQueue {
       }
     }
   }
+}
+
+/** Tries to abort the multipart upload, if there is one. A resumed upload then starts from its first part. */
+async function abortMultipart(upload: Upload): Promise<void> {
+  const { uploadId } = upload;
+  if (uploadId === null) return;
+  upload.uploadId = null;
+  upload.etags.clear();
+  await apiFetch(`${toUploadUrl(upload)}?uploadId=${uploadId}`, { method: 'DELETE' }).catch(() => undefined);
 }
 
 function requeue(upload: Upload): void {

@@ -284,6 +284,49 @@ describeWithBrowser.each([1, 3])('file views on %i node(s)', (nodeCount) => {
     await other.context().close();
   });
 
+  test('a user who may not read objects keeps an overwrite of their upload that has the same size', async () => {
+    const key = { id: 'dropper-key', secret: 'dropper-secret' };
+    const grants = [{ resource: 'plain/', permissions: ['list', 'write', 'delete'] }];
+    await request('PUT', 'v1/users/dropper', JSON.stringify({ grants }));
+    await request('POST', 'v1/users/dropper/keys', JSON.stringify({ accessKey: key.id, secretKey: key.secret }));
+    const other = await fixture.openSignedIn({}, key);
+    await other.goto(`${fixture.url}#/files/plain/drop/`);
+    await button('Upload', other).waitFor();
+    await upload(other, [createTextFile('a.txt', 'mine'), createTextFile('b.txt', 'mine')]);
+    await request('PUT', 'plain/drop/b.txt', 'ours');
+    await button('Select all', other).click();
+    await button('Delete', other).click();
+    await other.getByRole('dialog').getByRole('button', { name: 'Delete' }).click();
+    expect(await other.getByText(/objects? deleted/).innerText()).toMatch(/^1 object deleted.* kept: drop.b.txt.$/);
+    expect(await request('GET', 'plain/drop/b.txt')).toBe('ours');
+    await other.context().close();
+  });
+
+  test('an object that another client has already deleted is not reported as kept', async () => {
+    await put('versioned/gone/a.txt', 'versioned/gone/b.txt');
+    await visit('files/versioned/gone/');
+    await page.getByText('2 items').waitFor();
+    await button('Select all').click();
+    await request('DELETE', 'versioned/gone/a.txt');
+    await button('Delete').click();
+    expect(await page.getByText(/objects? deleted/).innerText()).not.toContain('kept');
+  });
+
+  test('a refused multipart upload is aborted, and starts again when it is resumed', async () => {
+    const setQuota = (bytes: number): Promise<string> =>
+      request('PUT', 'v1/buckets/tight/quota', JSON.stringify({ bytes, objects: null }));
+    await request('PUT', 'tight');
+    await setQuota(2 ** 20);
+    await visit('files/tight/');
+    await pickLargeFiles(1);
+    await page.getByText('quota is exceeded').waitFor();
+    await waitUntil(async () => !(await request('GET', 'tight?uploads')).includes('<Upload>'), 5_000, 'the abort');
+    await setQuota(2 ** 25);
+    await button('Resume 0.bin').click();
+    await page.getByText('1 file uploaded').waitFor();
+    await button('Close').click();
+  });
+
   test('a rename refuses an object that another client has replaced', async () => {
     await put('plain/replaced/a.txt');
     await visit('files/plain/replaced/');
