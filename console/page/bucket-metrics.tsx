@@ -12,7 +12,7 @@ import { formatBytes, formatCount, formatPercent } from './formats.ts';
 import { ErrorMessage } from './widgets.tsx';
 
 const REFRESH_MS = 30_000;
-const COLUMNS = ['Size', 'Objects', 'Quota', 'Counted', 'Requests', '4xx', '5xx', 'Received', 'Sent'];
+const COLUMNS = ['Size', 'Quota', 'Objects', 'Counted', 'Requests', '4xx', '5xx', 'Received', 'Sent'];
 
 export function BucketMetrics(): JSX.Element {
   const read = useRead(['bucket-activity'], (signal) => api.until(signal).call(GetBucketActivity), {
@@ -24,7 +24,7 @@ export function BucketMetrics(): JSX.Element {
     (a, b) => (b.used?.bytes ?? 0) - (a.used?.bytes ?? 0),
   );
   return (
-    <section class="card full-width" aria-label="Usage by bucket">
+    <section class="card full-width bucket-usage" aria-label="Usage by bucket">
       <h2>Usage by bucket</h2>
       <ErrorMessage text={read.error} />
       {read.value !== null && buckets.length === 0 && <p class="muted">Create a bucket to see its usage here.</p>}
@@ -53,11 +53,11 @@ function BucketRow({ name, used, quota, ...traffic }: BucketActivityJson['bucket
     <tr>
       <th scope="row">{name}</th>
       <td class="number">{used === null ? '–' : formatBytes(used.bytes)}</td>
-      <td class="number">{used?.objects.toLocaleString() ?? '–'}</td>
-      <td class={(share ?? 0) >= HIGH_QUOTA_SHARE ? 'number bad' : 'number'}>
+      <td class={(share ?? 0) >= HIGH_QUOTA_SHARE ? 'number quota bad' : 'number quota'}>
         {share !== null && `${formatPercent(share)} of `}
         {quota === null ? 'None' : formatLimits(quota)}
       </td>
+      <td class="number">{used?.objects.toLocaleString() ?? '–'}</td>
       <td class="number">{ageSeconds === null ? 'Not yet' : `${formatDuration(ageSeconds)} ago`}</td>
       <td class="number">{traffic.requests.toLocaleString()}</td>
       <td class="number">{traffic.clientErrors.toLocaleString()}</td>

@@ -31,7 +31,7 @@ describeWithBrowser('console metrics', () => {
     await page.getByRole('row', { name: /^GetObject 4 4 0 / }).waitFor();
     await page.getByRole('row', { name: /^payroll .* 4 4 0 0 B 0 B$/ }).waitFor();
     expect(await page.getByRole('heading', { name: 'Bucket sizes' }).count()).toBe(0);
-    await page.getByRole('row', { name: /^payroll 0 B 0 None .* ago / }).waitFor();
+    await page.getByRole('row', { name: /^payroll 0 B None 0 .* ago / }).waitFor();
     await page.getByText('payroll/may.csv').waitFor();
     await page.getByText('No bucket is replicated').waitFor();
     expect(await findA11yViolations(page)).toEqual([]);
@@ -45,5 +45,25 @@ describeWithBrowser('console metrics', () => {
     await viewerPage.getByText('You have access to no buckets').waitFor();
     await viewerPage.getByText('No changes waiting').waitFor();
     expect(await viewerPage.content()).not.toContain('payroll');
+  });
+
+  test('shows every bucket and its quota on a phone without scrolling the table', async () => {
+    const { url } = fixture.cluster.nodes[0] ?? {};
+    const headers = { authorization: `Bearer ${ROOT_CREDENTIALS.id}:${ROOT_CREDENTIALS.secret}` };
+    const body = JSON.stringify({ bytes: 1000 * 2 ** 10, objects: 1_000_000 });
+    for (let i = 0; i < 9; i++) {
+      const name = `quarterly-reports-of-the-finance-team-${i}`;
+      await fetch(`${url}/${name}`, { method: 'PUT', headers });
+      await fetch(`${url}/v1/buckets/${name}/quota`, { method: 'PUT', headers, body });
+    }
+    const page = await fixture.openSignedIn({ viewport: { width: 390, height: 700 } });
+    await page.getByRole('link', { name: 'Metrics' }).click();
+    const table = page.getByRole('group', { name: 'Figures of each bucket' });
+    await table.getByRole('row', { name: /team-8/ }).waitFor();
+    const quota = table.getByRole('cell', { name: /1000 KiB/ }).last();
+    const [outer, inner] = [await table.boundingBox(), await quota.boundingBox()];
+    if (outer === null || inner === null) throw new Error('The table is not visible.');
+    expect(inner.y + inner.height).toBeLessThanOrEqual(outer.y + outer.height + 1);
+    expect(inner.x + inner.width).toBeLessThanOrEqual(outer.x + outer.width);
   });
 });
