@@ -139,8 +139,12 @@ function implementQuotas({ authorizer, buckets, jobs, quotas }: ObjectModel): Im
     const { bytes, objects } = bucket.quota ?? { bytes: null, objects: null };
     if (!authorizer.mayReadUsage(describeCaller(context), bucket))
       return { bytes, objects, used: null, isUsageDenied: true };
+    const countNow = async (): Promise<Usage | null> => {
+      await context.memory.reserve(estimateListingBytes(2 * MAX_LIST_PAGE_SIZE));
+      return (await jobs.getCurrentUsage(bucket, context.isClientWaiting)).usage;
+    };
     // The nodes track the writes only of buckets with a quota.
-    const usage = await (bucket.quota === null ? jobs.getUsage(bucket) : quotas.estimateUsage(bucket));
+    const usage = await (bucket.quota === null ? jobs.getUsage(bucket) : quotas.estimateUsage(bucket, countNow));
     return { bytes, objects, used: toUsageJson(usage) };
   };
   return [

@@ -39,6 +39,10 @@ export class QuotaLedger {
     this.#times = times;
   }
 
+  get startedMs(): number {
+    return this.#times.startedMs;
+  }
+
   get used(): StorageAmount {
     const own = addAmounts(this.#base ?? NO_STORAGE, addAmounts(this.#history.net, this.#pending));
     return this.#reports.values().reduce((sum, { net }) => addAmounts(sum, net), own);

@@ -157,17 +157,19 @@ export class Quotas implements QuotaResponder {
   }
 
   /**
-   * Returns the usage that writes are checked against, or null before the first count. Starts no count.
+   * Returns the usage that writes are checked against, or null before the first count. Publishes no count.
    *
+   * @param countNow - Replaces the estimate if this node's restart has lost writes that the measurement lacks.
    * @throws DhtError if the bucket's usage cannot be read.
    */
-  async estimateUsage(bucket: Bucket): Promise<Usage | null> {
+  async estimateUsage(bucket: Bucket, countNow: () => Promise<Usage | null>): Promise<Usage | null> {
     const key = getBucketKey(bucket);
     const state = this.#open(key);
     if (this.#isStale(bucket, state)) await this.#refreshOnce(bucket, state);
     if (state.measurementId === null) return null;
     const { ledger } = state;
     const { count } = ledger;
+    if (Math.max(bucket.createdMs, count.countedMs) < ledger.startedMs) return await countNow();
     // A node that replies loses its share, so a bucket that is far below its limit is left alone.
     const peers = ledger.isNearLimit ? await this.#deps.getQuotaPeers?.()?.fetchReports(key, count) : null;
     const { reports } = peers && ledger.count === count ? peers : NO_PEERS;

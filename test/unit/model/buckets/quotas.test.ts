@@ -81,8 +81,10 @@ async function storeUsage(usage: Partial<Usage>): Promise<void> {
 }
 
 describe('the estimated usage', () => {
+  const countNow = async (): Promise<Usage | null> =>
+    (await fixture.peer.jobs.getCurrentUsage(await fixture.peer.buckets.get(BUCKET))).usage;
   const estimate = async (node: ObjectModel): Promise<number | undefined> =>
-    (await fixture.run(node.quotas.estimateUsage(await node.buckets.get(BUCKET))))?.bytes;
+    (await fixture.run(node.quotas.estimateUsage(await node.buckets.get(BUCKET), countNow)))?.bytes;
 
   test('includes the writes of other nodes near the limit, and starts no count', async () => {
     await createBucket({ bytes: 100 });
@@ -92,6 +94,14 @@ describe('the estimated usage', () => {
     const recountUsage = jest.spyOn(idle.jobs, 'recountUsage');
     expect([await estimate(writer), await estimate(idle)]).toEqual([90, 90]);
     expect(recountUsage).not.toHaveBeenCalled();
+  });
+
+  test('includes the writes that a restart has removed from the ledger', async () => {
+    await createBucket({ bytes: 100 });
+    await recount();
+    await put('a', 100);
+    await fixture.advance(1_000);
+    expect(await estimate(createTestObjectStore(fixture.registers, 'restarted', fixture.clock))).toBe(100);
   });
 
   test('follows a new count without a message, far below the limit', async () => {
