@@ -68,7 +68,7 @@ const COUNT_RETRY_MS = 10_000;
 const MAX_GAP_PAUSE_MS = 300_000;
 /** The pause after an exchange, for each member. A node thus sends at most 200 requests per second for a bucket. */
 const EXCHANGE_PAUSE_MS = 5;
-const NO_PEERS: PeerReports = { reports: new Map(), missingNodes: [] };
+const NO_PEERS: PeerReports = { reports: new Map(), downSince: [] };
 
 /** What one node knows about a bucket with a quota. */
 class BucketState {
@@ -90,6 +90,8 @@ class BucketState {
   peerStartedMs = 0;
   /** The same, but no later than this node learned of it, so that a count covers it despite clock skew. */
   restartMs = 0;
+  /** The start of the latest known outage of another node, by the monotonic clock. */
+  peerDownAt = -Infinity;
   /** At the last exchange, another node's last writes and deletes were in neither a report nor the measurement. */
   hasGap = false;
   nextGapCountAt = -Infinity;
@@ -119,8 +121,6 @@ export class Quotas implements QuotaResponder {
   /** Bounded by size, because a bound on the number of entries would allocate all of them at once. */
   readonly #buckets = new LRUCache<string, BucketState>({ maxSize: MAX_BUCKETS, sizeCalculation: () => 1 });
   readonly #startedAt: MonotonicMs;
-  /** When an exchange first lacked each member's report, in Unix milliseconds. */
-  #missingSince = new Map<string, number>();
 
   constructor(deps: QuotasDeps) {
     this.#deps = deps;
@@ -157,17 +157,19 @@ export class Quotas implements QuotaResponder {
   }
 
   /**
-   * Returns the usage that writes are checked against, or null before the first count. Starts no count.
+   * Returns the usage that writes are checked against, or null before the first count. Publishes no count.
    *
+   * @param countNow - Replaces the estimate if this node's restart has lost writes that the measurement lacks.
    * @throws DhtError if the bucket's usage cannot be read.
    */
-  async estimateUsage(bucket: Bucket): Promise<Usage | null> {
+  async estimateUsage(bucket: Bucket, countNow: () => Promise<Usage | null>): Promise<Usage | null> {
     const key = getBucketKey(bucket);
     const state = this.#open(key);
     if (this.#isStale(bucket, state)) await this.#refreshOnce(bucket, state);
     if (state.measurementId === null) return null;
     const { ledger } = state;
     const { count } = ledger;
+    if (Math.max(bucket.createdMs, count.countedMs) < ledger.startedMs) return await countNow();
     // A node that replies loses its share, so a bucket that is far below its limit is left alone.
     const peers = ledger.isNearLimit ? await this.#deps.getQuotaPeers?.()?.fetchReports(key, count) : null;
     const { reports } = peers && ledger.count === count ? peers : NO_PEERS;
@@ -320,18 +322,23 @@ export class Quotas implements QuotaResponder {
     const { clock, getQuotaPeers } = this.#deps;
     const { count } = state.ledger;
     const complete = state.ledger.beginExchange(clock.wallNow());
-    const { reports, missingNodes } = (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), count)) ?? NO_PEERS;
+    const { reports, downSince } = (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), count)) ?? NO_PEERS;
     complete(reports);
     const nowMs = clock.wallNow();
-    this.#missingSince = new Map(missingNodes.map((nodeId) => [nodeId, this.#missingSince.get(nodeId) ?? nowMs]));
     const startedMs = Math.max(0, ...reports.values().map((report) => report.startedMs));
     if (startedMs > state.peerStartedMs) {
       state.peerStartedMs = startedMs;
       state.restartMs = Math.min(startedMs, nowMs);
       state.nextGapCountAt = -Infinity;
     }
-    const lossMs = Math.max(state.restartMs, ...this.#missingSince.values());
-    state.hasGap = lossMs > Math.max(bucket.createdMs, count.countedMs);
+    const downAt = Math.max(...downSince.filter((at) => at !== null));
+    if (downAt > state.peerDownAt) {
+      state.peerDownAt = downAt;
+      state.nextGapCountAt = -Infinity;
+    }
+    // A member that may be running can write after any count.
+    const downMs = downSince.includes(null) ? Infinity : nowMs - (clock.monotonicNow() - downAt);
+    state.hasGap = Math.max(state.restartMs, downMs) > Math.max(bucket.createdMs, count.countedMs);
   }
 }
 
