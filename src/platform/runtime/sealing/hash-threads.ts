@@ -12,6 +12,7 @@ import { sleep, type Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { DecoderStream, DecoderWorkers, Sealer, Sealers } from '../../../common/ports/sealers.ts';
 import { BodySealer } from '../../../common/seal/body-sealer.ts';
+import { NODE_HEAP } from '../process/node-heap.ts';
 import { HashThread } from './hash-thread.ts';
 
 /**
@@ -118,7 +119,8 @@ export class HashThreads implements Sealers, DecoderWorkers {
     try {
       const thread: HashThread = new HashThread({
         ...this.#options,
-        onIdle: () => void this.#stopThread(thread),
+        // V8 does not count the thread's pool, which stays resident until the main thread's views are collected.
+        onIdle: () => void this.#stopThread(thread).then(() => this.#clock.after(0, () => NODE_HEAP.collectGarbage())),
         onFailure: (error) => {
           this.#onFailure(error);
           void this.#stopThread(thread);

@@ -75,6 +75,7 @@ export class ThreadSealers {
   /** Fails the open sealers. */
   stop(): void {
     for (const sealer of this.#sealers.values()) sealer.abort();
+    this.#pool = null;
     for (const buffer of this.#link.freeBuffers.splice(0)) freeBuffer(new Uint8Array(buffer));
   }
 }

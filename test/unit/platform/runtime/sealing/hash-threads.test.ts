@@ -197,6 +197,23 @@ test('a thread whose uploads were aborted exits until it is needed again', async
   expect(log.lines).toEqual([]);
 });
 
+test('the pool of a thread that has exited is released', async () => {
+  createPool({ idleTimeoutMs: 200 });
+  const memory = await (async () => {
+    const sealer = open();
+    await sealer.push(BODY);
+    await sealer.end();
+    const cells = sealer.take().flat();
+    cells.forEach(freeBody);
+    await sealer.finish();
+    return new WeakRef(cells[0]?.buffer ?? BODY);
+  })();
+  await waitForThreads(0);
+  // Left to itself, V8 needs much longer.
+  for (let i = 0; i < 100 && memory.deref() !== undefined; i++) await sleep(50);
+  expect(memory.deref() === undefined).toBe(true);
+});
+
 test.each([
   ['crashes', 'faulty-hash-worker.ts'],
   ['cannot start', 'missing.ts'],
