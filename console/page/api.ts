@@ -188,7 +188,7 @@ export function toObjectUrl(bucket: string, key: string): string {
   return `${BASE_PATH}/object/${encodeURIComponent(bucket)}/${base64url}`;
 }
 
-/** Whether the node did not answer, or could not serve. Asking again would not change any other error. */
+/** Whether the node did not respond, or could not serve. Asking again would not change any other error. */
 export function isOutage(error: unknown): error is ApiError {
   return error instanceof ApiError && (error.status === 0 || error.status >= 500);
 }

@@ -111,7 +111,7 @@ export class SealedSource implements BodySource {
     if (input === null) {
       const stored = await sealer.end();
       const plaintext = Promise.resolve(sealer.finish());
-      // If the upload fails, nobody asks for it.
+      // If the upload fails, it is never requested.
       plaintext.catch(() => undefined);
       this.#end = { stored, plaintext };
       return;

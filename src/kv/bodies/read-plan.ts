@@ -1,5 +1,5 @@
 /**
- * Decides how a client's read gets a body. A replica's *piece* of a body is its shard, or with k = 1 its copy.
+ * Decides how a client's read gets a body. A replica's *fragment* of a body is its shard, or with k = 1 its copy.
  *
  * Source: docs/internals/protocol/registers.md#reading-the-body.
  */
@@ -11,7 +11,7 @@ import type { RecordBody } from '../../common/domain/registers/stored-object.ts'
 export type PlannedBody = Pick<RecordBody, 'size' | 'dataShards' | 'where'>;
 
 export interface ReadInputs extends Pick<BodyLimits, 'inlineBytesMax' | 'chunkBytes'> {
-  /** The most that a stream fetches of one piece with one call. */
+  /** The most that a stream fetches of one fragment with one call. */
   readonly fetchBytes: number;
   /** What is left of the read-ahead budget. */
   readonly availableBytes: number;
@@ -20,9 +20,9 @@ export interface ReadInputs extends Pick<BodyLimits, 'inlineBytesMax' | 'chunkBy
 }
 
 export type ReadPlan =
-  /** For logged bodies: the range is fetched from k pieces in one round trip, and is then served from memory. */
+  /** For logged bodies: the range is fetched from k fragments in one round trip, and is then served from memory. */
   | { readonly kind: 'fetch'; readonly range: ByteRange; readonly budgetBytes: number }
-  /** For files: k pieces are probed, and are then streamed. `range` is expected to be opened first. */
+  /** For files: k fragments are probed, and are then streamed. `range` is expected to be opened first. */
   | { readonly kind: 'stream'; readonly range: ByteRange | null; readonly skipsProbes: boolean };
 
 /** Up to this k, decoding a cell costs clearly less than receiving one from another host. */

@@ -9,7 +9,7 @@ import { assertNever } from '../../common/domain/errors/assert.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import { planRead, type ReadPlan } from '../bodies/read-plan.ts';
-import { createPieces, type Pieces, type PiecesTask, type ProbeResult } from './body-pieces.ts';
+import { createFragments, type Fragments, type FragmentsTask, type ProbeResult } from './body-fragments.ts';
 import { getReadInputs, type OperationContext } from './operation-context.ts';
 
 type BodyOpener = (range: ByteRange) => BodyReader;
@@ -27,30 +27,30 @@ type Plan<Kind> = Extract<ReadPlan, { readonly kind: Kind }>;
 const PREFETCH_TTL_MS = 1000;
 
 /**
- * Returns null if fewer than k pieces were found.
+ * Returns null if fewer than k fragments were found.
  *
  * @param range - See `planRead`.
  */
 export async function locateBody(
   context: OperationContext,
-  task: PiecesTask,
+  task: FragmentsTask,
   range: ByteRange | null,
   timeoutMs: number,
 ): Promise<LocatedBody | null> {
   const { body } = task;
   const plan = planRead(body, range, getReadInputs(context));
-  const pieces = createPieces(context, task);
+  const fragments = createFragments(context, task);
   switch (plan.kind) {
     case 'fetch': {
-      const located = await fetchRange(context, pieces, body.size, plan, timeoutMs);
+      const located = await fetchRange(context, fragments, body.size, plan, timeoutMs);
       // Callers rely on getting a small inline body as one buffer.
       if (located !== null || (body.where === 'inline' && body.size <= context.options.bodies.inlineBytesMax))
         return located;
-      // A stream allows a slow link more time, and can combine the intact cells of damaged pieces.
-      return await startStream(context, pieces, { kind: 'stream', range: null, skipsProbes: false }, timeoutMs);
+      // A stream allows a slow link more time, and can combine the intact cells of damaged fragments.
+      return await startStream(context, fragments, { kind: 'stream', range: null, skipsProbes: false }, timeoutMs);
     }
     case 'stream':
-      return await startStream(context, pieces, plan, timeoutMs);
+      return await startStream(context, fragments, plan, timeoutMs);
     default:
       return assertNever(plan);
   }
@@ -63,13 +63,13 @@ export function toLocatedBody(body: Buffer): LocatedBody {
 
 async function fetchRange(
   context: OperationContext,
-  pieces: Pieces,
+  fragments: Fragments,
   size: number,
   { range, budgetBytes }: Plan<'fetch'>,
   timeoutMs: number,
 ): Promise<LocatedBody | null> {
   const release = context.largeBodies.readAheadBudget.reserve(budgetBytes);
-  const bytes = await pieces.fetch(range, timeoutMs);
+  const bytes = await fragments.fetch(range, timeoutMs);
   if (bytes === null) {
     release();
     return null;
@@ -80,31 +80,31 @@ async function fetchRange(
     if (start < 0 || start + length > bytes.length) return null;
     return { ...readOnce(bytes.subarray(start, start + length), release), free: freeBody };
   };
-  return { body: null, open: offer(context, pieces, take, budgetBytes === 0 ? null : release) };
+  return { body: null, open: offer(context, fragments, take, budgetBytes === 0 ? null : release) };
 }
 
 async function startStream(
   context: OperationContext,
-  pieces: Pieces,
+  fragments: Fragments,
   { range, skipsProbes }: Plan<'stream'>,
   timeoutMs: number,
 ): Promise<LocatedBody | null> {
-  const probe = (): Promise<ProbeResult> => pieces.probe(timeoutMs);
+  const probe = (): Promise<ProbeResult> => fragments.probe(timeoutMs);
   const probed = skipsProbes ? null : probe();
   // The reader starts before the probes have succeeded, if that saves a round trip.
-  const reader = range !== null && (skipsProbes || pieces.needsRoundTrip) ? pieces.open(range) : null;
+  const reader = range !== null && (skipsProbes || fragments.needsRoundTrip) ? fragments.open(range) : null;
   const prefetched = reader?.prefetch(skipsProbes);
   const awaitRange = async (): Promise<ProbeResult | null> => ((await prefetched) === true ? 'intact' : null);
   const result = await (probed ??
-    requestHedged(context.timers, [awaitRange, probe], pieces.hedgeDelayMs, (run) => run()));
-  if (result === 'intact' && reader !== null && !pieces.hasFailedOver) {
+    requestHedged(context.timers, [awaitRange, probe], fragments.hedgeDelayMs, (run) => run()));
+  if (result === 'intact' && reader !== null && !fragments.hasFailedOver) {
     const take = ({ offset, length }: ByteRange): BodyReader | null =>
       offset === range?.offset && length === range.length ? reader : null;
-    return { body: null, open: offer(context, pieces, take, () => reader.cancel()) };
+    return { body: null, open: offer(context, fragments, take, () => reader.cancel()) };
   }
   reader?.cancel();
   if (result === 'missing') return null;
-  return { body: null, open: (opened) => pieces.open(opened), isDamaged: result === 'damaged' };
+  return { body: null, open: (opened) => fragments.open(opened), isDamaged: result === 'damaged' };
 }
 
 /**
@@ -114,7 +114,7 @@ async function startStream(
  */
 function offer(
   { timers }: OperationContext,
-  pieces: Pieces,
+  fragments: Fragments,
   take: (range: ByteRange) => BodyReader | null,
   release: (() => void) | null,
 ): BodyOpener {
@@ -129,7 +129,7 @@ function offer(
     const reader = offered?.(range) ?? null;
     if (reader === null) withdraw();
     offered = null;
-    return reader ?? pieces.open(range);
+    return reader ?? fragments.open(range);
   };
 }
 

@@ -37,7 +37,7 @@ import { findReplicasOfName, isRemoved, toTarget, type ReplicaSets } from '../..
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { matchesBody } from '../bodies/small-body-source.ts';
 import { locateBody, toLocatedBody, type LocatedBody } from './body-lookup.ts';
-import { createPieces } from './body-pieces.ts';
+import { createFragments } from './body-fragments.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import {
   rankReplicas,
@@ -469,7 +469,7 @@ export class QuorumRead {
     if (bytes !== null) return this.#complete(record, toLocatedBody(bytes));
     const task = { name: this.#name, body, holders };
     if (!this.#wantBody)
-      return this.#complete(record, { body: null, open: (range) => createPieces(this.#context, task).open(range) });
+      return this.#complete(record, { body: null, open: (range) => createFragments(this.#context, task).open(range) });
     const prefetch = round.prefetch?.bodyId === body.bodyId ? round.prefetch : undefined;
     // Shards that have been requested whole serve any range, even if the record changes the prediction.
     const range = prefetch?.plan.kind === 'fetch' ? prefetch.plan.range : this.#predictRange(body.size, record);

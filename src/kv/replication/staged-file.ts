@@ -16,7 +16,7 @@ import { getReply } from '../../rpc/peer/peer-caller.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
 import { isOutOfSpaceRejection, type WriteRejection } from '../bodies/rejection.ts';
 import type { PreparedShards } from '../bodies/small-shards.ts';
-import { createPieces } from './body-pieces.ts';
+import { createFragments } from './body-fragments.ts';
 import type { OperationContext } from './operation-context.ts';
 
 /** A body on the replicas of the register `name`. */
@@ -217,8 +217,8 @@ export async function stageAgain(
   };
   // Unlike a response that has started, the write can be retried, so it does not wait for a node that is down.
   const isReachable = (nodeId: NodeId): boolean => context.views.current()?.unreachable.has(nodeId) !== true;
-  const pieces = createPieces({ ...context, largeBodies }, { name, body, holders, shouldWaitFor: isReachable });
-  const reader = pieces.open({ offset: 0, length: body.size });
+  const fragments = createFragments({ ...context, largeBodies }, { name, body, holders, shouldWaitFor: isReachable });
+  const reader = fragments.open({ offset: 0, length: body.size });
   let readFailure = null as WriteRejection | null;
   const next = async (): Promise<Buffer | null> => {
     try {

@@ -199,7 +199,7 @@ export class DamageMarks {
     if (this.#corruptInline.get(key) === bodyId) this.#corruptInline.delete(key);
   }
 
-  /** Takes back the marks of the bodies that have left the index. */
+  /** Removes the marks of the bodies that have left the index. */
   takeStaged(): void {
     const { state } = this.#deps;
     if (state.stagedMarks.size === 0) return;

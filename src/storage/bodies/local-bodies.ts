@@ -241,7 +241,7 @@ export class LocalBodies {
     }
     this.cacheBody(at, body);
     const range = body.subarray(offset, offset + length);
-    // Nobody frees a short range, so it must not keep the whole buffer from being reused.
+    // A short range is never freed, so it must not keep the whole buffer from being reused.
     const isShort = size > MAX_INLINE_BODY_BYTES && range.length <= MAX_INLINE_BODY_BYTES;
     const bytes = isShort ? copyToPooledBuffer(range) : range;
     if (isShort) freeBody(stored);

@@ -34,7 +34,7 @@ test.each([
   [['a/b/x', 'a/b/y', 'A/B']],
   [['x'.repeat(300), `${'x'.repeat(301)}/a`, `${'x'.repeat(301)}/b`, 'x'.repeat(302)]],
   [[`${'é'.repeat(200)}/${'😀'.repeat(100)}.jpg`, `a.${'x'.repeat(300)}`, `a.${'x'.repeat(301)}`]],
-])('the keys of case %# can be extracted side by side', (keys) => {
+])('the keys of case %# can be extracted into one directory', (keys) => {
   for (const order of [keys, keys.toReversed()]) {
     const names = toNames(order).map((name) => name.toLowerCase());
     expect(new Set(names).size).toBe(keys.length);

@@ -30,7 +30,7 @@ import type { ShardPrefetch } from './shard-prefetch.ts';
 
 export type ProbeResult = 'intact' | 'damaged' | 'missing';
 
-export interface PiecesTask extends Pick<StripeSourceOptions, 'shouldWaitFor'> {
+export interface FragmentsTask extends Pick<StripeSourceOptions, 'shouldWaitFor'> {
   readonly name: string;
   readonly body: RecordBody;
   /** Preferred after this node. */
@@ -41,7 +41,7 @@ export interface PiecesTask extends Pick<StripeSourceOptions, 'shouldWaitFor'> {
 }
 
 /** The copies or shards of one body. No method rejects. */
-export interface Pieces {
+export interface Fragments {
   /** Whether a probe would take a round trip: it is not local, and was not sent with the quorum read. */
   readonly needsRoundTrip: boolean;
   /** When a fetch counts as late. */
@@ -50,24 +50,24 @@ export interface Pieces {
   readonly hasFailedOver: boolean;
   /** Fetches a range of a logged copy, or a whole body of one stripe, with hedging. The caller owns the bytes. */
   fetch(range: ByteRange, timeoutMs: number): Promise<Buffer | null>;
-  /** Looks for k pieces. A probe is an empty read, which keeps a replaced file readable (R7). */
+  /** Looks for k fragments. A probe is an empty read, which keeps a replaced file readable (R7). */
   probe(timeoutMs: number): Promise<ProbeResult>;
   open(range: ByteRange): RemoteBodyReader;
 }
 
-export function createPieces(context: OperationContext, task: PiecesTask): Pieces {
+export function createFragments(context: OperationContext, task: FragmentsTask): Fragments {
   return task.body.dataShards === undefined ? new Copies(context, task) : new Shards(context, task);
 }
 
-class Copies implements Pieces {
+class Copies implements Fragments {
   readonly needsRoundTrip: boolean;
   readonly hedgeDelayMs: number;
   hasFailedOver = false;
   readonly #context: OperationContext;
-  readonly #task: PiecesTask;
+  readonly #task: FragmentsTask;
   #holders: readonly NodeId[];
 
-  constructor(context: OperationContext, task: PiecesTask) {
+  constructor(context: OperationContext, task: FragmentsTask) {
     this.#context = context;
     this.#task = task;
     this.#holders = task.holders;
@@ -134,19 +134,19 @@ class Copies implements Pieces {
   }
 }
 
-class Shards implements Pieces {
+class Shards implements Fragments {
   readonly needsRoundTrip: boolean;
   readonly hedgeDelayMs: number;
   /** A stream hedges each fetch itself. */
   readonly hasFailedOver = false;
   readonly #context: OperationContext;
-  readonly #task: PiecesTask;
+  readonly #task: FragmentsTask;
   /** Shared with the readers, which therefore avoid the nodes that have failed a probe. */
   readonly #fetcher: CellFetcher;
   readonly #directReader: DirectReader | undefined;
   readonly #wanted: readonly number[];
 
-  constructor(context: OperationContext, task: PiecesTask) {
+  constructor(context: OperationContext, task: FragmentsTask) {
     const { caller, views, largeBodies, directReads, latencies } = context;
     const { name, body, holders, prefetch } = task;
     const { layout, self } = getView(context);
@@ -209,7 +209,7 @@ function getView({ views }: OperationContext): ClusterView {
 
 function openReader(
   context: OperationContext,
-  { name, body }: PiecesTask,
+  { name, body }: FragmentsTask,
   range: ByteRange,
   source: ChunkSource,
 ): RemoteBodyReader {
@@ -218,7 +218,7 @@ function openReader(
   const isInFile = body.where === 'file';
   const reopen = async (rest: ByteRange): Promise<BodyReader | null> => {
     const recoded = views.current()?.layout.code === undefined ? null : await largeBodies.findRecoded(name, body);
-    return recoded && createPieces(context, { name, body: recoded, holders: [] }).open(rest);
+    return recoded && createFragments(context, { name, body: recoded, holders: [] }).open(rest);
   };
   return new RemoteBodyReader(largeBodies, options.streams, {
     source,
