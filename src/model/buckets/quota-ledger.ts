@@ -32,6 +32,8 @@ export class QuotaLedger {
   #pending = NO_STORAGE;
   /** Reserved since the last completed exchange began. */
   #unchecked = NO_STORAGE;
+  /** Stored since the last exchange began. */
+  #unannounced = NO_STORAGE;
   /** When any node last began an exchange. Null if none has since `count` began. */
   #exchangedMs: number | null = null;
 
@@ -81,6 +83,7 @@ export class QuotaLedger {
   /** @see WriteHistory.record */
   record(change: StorageAmount, startMs: number, endMs = startMs): void {
     this.#history.record(change, startMs, endMs);
+    this.#unannounced = addAmounts(this.#unannounced, combineAmounts(Math.max, change, NO_STORAGE));
   }
 
   /** Takes a new measurement. Null means that there has been none. */
@@ -95,12 +98,20 @@ export class QuotaLedger {
 
   /** Whether this node must learn of the others' writes before it reserves `amount`. */
   needsExchange(limits: StorageAmount, amount: StorageAmount, memberCount: number): boolean {
-    const exceeds = (own: StorageAmount, getAllowance: (kind: keyof QuotaReport['net']) => number): boolean =>
-      AMOUNT_KINDS.some((kind) => own[kind] + amount[kind] > getAllowance(kind) / memberCount);
-    if (this.#exchangedMs !== null || memberCount === 1)
-      return this.#reconciled !== this.count || exceeds(this.#unchecked, (kind) => TOLERANCE * limits[kind]);
-    const uncounted = addAmounts(addAmounts(this.#history.net, this.#pending), this.#counted.minCounted, -1);
-    return exceeds(uncounted, (kind) => SHARED_HEADROOM * (limits[kind] - this.count[kind]));
+    if (this.#exchangedMs === null && memberCount > 1) return this.#exceedsShare(limits, amount, memberCount);
+    const unchecked = addAmounts(this.#unchecked, amount);
+    return this.#reconciled !== this.count || exceedsTolerance(limits, unchecked, memberCount);
+  }
+
+  /**
+   * Whether the others must learn of what this node has stored. The exchange that admitted an upload is not enough: a
+   * measurement may have begun since, which lacks the upload and gives them their shares back.
+   */
+  needsAnnouncement(limits: StorageAmount, memberCount: number): boolean {
+    if (memberCount === 1) return false;
+    return this.#exchangedMs === null
+      ? this.#exceedsShare(limits, NO_STORAGE, memberCount)
+      : exceedsTolerance(limits, this.#unannounced, memberCount);
   }
 
   /** Replies to another node's exchange. That node may now use up the free space, so this node loses its share. */
@@ -114,6 +125,7 @@ export class QuotaLedger {
   beginExchange(nowMs: number): (reports: ReadonlyMap<string, QuotaReport>) => void {
     const [count, counted, checked] = [this.count, this.#counted, this.#unchecked];
     this.#exchangedMs = nowMs;
+    this.#unannounced = NO_STORAGE;
     return (reports) => {
       this.#unchecked = addAmounts(this.#unchecked, checked, -1);
       const base = this.#carryBase(count, reports);
@@ -124,6 +136,13 @@ export class QuotaLedger {
       this.#base = combineAmounts(Math.min, max, combineAmounts(Math.max, min, base));
       this.#reconciled = count;
     };
+  }
+
+  #exceedsShare(limits: StorageAmount, amount: StorageAmount, memberCount: number): boolean {
+    const uncounted = addAmounts(addAmounts(this.#history.net, this.#pending), this.#counted.minCounted, -1);
+    return AMOUNT_KINDS.some(
+      (kind) => uncounted[kind] + amount[kind] > (SHARED_HEADROOM * (limits[kind] - this.count[kind])) / memberCount,
+    );
   }
 
   /** Returns the base that continues the estimate so far, and drops the reports about earlier measurements. */
@@ -146,4 +165,8 @@ export class QuotaLedger {
     const { minCounted, maxCounted } = this.#history.findCounted(window);
     return { minCounted, maxCounted: addAmounts(maxCounted, this.#pending) };
   }
+}
+
+function exceedsTolerance(limits: StorageAmount, own: StorageAmount, memberCount: number): boolean {
+  return AMOUNT_KINDS.some((kind) => own[kind] > (TOLERANCE * limits[kind]) / memberCount);
 }

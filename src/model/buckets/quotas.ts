@@ -68,6 +68,7 @@ const COUNT_RETRY_MS = 10_000;
 const MAX_GAP_PAUSE_MS = 300_000;
 /** The pause after an exchange, for each member. A node thus sends at most 200 requests per second for a bucket. */
 const EXCHANGE_PAUSE_MS = 5;
+const NO_LIMITS: QuotaLimits = { bytes: null, objects: null };
 const NO_PEERS: PeerReports = { reports: new Map(), downSince: [] };
 
 /** What one node knows about a bucket with a quota. */
@@ -132,28 +133,33 @@ export class Quotas implements QuotaResponder {
    *
    * @throws ModelError QuotaExceeded, or DhtError if the bucket's usage cannot be read or is uncertain.
    */
-  async reserve(bucket: Bucket, { amount, replaced, uploadId }: QuotaRequest): Promise<QuotaReservation> {
+  async reserve(bucket: Bucket, request: QuotaRequest): Promise<QuotaReservation> {
     const state = this.#open(getBucketKey(bucket));
     state.isComplete ??= this.#isCreatedSinceStart(bucket);
     if (!state.isComplete) await this.#waitForCount(bucket, state);
     if (this.#isStale(bucket, state)) await this.#refreshOnce(bucket, state);
     if (!state.isComplete && state.measurementId === null) throw new UncertainUsageError();
-    const reservation = new QuotaReservation({
-      limits: bucket.quota ?? { bytes: null, objects: null },
-      ledger: state.ledger,
-      overwrites: state.overwrites,
-      replaced,
-      upload: uploadId === undefined ? null : state.trackUpload(uploadId),
-      clock: this.#deps.clock,
-      countMembers: () => this.#countMembers(),
-      exchange: () => this.#queueExchange(bucket, state),
-      isUncertain: () => state.hasGap || state.isComplete === false,
-    });
-    await reservation.extend(amount).catch((error: unknown) => {
+    const reservation = this.#createReservation(bucket, bucket.quota ?? NO_LIMITS, request);
+    await reservation.extend(request.amount).catch((error: unknown) => {
       reservation.settle(false);
       throw error;
     });
     return reservation;
+  }
+
+  /** Like `reserve`, for an upload that began before the bucket had a quota. It need not fit. */
+  async reserveStarted(bucket: Bucket, request: QuotaRequest): Promise<QuotaReservation> {
+    await this.prepareRelease(bucket);
+    const reservation = this.#createReservation(bucket, NO_LIMITS, request);
+    reservation.add(request.amount);
+    return reservation;
+  }
+
+  /** Call between the settlement and the acknowledgment of an upload. Never rejects, because the upload is stored. */
+  async announceStored(bucket: Bucket): Promise<void> {
+    const state = this.#open(getBucketKey(bucket));
+    if (state.ledger.needsAnnouncement(getMaxAmount(bucket.quota ?? NO_LIMITS), this.#countMembers()))
+      await Promise.allSettled([this.#queueExchange(bucket, state)]);
   }
 
   /**
@@ -232,6 +238,21 @@ export class Quotas implements QuotaResponder {
   invalidateUsage(bucket?: Pick<Bucket, 'name' | 'id'>): void {
     const states = bucket === undefined ? this.#buckets.values() : [this.#buckets.get(getBucketKey(bucket))];
     for (const state of states) if (state !== undefined) state.readAt = null;
+  }
+
+  #createReservation(bucket: Bucket, limits: QuotaLimits, { replaced, uploadId }: QuotaRequest): QuotaReservation {
+    const state = this.#open(getBucketKey(bucket));
+    return new QuotaReservation({
+      limits,
+      ledger: state.ledger,
+      overwrites: state.overwrites,
+      replaced,
+      upload: uploadId === undefined ? null : state.trackUpload(uploadId),
+      clock: this.#deps.clock,
+      countMembers: () => this.#countMembers(),
+      exchange: () => this.#queueExchange(bucket, state),
+      isUncertain: () => state.hasGap || state.isComplete === false,
+    });
   }
 
   #release(key: string, amount: StorageAmount): void {
@@ -374,12 +395,12 @@ export class QuotaReservation implements Write {
   /** What the write must reserve again, without credit, before it commits. */
   #owed = NO_STORAGE;
   #commit: PromiseWithResolvers<void> | null = null;
+  #isSettled = false;
 
   constructor(deps: ReservationDeps) {
     const { limits, clock, overwrites, replaced } = deps;
     this.#deps = deps;
-    const metadataBytes = getMetadataLimit(limits);
-    this.#max = { bytes: limits.bytes ?? Infinity, objects: limits.objects ?? Infinity, metadataBytes };
+    this.#max = getMaxAmount(limits);
     this.#startMs = clock.wallNow();
     this.#replaced = replaced;
     if (replaced) overwrites.add(replaced, this);
@@ -446,8 +467,10 @@ export class QuotaReservation implements Write {
     this.#owed = NO_STORAGE;
   }
 
-  /** Ends the reservation. @param isStored - The write took effect, or may have. */
+  /** Ends the reservation, unless it has ended. @param isStored - The write took effect, or may have. */
   settle(isStored: boolean): void {
+    if (this.#isSettled) return;
+    this.#isSettled = true;
     const { ledger, overwrites, upload, clock } = this.#deps;
     const replaced = this.#replaced;
     ledger.unreserve(this.#reserved);
@@ -487,6 +510,11 @@ export class QuotaReservation implements Write {
 export function getMetadataLimit({ bytes, objects }: QuotaLimits): number {
   const proportional = Math.min(bytes ?? Infinity, (objects ?? Infinity) * METADATA_BYTES_PER_OBJECT);
   return Math.max(MIN_METADATA_LIMIT_BYTES, proportional);
+}
+
+function getMaxAmount(limits: QuotaLimits): StorageAmount {
+  const metadataBytes = getMetadataLimit(limits);
+  return { bytes: limits.bytes ?? Infinity, objects: limits.objects ?? Infinity, metadataBytes };
 }
 
 function ignoreOutage(error: unknown): void {

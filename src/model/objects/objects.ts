@@ -13,7 +13,7 @@ import type { Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { matchesFilter } from '../buckets/notification-rules.ts';
 import type { KeyNames } from '../buckets/key-names.ts';
-import { UncertainUsageError, type QuotaReservation, type Quotas } from '../buckets/quotas.ts';
+import { UncertainUsageError, type QuotaRequest, type QuotaReservation, type Quotas } from '../buckets/quotas.ts';
 import { NO_STORAGE } from '../buckets/usage.ts';
 import {
   requireProtectedKey,
@@ -42,6 +42,7 @@ import {
   type BodyPipelineDeps,
 } from '../transaction/body-pipeline.ts';
 import {
+  commitUpload,
   getAddedVersion,
   measureVersion,
   planWithinQuota,
@@ -335,9 +336,13 @@ export class Objects {
     // A retry must reach the Paxos round, because its own earlier attempt may be what fails the precondition.
     if (precondition !== null && (size ?? Infinity) > MAX_INLINE_BODY_BYTES && !request.identity?.opId && !isRetry)
       await this.#deps.transactions.check({ name: authz.name, bucket }, guard);
-    const amount = bucket.quota ? measureVersion(authz.name, size ?? 0, request) : NO_STORAGE;
-    const quota = requestVersionQuota(this.#deps.transactions, { name: authz.name, bucket }, amount);
-    return await withReservation(this.#deps.quotas, bucket, { ...quota, isRetry }, async (reservation, rejection) => {
+    const { quotas, transactions } = this.#deps;
+    const requestQuota = (settings: Bucket, bytes: number): QuotaRequest => {
+      const amount = settings.quota ? measureVersion(authz.name, bytes, request) : NO_STORAGE;
+      return requestVersionQuota(transactions, { name: authz.name, bucket: settings }, amount);
+    };
+    const quota = requestQuota(bucket, size ?? 0);
+    return await withReservation(quotas, bucket, { ...quota, isRetry }, async (reservation, rejection) => {
       // The fingerprint of an idempotent write covers its content.
       const input = request.identity?.opId ? { ...request.body, needsSha256: true } : request.body;
       const readsEarly = bucket.versioning !== 'off' && isBriefUpload(size);
@@ -370,18 +375,21 @@ export class Objects {
       const draft: ObjectDraft = { kind: 'object', content: signed, metadata, protection };
       // MD5 has known collisions. A copy within the key relies on its checksum, because its retry may share the body.
       const digest = cipher === null && source === undefined ? body.staged.descriptor.digest : undefined;
-      const commit = await this.#run(authz, currentBucket, {
-        plan: (context) => planAdd(context, { draft, guard, imported, source }),
-        attempt: identifyAttempt(request, bucket, cipher, describeObject({ etag, checksum }, request, digest)),
-        reservation,
-        rejection,
-        event: request.event ?? 'ObjectCreated:Put',
-        body: body.staged,
-        earlyHead,
-        replacesLost: source === undefined && isUnconditional(authz, request),
-        identity,
-        isClientWaiting: request.isClientWaiting,
-      });
+      const getRequest = (): QuotaRequest => requestQuota(currentBucket, content.size);
+      const commit = await commitUpload(quotas, { bucket: currentBucket, reservation }, getRequest, (charged) =>
+        this.#run(authz, currentBucket, {
+          plan: (context) => planAdd(context, { draft, guard, imported, source }),
+          attempt: identifyAttempt(request, bucket, cipher, describeObject({ etag, checksum }, request, digest)),
+          reservation: charged,
+          rejection,
+          event: request.event ?? 'ObjectCreated:Put',
+          body: body.staged,
+          earlyHead,
+          replacesLost: source === undefined && isUnconditional(authz, request),
+          identity,
+          isClientWaiting: request.isClientWaiting,
+        }),
+      );
       return toWriteResult(commit, draft, imported, { ...content, etag, checksum }, sha256 ?? '');
     });
   }

@@ -100,6 +100,27 @@ export function withReservation<T>(
   );
 }
 
+/**
+ * Commits an upload whose body has arrived. Meanwhile, the bucket may have been counted or given another quota, so the
+ * upload is charged to the present one. It has been admitted, and is not refused.
+ *
+ * @param bucket - Its present settings.
+ * @param getRequest - Describes the upload, in case it has no reservation.
+ */
+export function commitUpload<T>(
+  quotas: Quotas,
+  { bucket, reservation }: { readonly bucket: Bucket; readonly reservation: QuotaReservation | null },
+  getRequest: () => QuotaRequest,
+  commit: (reservation: QuotaReservation | null) => Promise<T>,
+): Promise<T> {
+  const charge = async (): Promise<T> => {
+    const result = await settleAfter(reservation ?? (await quotas.reserveStarted(bucket, getRequest())), commit);
+    await quotas.announceStored(bucket);
+    return result;
+  };
+  return bucket.quota === null ? commit(reservation) : charge();
+}
+
 async function settleAfter<T>(
   reservation: QuotaReservation,
   write: (reservation: QuotaReservation) => Promise<T>,

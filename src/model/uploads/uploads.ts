@@ -18,7 +18,7 @@ import { getCanonicalId } from '../../iam/access/principal.ts';
 import { BUILT_IN_BUCKET, type Bucket, type StorageAmount } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { KeyNames } from '../buckets/key-names.ts';
-import type { Quotas } from '../buckets/quotas.ts';
+import type { QuotaRequest, Quotas } from '../buckets/quotas.ts';
 import { getPlaintextSize } from '../encryption/chunked-gcm.ts';
 import {
   isProtectedEtag,
@@ -42,6 +42,7 @@ import {
   type BodyPipelineDeps,
 } from '../transaction/body-pipeline.ts';
 import {
+  commitUpload,
   getAddedVersion,
   measureVersion,
   planWithinQuota,
@@ -242,8 +243,11 @@ export class Uploads {
     // Each upload of a part has its own register, so only this orders them when the nodes' clocks differ.
     const above = await rows.findPartBallot(number);
     const name = formatPartName(upload, { number, unique: random.hex(8) });
-    const amount = measureVersion(name, getDeclaredSize(input) ?? 0, null);
-    return await withReservation(quotas, bucket, { amount, uploadId: upload.id }, async (reservation) => {
+    const requestQuota = (bytes: number): QuotaRequest => ({
+      amount: measureVersion(name, bytes, null),
+      uploadId: upload.id,
+    });
+    return await withReservation(quotas, bucket, requestQuota(getDeclaredSize(input) ?? 0), async (reservation) => {
       const body = await stageBody(this.#deps, name, input, cipher, reservation, getSaltPrefix(number));
       const { etag, checksum, salt } = body.stored;
       const content = {
@@ -253,20 +257,25 @@ export class Uploads {
         ...(salt !== null && { salt }),
       };
       const signed = cipher === null ? content : { ...content, mac: computePartMac({ ...content, number }, cipher) };
-      await rows.insert(
-        name,
-        (ballot) =>
-          encodePartRow({
-            ...signed,
-            seq: toSeq(ballot),
-            modifiedMs: getModifiedMs(ballot, this.#deps.clusterTime.getTimestamp()),
-          }),
-        {
-          above,
-          body: body.staged,
-          ...(isClientWaiting && { isClientWaiting }),
-        },
-      );
+      const insert = (): Promise<unknown> =>
+        rows.insert(
+          name,
+          (ballot) =>
+            encodePartRow({
+              ...signed,
+              seq: toSeq(ballot),
+              modifiedMs: getModifiedMs(ballot, this.#deps.clusterTime.getTimestamp()),
+            }),
+          {
+            above,
+            body: body.staged,
+            ...(isClientWaiting && { isClientWaiting }),
+          },
+        );
+      // The part belongs to its upload whatever the settings are, so their failed lookup need not waste it.
+      const current = await buckets.find(upload.bucket).catch(() => null);
+      const target = { bucket: current?.id === bucket.id ? current : bucket, reservation };
+      await commitUpload(quotas, target, () => requestQuota(content.size), insert);
       return { etag: body.etag, checksum: body.digests.checksum };
     });
   }

@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import type { BodySource } from '../../../../src/common/domain/registers/object-operation.ts';
+import { MAX_CACHE_AGE_MS } from '../../../../src/common/ports/cache-invalidation.ts';
 import type { BucketSettings, QuotaLimits, Usage } from '../../../../src/model/buckets/bucket.ts';
 import { getMetadataLimit } from '../../../../src/model/buckets/quotas.ts';
 import { BUCKET_USAGE_PREFIX, updateValue, USAGE_SUMMARY_NAME } from '../../../../src/model/buckets/usage.ts';
@@ -578,6 +579,49 @@ describe('on two nodes', () => {
     await fixture.advance(3 * 86_400_000);
     await fixture.run(b.jobs.runScan());
     expect([await fixture.run(put('b', 100, a)), await fixture.run(put('c', 1, b))]).toEqual([STORED, FULL]);
+  });
+});
+
+describe.each(['object', 'part'])('a slow %s', (kind) => {
+  /** Like `startPut`, for either kind. */
+  async function start(size: number, node: ObjectModel): Promise<() => Promise<string>> {
+    const [started, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const body = source(size / 10, size);
+    const data = { size, next: () => (started.resolve(), resumed.promise.then(() => body.next())) };
+    const result =
+      kind === 'part'
+        ? putPart(await fixture.run(createUpload()), data, node)
+        : write(`slow-${size}`, { ...PLAIN_OBJECT, body: { data, checksumAlgorithm: null } }, node);
+    await fixture.run(started.promise);
+    return () => (resumed.resolve(), fixture.run(result));
+  }
+
+  async function setQuota(bytes: number, node: ObjectModel): Promise<void> {
+    await fixture.advance(10);
+    await fixture.run(node.buckets.update(BUCKET, () => ({ quota: { bytes, objects: null } })));
+    await fixture.advance(MAX_CACHE_AGE_MS);
+  }
+
+  test.each<[string, number | null, readonly number[]]>([
+    ['is counted again', 1000, [990]],
+    ['is counted again, among others', 1000, [100, 110, 120, 130, 140, 150, 160]],
+    ['gets a lower quota', 10_000, [990]],
+    ['gets its first quota', null, [990]],
+  ])('is known to all nodes once it is stored, if the bucket %s meanwhile', async (_, bytes, sizes) => {
+    fixture = await StoreFixture.create({ quota: bytes === null ? null : { bytes, objects: null } });
+    const [writer, other] = createCluster();
+    const uploads = [];
+    for (const size of sizes) uploads.push(await start(size, writer));
+    await setQuota(1000, other);
+    for (const finish of uploads) expect(await finish()).toBe(STORED);
+    expect(await fixture.run(put('later', 200, other))).toBe(FULL);
+  });
+
+  test('is charged exactly once on a single node that got its quota meanwhile', async () => {
+    fixture = await StoreFixture.create();
+    const finish = await start(90, fixture.peer);
+    await setQuota(100, fixture.peer);
+    expect([await finish(), await put('a', 11), await put('a', 10)]).toEqual([STORED, FULL, STORED]);
   });
 });
 
