@@ -26,8 +26,8 @@ export function connectQuotas(
   };
   return {
     countMembers: () => listPeers().length + 1,
-    fetchReports: async (bucket, window) => ({
-      reports: await callAll((peer) => peer.report(bucket, window)),
+    fetchReports: async (bucket, request) => ({
+      reports: await callAll((peer) => peer.report(bucket, request)),
       downSince: listPeers().flatMap((peer) => ('downSince' in peer ? [peer.downSince] : [])),
     }),
     cancelUpload: async (bucket, id) => [...(await callAll((peer) => peer.cancelUpload(bucket, id))).values()],

@@ -10,6 +10,11 @@ export interface CountWindow {
   readonly publishedMs: number;
 }
 
+export interface ReportRequest extends CountWindow {
+  /** The sender may use up the free space, so the receiver loses its share. False if the report is only displayed. */
+  readonly isExchange: boolean;
+}
+
 /** Bounds on the part of a node's net writes that a measurement includes. */
 export interface CountedWrites {
   readonly minCounted: QuotaAmount;
@@ -39,7 +44,7 @@ export interface PeerReports {
 
 /** The receiving side. `bucket` is a bucket's name and ID. */
 export interface QuotaResponder {
-  report(bucket: string, window: CountWindow): QuotaReport;
+  report(bucket: string, request: ReportRequest): QuotaReport;
   /** Frees what this node has charged for an aborted upload, and returns the stored part of it. */
   cancelUpload(bucket: string, uploadId: string): QuotaAmount;
 }
@@ -48,6 +53,6 @@ export interface QuotaResponder {
 export interface QuotaPeers {
   /** Includes this node. */
   countMembers(): number;
-  fetchReports(bucket: string, window: CountWindow): Promise<PeerReports>;
+  fetchReports(bucket: string, request: ReportRequest): Promise<PeerReports>;
   cancelUpload(bucket: string, uploadId: string): Promise<readonly QuotaAmount[]>;
 }

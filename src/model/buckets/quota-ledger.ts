@@ -5,7 +5,7 @@
  * @see docs/internals/protocol/quotas.md
  */
 import { HLC_STEPS_PER_MS } from '../../common/domain/registers/ballot.ts';
-import type { CountedWrites, CountWindow, QuotaReport } from '../../common/ports/quota-peers.ts';
+import type { CountedWrites, CountWindow, QuotaReport, ReportRequest } from '../../common/ports/quota-peers.ts';
 import type { StorageAmount } from './bucket.ts';
 import { addAmounts, AMOUNT_KINDS, combineAmounts, NO_STORAGE, type Measurement } from './usage.ts';
 import { WriteHistory } from './write-history.ts';
@@ -48,11 +48,6 @@ export class QuotaLedger {
   get used(): StorageAmount {
     const own = addAmounts(this.#base ?? NO_STORAGE, addAmounts(this.#history.net, this.#pending));
     return this.#reports.values().reduce((sum, { net }) => addAmounts(sum, net), own);
-  }
-
-  /** Whether the nodes have had to exchange their writes since `count` began. */
-  get isNearLimit(): boolean {
-    return this.#exchangedMs !== null;
   }
 
   /**
@@ -114,10 +109,9 @@ export class QuotaLedger {
       : exceedsTolerance(limits, this.#unannounced, memberCount);
   }
 
-  /** Replies to another node's exchange. That node may now use up the free space, so this node loses its share. */
-  report(window: CountWindow, nowMs: number): QuotaReport {
-    this.#exchangedMs = nowMs;
-    const counted = window.countedMs === this.count.countedMs ? this.#counted : this.#findCounted(window);
+  report(request: ReportRequest, nowMs: number): QuotaReport {
+    if (request.isExchange) this.#exchangedMs = nowMs;
+    const counted = request.countedMs === this.count.countedMs ? this.#counted : this.#findCounted(request);
     return { ...this.#times, ...counted, net: this.#history.net, base: this.#base };
   }
 

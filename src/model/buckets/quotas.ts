@@ -14,11 +14,11 @@ import type { Registers } from '../../common/domain/registers/register-update.ts
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type {
-  CountWindow,
   PeerReports,
   QuotaPeers,
   QuotaReport,
   QuotaResponder,
+  ReportRequest,
 } from '../../common/ports/quota-peers.ts';
 import { SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import type { Bucket, QuotaLimits, StorageAmount, Usage } from './bucket.ts';
@@ -165,7 +165,7 @@ export class Quotas implements QuotaResponder {
   /**
    * Returns the usage that writes are checked against, or null before the first count. Publishes no count.
    *
-   * @param countNow - Replaces the estimate if this node's restart has lost writes that the measurement lacks.
+   * @param countNow - Replaces the estimate if a node's restart has lost writes that the measurement lacks.
    * @throws DhtError if the bucket's usage cannot be read.
    */
   async estimateUsage(bucket: Bucket, countNow: () => Promise<Usage | null>): Promise<Usage | null> {
@@ -175,10 +175,10 @@ export class Quotas implements QuotaResponder {
     if (state.measurementId === null) return null;
     const { ledger } = state;
     const { count } = ledger;
-    if (Math.max(bucket.createdMs, count.countedMs) < ledger.startedMs) return await countNow();
-    // A node that replies loses its share, so a bucket that is far below its limit is left alone.
-    const peers = ledger.isNearLimit ? await this.#deps.getQuotaPeers?.()?.fetchReports(key, count) : null;
+    const peers = await this.#deps.getQuotaPeers?.()?.fetchReports(key, { ...count, isExchange: false });
     const { reports } = peers && ledger.count === count ? peers : NO_PEERS;
+    const startedMs = Math.max(ledger.startedMs, ...reports.values().map((report) => report.startedMs));
+    if (Math.max(bucket.createdMs, count.countedMs) < startedMs) return await countNow();
     return { ...ledger.estimate(reports), countedMs: ledger.count.countedMs };
   }
 
@@ -218,8 +218,8 @@ export class Quotas implements QuotaResponder {
     return charge.stored;
   }
 
-  report(bucket: string, window: CountWindow): QuotaReport {
-    return this.#open(bucket).ledger.report(window, this.#deps.clock.wallNow());
+  report(bucket: string, request: ReportRequest): QuotaReport {
+    return this.#open(bucket).ledger.report(request, this.#deps.clock.wallNow());
   }
 
   /** Call when an upload is completed, because its parts then count as the object. */
@@ -343,7 +343,8 @@ export class Quotas implements QuotaResponder {
     const { clock, getQuotaPeers } = this.#deps;
     const { count } = state.ledger;
     const complete = state.ledger.beginExchange(clock.wallNow());
-    const { reports, downSince } = (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), count)) ?? NO_PEERS;
+    const request = { ...count, isExchange: true };
+    const { reports, downSince } = (await getQuotaPeers?.()?.fetchReports(getBucketKey(bucket), request)) ?? NO_PEERS;
     complete(reports);
     const nowMs = clock.wallNow();
     const startedMs = Math.max(0, ...reports.values().map((report) => report.startedMs));

@@ -14,8 +14,8 @@ export function createQuotaPeers(caller: PeerCaller, view: ClusterView, outages:
     members.filter(({ nodeId }) => nodeId !== self && !view.unreachable.has(nodeId));
   return {
     countMembers: () => members.length,
-    fetchReports: async (bucket, { countedMs, publishedMs }) => {
-      const request = { kind: 'quota-report', bucket, countedMs, publishedMs } as const;
+    fetchReports: async (bucket, { countedMs, publishedMs, isExchange }) => {
+      const request = { kind: 'quota-report', bucket, countedMs, publishedMs, isExchange } as const;
       const reports = new Map<string, QuotaReport>();
       const calls = listPeers().map(async (peer) => {
         const outcome = await caller.call<'quota-report'>(peer, request, TIMEOUT_MS);

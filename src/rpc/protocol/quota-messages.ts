@@ -13,7 +13,7 @@ export const QUOTA_MESSAGES = defineMessages({
     minVersion,
     channel: 'data',
     replies: ['quota-report-reply'],
-    fields: { bucket: field.name, countedMs: number, publishedMs: number },
+    fields: { bucket: field.name, countedMs: number, publishedMs: number, isExchange: field.bool },
   },
   'quota-report-reply': {
     type: 0xd3,

@@ -5,6 +5,8 @@ import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protoco
 import { NO_STORAGE } from '../../../../src/model/buckets/usage.ts';
 import { runAtScale } from '../../scale/scale-cluster.ts';
 
+const REQUEST = { countedMs: 0, publishedMs: 0, isExchange: true };
+
 test('an exchange reaches the other members, except for those that are down or run the previous release', async () => {
   const getQuotas = (port: number): QuotaResponder => {
     const net = { ...NO_STORAGE, bytes: -port };
@@ -17,7 +19,7 @@ test('an exchange reaches the other members, except for those that are down or r
     async (cluster) => {
       await cluster.getNode(4).node.stop();
       const peers = assertDefined(cluster.getNode(0).node.getQuotaPeers(), 'peers');
-      const { reports, downSince } = await peers.fetchReports('team/1', { countedMs: 0, publishedMs: 0 });
+      const { reports, downSince } = await peers.fetchReports('team/1', REQUEST);
       const freed = await peers.cancelUpload('team/1', 'upload');
       return [
         [downSince.length, peers.countMembers()],
@@ -44,12 +46,11 @@ test('a member that is cut off from this node alone is missing at once, and neve
     3,
     async (cluster) => {
       const peers = assertDefined(cluster.getNode(0).node.getQuotaPeers(), 'peers');
-      const window = { countedMs: 0, publishedMs: 0 };
-      await peers.fetchReports('team/1', window);
+      await peers.fetchReports('team/1', REQUEST);
       cluster.network.partition(['node:1'], ['node:3']);
-      const { reports, downSince } = await peers.fetchReports('team/1', window);
+      const { reports, downSince } = await peers.fetchReports('team/1', REQUEST);
       await cluster.sim.clock.sleep(60_000);
-      const later = await cluster.getNode(0).node.getQuotaPeers()?.fetchReports('team/1', window);
+      const later = await cluster.getNode(0).node.getQuotaPeers()?.fetchReports('team/1', REQUEST);
       return [reports.size, downSince, later?.downSince];
     },
     { getQuotas: () => quotas },
@@ -61,7 +62,7 @@ test('a member that stops is down since its announcement, however its state chan
   const [first, later] = await runAtScale(3, async (cluster) => {
     const fetchDownSince = async (): Promise<unknown> => {
       const peers = assertDefined(cluster.getNode(0).node.getQuotaPeers(), 'peers');
-      const { downSince } = await peers.fetchReports('team/1', { countedMs: 0, publishedMs: 0 });
+      const { downSince } = await peers.fetchReports('team/1', REQUEST);
       return downSince.filter((at) => at !== null);
     };
     await cluster.getNode(2).node.stop();

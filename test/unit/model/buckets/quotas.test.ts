@@ -105,16 +105,28 @@ describe('the estimated usage', () => {
     expect(await estimate(createTestObjectStore(fixture.registers, 'restarted', fixture.clock))).toBe(100);
   });
 
-  test('follows a new count without a message, far below the limit', async () => {
+  test('includes the writes of other nodes far below the limit, which keep their shares', async () => {
     await createBucket({ bytes: 1000 });
     const [writer, idle] = createCluster();
     await fixture.run(idle.jobs.recountUsage(BUCKET));
-    expect(await estimate(idle)).toBe(0);
+    await fixture.advance(10);
     await fixture.run(put('a', 10, writer));
-    await fixture.run(idle.jobs.recountUsage(BUCKET));
-    const report = jest.spyOn(writer.quotas, 'report');
     expect(await estimate(idle)).toBe(10);
+    const report = jest.spyOn(idle.quotas, 'report');
+    for (const key of ['b', 'c']) expect(await fixture.run(put(key, 100, writer))).toBe(STORED);
     expect(report).not.toHaveBeenCalled();
+  });
+
+  test("includes the writes that another node's restart has removed from its ledger", async () => {
+    await createBucket({ bytes: 100 });
+    const reader = createTestObjectStore(fixture.registers, 'reader', fixture.clock, {
+      getQuotaPeers: () => connectQuotas(() => [restarted.quotas]),
+    });
+    await recount();
+    await put('a', 100);
+    await fixture.advance(1_000);
+    const restarted = createTestObjectStore(fixture.registers, 'restarted', fixture.clock);
+    expect(await estimate(reader)).toBe(100);
   });
 });
 

@@ -547,6 +547,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     bucket: name,
     countedMs: fc.nat(),
     publishedMs: fc.nat(),
+    isExchange: fc.boolean(),
   }),
   'quota-report-reply': fc.record({
     kind: literal('quota-report-reply'),
