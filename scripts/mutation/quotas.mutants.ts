@@ -24,7 +24,9 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/model/buckets/quota-ledger.ts', TESTS, [
     ['the tolerance is too large', 'TOLERANCE = 0.1', 'TOLERANCE = 1'],
-    ['a node keeps its share after an exchange', 'QuotaReport { this.#exchangedMs = nowMs;', 'QuotaReport {'],
+    ['a node keeps its share after an exchange', 'if (request.isExchange)', 'if (false)'],
+    ['a reader takes the shares', 'if (request.isExchange)', 'if (true)'],
+    ['a stored upload is not announced', 'if (memberCount === 1) return false;', 'return false;'],
     ['a measurement forgets the writes during it', 'combineAmounts(Math.max, min, base)', 'min'],
     ['a measurement counts writes twice', 'combineAmounts(Math.max, min, base)', 'max'],
     ['every write needs an exchange', 'SHARED_HEADROOM = 0.5', 'SHARED_HEADROOM = 0'],

@@ -57,12 +57,14 @@ export class QuotaLedger {
    * @param reports - About `count`, by node ID.
    */
   estimate(reports: ReadonlyMap<string, QuotaReport>): StorageAmount {
-    const known = new Map(this.#reconciled === this.count ? this.#reports : []);
-    for (const [nodeId, report] of reports) known.set(`${nodeId}/${report.openedMs}`, report);
-    const ledgers = [{ ...this.#counted, net: addAmounts(this.#history.net, this.#pending) }, ...known.values()];
+    const own = { ...this.#counted, net: addAmounts(this.#history.net, this.#pending) };
+    const latest = new Map(this.#reports);
+    for (const [nodeId, report] of reports) latest.set(`${nodeId}/${report.openedMs}`, report);
+    const used = [own, ...latest.values()].reduce((sum, { net }) => addAmounts(sum, net), this.#findBase(reports));
+    const ledgers = [own, ...(this.#reconciled === this.count ? latest : reports).values()];
     const addUncounted = (bound: keyof CountedWrites): StorageAmount =>
       ledgers.reduce<StorageAmount>((sum, it) => addAmounts(sum, addAmounts(it.net, it[bound], -1)), this.count);
-    const atLeast = combineAmounts(Math.max, addUncounted('maxCounted'), this.used);
+    const atLeast = combineAmounts(Math.max, addUncounted('maxCounted'), used);
     return combineAmounts(Math.max, NO_STORAGE, combineAmounts(Math.min, addUncounted('minCounted'), atLeast));
   }
 
@@ -139,15 +141,18 @@ export class QuotaLedger {
     );
   }
 
+  /** Until the first exchange, the oldest ledger's: a later one's first measurement may include the others' writes. */
+  #findBase(reports: ReadonlyMap<string, QuotaReport>): StorageAmount {
+    const base = this.#base ?? NO_STORAGE;
+    if (this.#reconciled !== null) return base;
+    const ledgers = [{ ...this.#times, base }, ...reports.values()].filter((ledger) => ledger.base !== null);
+    return ledgers.reduce((a, b) => (b.openedMs < a.openedMs ? b : a)).base ?? base;
+  }
+
   /** Returns the base that continues the estimate so far, and drops the reports about earlier measurements. */
   #carryBase(count: Count, reports: ReadonlyMap<string, QuotaReport>): StorageAmount {
-    let base = this.#base ?? NO_STORAGE;
-    if (this.#reconciled === null) {
-      // The first measurement of a later ledger may already include writes of the earlier ones.
-      const ledgers = [{ ...this.#times, base }, ...reports.values()].filter((ledger) => ledger.base !== null);
-      return ledgers.reduce((a, b) => (b.openedMs < a.openedMs ? b : a)).base ?? base;
-    }
-    if (count === this.#reconciled) return base;
+    let base = this.#findBase(reports);
+    if (this.#reconciled === null || count === this.#reconciled) return base;
     for (const [nodeId, { openedMs }] of reports) this.#reports.delete(`${nodeId}/${openedMs}`);
     for (const { net } of this.#reports.values()) base = addAmounts(base, net);
     this.#reports.clear();

@@ -626,6 +626,8 @@ describe.each(['object', 'part'])('a slow %s', (kind) => {
     for (const size of sizes) uploads.push(await start(size, writer));
     await setQuota(1000, other);
     for (const finish of uploads) expect(await finish()).toBe(STORED);
+    const usage = other.quotas.estimateUsage(await other.buckets.get(BUCKET), () => Promise.resolve(null));
+    expect((await fixture.run(usage))?.bytes).toBe(sizes.reduce((a, b) => a + b));
     expect(await fixture.run(put('later', 200, other))).toBe(FULL);
   });
 
