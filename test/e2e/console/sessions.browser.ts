@@ -73,11 +73,9 @@ describeWithBrowser('console sessions', () => {
   test("Sign out does not end another user's session", async () => {
     await switchCookieToBob();
     await button(page, 'Sign out').click();
-    await page
-      .getByText(/^(?:bob|Sign in)$/)
-      .first()
-      .waitFor();
-    expect(await page.locator('.account').count()).toBe(1);
+    await waitForBob(page);
+    const session = await page.request.get(`${fixture.url}session`, { headers: { 'x-console': '1' } });
+    expect(await session.json()).toMatchObject({ user: { name: 'bob' } });
   });
 
   test('an idle tab follows a sign-out and a sign-in in another tab', async () => {
