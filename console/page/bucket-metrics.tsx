@@ -37,7 +37,7 @@ export function BucketMetrics(): JSX.Element {
           </FigureTable>
           <small>
             Traffic of the last 15 minutes, read {age} ago. Sizes include noncurrent versions, but not replicas.
-            {omittedBuckets > 0 && ` Not shown: ${formatCount(omittedBuckets, 'smaller bucket')}.`}
+            {omittedBuckets > 0 && ` Not shown: ${formatCount(omittedBuckets, 'other bucket')}.`}
             {missingNodes.length > 0 && ` The traffic of ${missingNodes.join(', ')} is missing.`}
           </small>
         </>

@@ -85,7 +85,7 @@ export class ObjectModel {
       onQuotaSet: (name) => this.quotas.countForNewQuota(name),
     });
     const keyNames = new KeyNames({ ...deps, buckets });
-    const quotas = new Quotas({ ...deps, recountUsage: (name) => this.jobs.recountUsage(name) });
+    const quotas = new Quotas({ ...deps, buckets, recountUsage: (name) => this.jobs.recountUsage(name) });
     this.changeFeed = new ChangeFeed(deps.clock);
     const transactions = new Transactions({
       ...deps,

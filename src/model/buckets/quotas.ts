@@ -22,12 +22,14 @@ import type {
 } from '../../common/ports/quota-peers.ts';
 import { SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import type { Bucket, QuotaLimits, StorageAmount, Usage } from './bucket.ts';
+import type { Buckets } from './buckets.ts';
 import { Overwrites, type ReplacedVersion, type Write } from './overwrites.ts';
 import { QuotaLedger } from './quota-ledger.ts';
 import { addAmounts, AMOUNT_KINDS, combineAmounts, NO_STORAGE, readUsage } from './usage.ts';
 
 export interface QuotasDeps {
   readonly registers: Pick<Registers, 'get'>;
+  readonly buckets: Pick<Buckets, 'find'>;
   readonly clock: Clock;
   readonly scope: TaskScope;
   /** Absent or null if there are no other nodes. */
@@ -165,7 +167,7 @@ export class Quotas implements QuotaResponder {
   /**
    * Returns the usage that writes are checked against, or null before the first count. Publishes no count.
    *
-   * @param countNow - Replaces the estimate if a node's restart has lost writes that the measurement lacks.
+   * @param countNow - Replaces the estimate if a restart or an outage hides writes that the measurement lacks.
    * @throws DhtError if the bucket's usage cannot be read.
    */
   async estimateUsage(bucket: Bucket, countNow: () => Promise<Usage | null>): Promise<Usage | null> {
@@ -178,7 +180,8 @@ export class Quotas implements QuotaResponder {
     const peers = await this.#deps.getQuotaPeers?.()?.fetchReports(key, { ...count, isExchange: false });
     const { reports } = peers && ledger.count === count ? peers : NO_PEERS;
     const startedMs = Math.max(ledger.startedMs, ...reports.values().map((report) => report.startedMs));
-    if (Math.max(bucket.createdMs, count.countedMs) < startedMs) return await countNow();
+    const isAnyMissing = peers && peers.reports.size < this.#countMembers() - 1;
+    if (isAnyMissing === true || Math.max(bucket.createdMs, count.countedMs) < startedMs) return await countNow();
     return { ...ledger.estimate(reports), countedMs: ledger.count.countedMs };
   }
 
@@ -244,6 +247,7 @@ export class Quotas implements QuotaResponder {
     const state = this.#open(getBucketKey(bucket));
     return new QuotaReservation({
       limits,
+      findLimits: () => this.#findLimits(bucket),
       ledger: state.ledger,
       overwrites: state.overwrites,
       replaced,
@@ -253,6 +257,11 @@ export class Quotas implements QuotaResponder {
       exchange: () => this.#queueExchange(bucket, state),
       isUncertain: () => state.hasGap || state.isComplete === false,
     });
+  }
+
+  async #findLimits({ name, id }: Bucket): Promise<QuotaLimits | null> {
+    const current = await this.#deps.buckets.find(name).catch(ignoreOutage);
+    return current?.id === id ? (current.quota ?? NO_LIMITS) : null;
   }
 
   #release(key: string, amount: StorageAmount): void {
@@ -373,6 +382,8 @@ export class UncertainUsageError extends DhtError {
 
 interface ReservationDeps {
   readonly limits: QuotaLimits;
+  /** Returns the bucket's present limits, or null if they are unknown. */
+  readonly findLimits: () => Promise<QuotaLimits | null>;
   readonly ledger: QuotaLedger;
   readonly overwrites: Overwrites;
   readonly replaced: ReplacedVersion | undefined;
@@ -388,8 +399,8 @@ interface ReservationDeps {
 /** The quota reserved by one write. */
 export class QuotaReservation implements Write {
   readonly #deps: ReservationDeps;
-  readonly #max: StorageAmount;
   readonly #startMs: number;
+  #limits: QuotaLimits;
   #reserved = NO_STORAGE;
   /** Unset once the commit turns out to keep that version. */
   #replaced: ReplacedVersion | undefined;
@@ -401,7 +412,7 @@ export class QuotaReservation implements Write {
   constructor(deps: ReservationDeps) {
     const { limits, clock, overwrites, replaced } = deps;
     this.#deps = deps;
-    this.#max = getMaxAmount(limits);
+    this.#limits = limits;
     this.#startMs = clock.wallNow();
     this.#replaced = replaced;
     if (replaced) overwrites.add(replaced, this);
@@ -415,10 +426,11 @@ export class QuotaReservation implements Write {
     return this.#commit?.promise ?? null;
   }
 
-  /** Like `add`, but first finds out what could change the outcome: the other nodes' writes, and replaced versions. */
+  /** Like `add`, but first finds out what could change the outcome: new limits, others' writes, replaced versions. */
   async extend(amount: StorageAmount): Promise<void> {
-    const { ledger, overwrites, countMembers, exchange } = this.#deps;
-    if (ledger.needsExchange(this.#max, amount, countMembers()) || this.#findExceeded(amount) !== null)
+    const { ledger, overwrites, findLimits, countMembers, exchange } = this.#deps;
+    if (this.#findExceeded(amount) !== null) this.#limits = (await findLimits()) ?? this.#limits;
+    if (ledger.needsExchange(getMaxAmount(this.#limits), amount, countMembers()) || this.#findExceeded(amount) !== null)
       await exchange();
     if (this.#replaced && (overwrites.isSurveying || this.#findExceeded(amount) !== null))
       await overwrites.measure(this.#replaced.name);
@@ -443,7 +455,8 @@ export class QuotaReservation implements Write {
   }
 
   /** Call before the write can become visible. Other writes may then wait for `settle`. */
-  async beginCommit({ versioning }: Bucket): Promise<void> {
+  async beginCommit({ versioning, quota }: Bucket): Promise<void> {
+    this.#limits = quota ?? NO_LIMITS;
     // `keepReplaced` cannot wait for the other nodes.
     if (this.#replaced && versioning === 'enabled') await this.#deps.exchange();
     this.#commit ??= Promise.withResolvers();
@@ -487,14 +500,15 @@ export class QuotaReservation implements Write {
   /** Returns a limit that `amount` would exceed, or null. A limit to which it adds nothing is ignored. */
   #findExceeded(amount: StorageAmount): keyof StorageAmount | null {
     const { ledger, overwrites } = this.#deps;
+    const max = getMaxAmount(this.#limits);
     const find = (used: StorageAmount): keyof StorageAmount | null =>
-      AMOUNT_KINDS.find((kind) => amount[kind] > 0 && used[kind] + amount[kind] > this.#max[kind]) ?? null;
+      AMOUNT_KINDS.find((kind) => amount[kind] > 0 && used[kind] + amount[kind] > max[kind]) ?? null;
     return find(ledger.used) && find(addAmounts(ledger.used, overwrites.sumCredits(this.#replaced?.name), -1));
   }
 
   /** Omits the usage, because a client that may write need not be allowed to list. */
   #createRejection(isOverMetadata: boolean): ModelError {
-    const { limits } = this.#deps;
+    const limits = this.#limits;
     const amounts = [
       ...(limits.bytes === null ? [] : [formatBytes(limits.bytes)]),
       ...(limits.objects === null ? [] : [`${limits.objects} object${limits.objects === 1 ? '' : 's'}`]),
@@ -518,7 +532,7 @@ function getMaxAmount(limits: QuotaLimits): StorageAmount {
   return { bytes: limits.bytes ?? Infinity, objects: limits.objects ?? Infinity, metadataBytes };
 }
 
-function ignoreOutage(error: unknown): void {
+function ignoreOutage(error: unknown): undefined {
   if (!(error instanceof DhtError)) throw error;
 }
 

@@ -117,6 +117,16 @@ describe('the estimated usage', () => {
     expect(report).not.toHaveBeenCalled();
   });
 
+  test('includes the writes of a node that does not reply', async () => {
+    await createBucket({ bytes: 1000 });
+    let missing: MissingPeer | null = null;
+    const [writer, idle] = createCluster(() => missing);
+    await fixture.run(idle.jobs.recountUsage(BUCKET));
+    await fixture.run(put('a', 10, writer));
+    missing = beginOutage();
+    expect(await estimate(idle)).toBe(10);
+  });
+
   test("includes the writes that another node's restart has removed from its ledger", async () => {
     await createBucket({ bytes: 100 });
     const reader = createTestObjectStore(fixture.registers, 'reader', fixture.clock, {
@@ -591,6 +601,26 @@ describe('on two nodes', () => {
     await fixture.advance(3 * 86_400_000);
     await fixture.run(b.jobs.runScan());
     expect([await fixture.run(put('b', 100, a)), await fixture.run(put('c', 1, b))]).toEqual([STORED, FULL]);
+  });
+});
+
+describe.each([{ bytes: 1000, objects: null }, null])('if the quota changes to %j', (quota) => {
+  test('a body of unknown length may outgrow the previous one', async () => {
+    await createBucket({ bytes: 100 });
+    const body = source(20);
+    const next = async (): Promise<Buffer | null> => {
+      if (body.taken === 5) await fixture.peer.buckets.update(BUCKET, () => ({ quota }));
+      return await body.next();
+    };
+    expect(await putStream('a', { size: null, next })).toBe(STORED);
+  });
+
+  test('an overwrite may keep its previous version', async () => {
+    await createBucket({ bytes: 100 });
+    await put('a', 60);
+    const finish = await startPut('a', 60);
+    await fixture.peer.buckets.update(BUCKET, () => ({ quota, versioning: 'enabled' }));
+    expect(await finish()).toBe(STORED);
   });
 });
 
