@@ -1,9 +1,9 @@
-/** Rewinds a folder to an earlier time. A dry run with the same options must come first. */
+/** Rewinds a folder to an earlier time. A dry run with the same options must come first, and later writes are kept. */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { RewindOutcome, RewindPageJson, RewindStartJson } from '../../src/common/domain/http/bucket-types.ts';
 import { RewindBucket, StartRewind } from '../../src/common/operations/buckets.ts';
-import { api } from './api.ts';
+import { api, ApiError } from './api.ts';
 import { formatCount } from './formats.ts';
 import { ActionForm, Dialog, Field, getFormValue } from './widgets.tsx';
 
@@ -28,7 +28,7 @@ const LABELS: Readonly<Record<RewindOutcome, readonly [string, string?]>> = {
   deleted: ['To get a delete marker', 'Got a delete marker'],
   unchanged: ['Unchanged'],
   newer: ['Kept, because they were created later'],
-  conflict: ['Kept, because they were written after the rewind began'],
+  conflict: ['Kept, because they were written after the preview began'],
   missing: ['Kept, because their history is incomplete'],
   denied: ['Access denied'],
   failed: ['Failed'],
@@ -46,6 +46,8 @@ export function RewindDialog({
   readonly onClose: () => void;
 }): JSX.Element {
   const [report, setReport] = useState<Report | null>(null);
+  /** From a start just before the preview. Null if the user may not write. */
+  const previewId = useRef<string | null>(null);
   const [start, setStart] = useState<RewindStartJson | null>(null);
   const [isRewinding, setRewinding] = useState(false);
   /** Incrementing it stops the run in progress after its current page. */
@@ -79,16 +81,23 @@ export function RewindDialog({
   const preview = async (fields: FormData): Promise<void> => {
     reset();
     const to = new Date(getFormValue(fields, 'to')).toISOString();
-    await runPages({ to, deleteNewer: fields.has('deleteNewer') }, null, runCount.current);
+    const run = runCount.current;
+    const started = await api.call(StartRewind, { bucket, body: { prefix, to } }).catch((error: unknown) => {
+      if (error instanceof ApiError && error.status === 403) return null;
+      throw error;
+    });
+    if (run !== runCount.current) return;
+    previewId.current = started?.id ?? null;
+    await runPages({ to, deleteNewer: fields.has('deleteNewer') }, null, run);
   };
   const rewind = async ({ options }: Report): Promise<void> => {
     const run = runCount.current;
     setRewinding(true);
     try {
-      // A retry keeps the first start, and so every write since then.
+      // This start dates the undo, which should not revert what was written since the preview. A retry keeps it.
       const started = start ?? (await api.call(StartRewind, { bucket, body: { prefix, to: options.to } }));
       setStart(started);
-      if (await runPages(options, started.id, run)) return;
+      if (await runPages(options, previewId.current ?? started.id, run)) return;
       const undoHint = `To undo what it changed, rewind to ${formatUndoTime(started)}.`;
       throw new Error(`The rewind of ${bucket}/${prefix} stopped early, because its dialog was closed. ${undoHint}`);
     } finally {

@@ -587,11 +587,11 @@ describeWithBrowser('console bucket settings', () => {
     expect(await requestSubresource('tagged/a.txt', 'tagging')).toContain('<Key>new</Key>');
   });
 
-  test('previews a rewind before it offers one, and again after the options change', async () => {
+  test('previews a rewind, again after the options change, and keeps what was written since', async () => {
     await request('/rewound', { method: 'PUT' });
     const versioning = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
     await requestSubresource('rewound', 'versioning', versioning);
-    await request('/rewound/a.txt', { method: 'PUT', body: 'good' });
+    for (const key of ['a.txt', 'b.txt']) await request(`/rewound/${key}`, { method: 'PUT', body: 'good' });
     // The field has whole seconds, in the browser's time zone.
     const to = new Date(Date.now() + 1_500 - new Date().getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
     await page.waitForTimeout(1_600);
@@ -611,9 +611,12 @@ describeWithBrowser('console bucket settings', () => {
     await dialog.getByRole('button', { name: 'Preview changes' }).click();
     await dialog.getByText('To get a delete marker: 1').waitFor();
     expect(await request('/rewound/a.txt')).toBe('bad');
+    for (const key of ['b.txt', 'late.txt']) await request(`/rewound/${key}`, { method: 'PUT', body: 'unseen' });
     await rewind.click();
     await dialog.getByText('Rewind finished.').waitFor();
-    expect(await request('/rewound/a.txt')).toBe('good');
+    const bodies = await Promise.all(['a.txt', 'b.txt', 'late.txt'].map((key) => request(`/rewound/${key}`)));
+    expect(bodies).toEqual(['good', 'unseen', 'unseen']);
+    await dialog.getByText('written after the preview began: 2').waitFor();
     await page.getByRole('grid').getByText('ransom.txt').waitFor({ state: 'detached' });
   });
 });
