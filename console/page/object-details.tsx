@@ -242,6 +242,8 @@ function Tags({
 }): JSX.Element {
   const { value, error, reload } = useRead(['tags', bucket, objectKey], (signal) => getTags(bucket, objectKey, signal));
   const tags = value ?? [];
+  /** Only an addition clears the form. A reload must leave its draft and its error. */
+  const [addedCount, setAddedCount] = useState(0);
   const save = async (next: readonly Tag[]): Promise<void> => {
     // PutObjectTagging replaces all tags, so check that no other client has changed them since they were loaded.
     if (JSON.stringify(await getTags(bucket, objectKey)) !== JSON.stringify(value)) {
@@ -280,7 +282,7 @@ function Tags({
       </ul>
       {/* Saving replaces all tags, so the existing ones must have loaded. */}
       {mayEdit && value !== null && (
-        <ActionForm key={tags.length} action={add} label="Add">
+        <ActionForm key={addedCount} action={add} label="Add" onDone={() => setAddedCount(addedCount + 1)}>
           <div class="pair">
             <Field label="Key" name="tag" required maxLength={128} />
             <Field label="Value" name="value" maxLength={256} />

@@ -1,5 +1,6 @@
 /** Bucket quota form, with current usage. */
 import type { JSX } from 'preact';
+import { useRef, useState } from 'preact/hooks';
 import type { QuotaJson as Quota, QuotaLimitsJson } from '../../src/common/domain/http/bucket-types.ts';
 import { DeleteBucketQuota, GetBucketQuota, PutBucketQuota } from '../../src/common/operations/buckets.ts';
 import { api } from './api.ts';
@@ -39,7 +40,13 @@ export function QuotaForm({ bucket }: { readonly bucket: string }): JSX.Element 
   const isUnlimited = value !== null && (value.bytes ?? value.objects) === null;
   const [unlimited] = useCurrentUsage(isUnlimited ? [{ name: bucket, used: value.used }] : null);
   const used = (unlimited ?? value)?.used ?? null;
-  const currentBytes = value?.bytes ?? null;
+  /** The limits that the user began to edit. From then on, polls leave the fields alone. */
+  const [edited, setEdited] = useState<QuotaLimitsJson | null>(null);
+  /** Another client's limits, which the user has been told about. */
+  const reported = useRef<QuotaLimitsJson | null>(null);
+  const shown = edited ?? value;
+  const currentBytes = shown?.bytes ?? null;
+  const currentObjects = shown?.objects ?? null;
   const unit = chooseUnit(currentBytes);
   const size = currentBytes === null ? '' : formatInUnit(currentBytes, unit);
   const readLimits = (fields: FormData): QuotaLimitsJson => {
@@ -57,8 +64,16 @@ export function QuotaForm({ bucket }: { readonly bucket: string }): JSX.Element 
   };
   const save = async (fields: FormData): Promise<void> => {
     const { bytes, objects } = readLimits(fields);
+    const [expected, latest] = [reported.current ?? shown, await api.call(GetBucketQuota, { bucket })];
+    if (latest.bytes !== expected?.bytes || latest.objects !== expected.objects) {
+      reported.current = latest;
+      reload();
+      throw new Error('Nothing was saved: the quota has changed since it was loaded. Save again to replace it.');
+    }
     if (bytes === null && objects === null) await api.call(DeleteBucketQuota, { bucket });
     else await api.call(PutBucketQuota, { bucket, body: { bytes, objects } });
+    reported.current = null;
+    setEdited({ bytes, objects });
     reload();
   };
   return (
@@ -73,36 +88,38 @@ export function QuotaForm({ bucket }: { readonly bucket: string }): JSX.Element 
       )}
       {value !== null && (
         <ActionForm action={save} label="Save" doneText="Saved." getWarning={getWarning}>
-          <div class="pair" key={`${size} ${unit}`}>
+          <div key={`${currentBytes} ${currentObjects}`} onInput={() => setEdited(shown)}>
+            <div class="pair">
+              <Field
+                label="Size"
+                name="size"
+                type="number"
+                min={0}
+                step="any"
+                placeholder="unlimited"
+                defaultValue={size}
+              />
+              <label class="field">
+                <span>Unit</span>
+                <select name="unit">
+                  {UNIT_NAMES.map((name) => (
+                    <option key={name} selected={name === unit}>
+                      {name}
+                    </option>
+                  ))}
+                </select>
+              </label>
+            </div>
             <Field
-              label="Size"
-              name="size"
+              label="Number of objects"
+              name="objects"
               type="number"
               min={0}
-              step="any"
               placeholder="unlimited"
-              defaultValue={size}
+              defaultValue={String(currentObjects ?? '')}
+              hint="Includes noncurrent versions."
             />
-            <label class="field">
-              <span>Unit</span>
-              <select name="unit">
-                {UNIT_NAMES.map((name) => (
-                  <option key={name} selected={name === unit}>
-                    {name}
-                  </option>
-                ))}
-              </select>
-            </label>
           </div>
-          <Field
-            label="Number of objects"
-            name="objects"
-            type="number"
-            min={0}
-            placeholder="unlimited"
-            defaultValue={value.objects === null ? '' : String(value.objects)}
-            hint="Includes noncurrent versions."
-          />
         </ActionForm>
       )}
     </details>

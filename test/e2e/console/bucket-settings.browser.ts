@@ -257,6 +257,22 @@ describeWithBrowser('console bucket settings', () => {
     await section.locator('.bad', { hasText: '2 of 1 object' }).waitFor();
   });
 
+  test('keeps the draft when another client changes the quota, and replaces that only when asked again', async () => {
+    const path = '/v1/buckets/contested/quota';
+    await request('/contested', { method: 'PUT' });
+    const section = await openSettings('contested', 'Quota');
+    await section.getByLabel('Size', { exact: true }).fill('50');
+    await request(path, { method: 'PUT', body: JSON.stringify({ bytes: 2 ** 20, objects: 9 }) });
+    await section.getByText('0 of 9 objects').waitFor();
+    expect(await section.getByRole('spinbutton', { name: 'Size' }).inputValue()).toBe('50');
+    await section.getByRole('button', { name: 'Save' }).click();
+    await section.getByText('Nothing was saved').waitFor();
+    expect(JSON.parse(await request(path))).toMatchObject({ bytes: 2 ** 20, objects: 9 });
+    await section.getByRole('button', { name: 'Save' }).click();
+    await section.getByText('Saved.', { exact: true }).waitFor();
+    expect(JSON.parse(await request(path))).toMatchObject({ bytes: 50 * 2 ** 30, objects: null });
+  });
+
   test('shows a writer the quota, but no form', async () => {
     await request('/team', { method: 'PUT' });
     await request('/v1/buckets/team/quota', { method: 'PUT', body: JSON.stringify({ bytes: 45 * 2 ** 20 }) });
@@ -569,7 +585,7 @@ describeWithBrowser('console bucket settings', () => {
     expect(await requestSubresource('grown', 'versions')).toBe(versions);
   });
 
-  test('removing a tag does not drop tags that were added since the page loaded', async () => {
+  test('changing a tag does not drop tags that were added since the page loaded', async () => {
     const putTags = (...keys: string[]): Promise<string> => {
       const tags = keys.map((key) => `<Tag><Key>${key}</Key><Value>1</Value></Tag>`);
       return requestSubresource('tagged/a.txt', 'tagging', `<Tagging><TagSet>${tags.join('')}</TagSet></Tagging>`);
@@ -585,6 +601,18 @@ describeWithBrowser('console bucket settings', () => {
     await page.locator('details', { hasText: 'Tags (1)' }).getByRole('button').first().click();
     await page.getByText('Nothing was saved').first().waitFor({ state: 'attached', timeout: 5000 });
     expect(await requestSubresource('tagged/a.txt', 'tagging')).toContain('<Key>new</Key>');
+
+    const section = page.locator('details', { hasText: 'Tags (' });
+    await page.getByText('Tags (2)').waitFor();
+    await section.getByLabel('Key').fill('mine');
+    await putTags('old', 'new', 'newer');
+    await section.getByRole('button', { name: 'Add' }).click();
+    await page.getByText('Tags (3)').waitFor();
+    expect(await section.getByLabel('Key').inputValue()).toBe('mine');
+    await section.locator('form').getByText('Nothing was saved').waitFor();
+    await section.getByRole('button', { name: 'Add' }).click();
+    await page.getByText('Tags (4)').waitFor();
+    expect(await section.getByLabel('Key').inputValue()).toBe('');
   });
 
   test('previews a rewind, again after the options change, and keeps what was written since', async () => {
