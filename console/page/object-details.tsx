@@ -173,6 +173,7 @@ function Share({ bucket, objectKey }: { readonly bucket: string; readonly object
   const options = useContext(IsTemporary) ? TEMPORARY_EXPIRY_OPTIONS : EXPIRY_OPTIONS;
   const [url, setUrl] = useState('');
   const createUrl = async (fields: FormData): Promise<void> => {
+    setUrl('');
     const path = toResourcePath(bucket, objectKey);
     const link = await api.call(CreateShareLink, { body: { path, seconds: Number(fields.get('seconds')) } });
     setUrl(link.url);
@@ -183,7 +184,7 @@ function Share({ bucket, objectKey }: { readonly bucket: string; readonly object
       <ActionForm action={createUrl} label="Create presigned URL">
         <label class="field">
           <span>Anyone with the URL can download this object for</span>
-          <select name="seconds">
+          <select name="seconds" onChange={() => setUrl('')}>
             {options.map(([label, seconds]) => (
               <option key={seconds} value={seconds}>
                 {label}

@@ -175,7 +175,10 @@ export function ActionForm({
       onInput={onInput}
       onClickCapture={onClick}
     >
-      {children}
+      {/* The result of the action must describe what the fields show. */}
+      <fieldset class="fields" role="none" disabled={isBusy}>
+        {children}
+      </fieldset>
       {warning !== null && (
         <div key={warning} class="warning" role="alert">
           <p>{warning}</p>

@@ -273,6 +273,24 @@ describeWithBrowser('console bucket settings', () => {
     expect(JSON.parse(await request(path))).toMatchObject({ bytes: 50 * 2 ** 30, objects: null });
   });
 
+  test('a form cannot be edited while it is being saved', async () => {
+    await request('/busy', { method: 'PUT' });
+    const section = await openSettings('busy', 'Quota');
+    const size = section.getByRole('spinbutton', { name: 'Size' });
+    const released = Promise.withResolvers<void>();
+    await page.route(/\/busy\/quota$/, async (route) => {
+      if (route.request().method() === 'PUT') await released.promise;
+      await route.continue();
+    });
+    await size.fill('5');
+    await section.getByRole('button', { name: 'Save' }).click();
+    await section.locator('[aria-busy=true]').waitFor();
+    const wasDisabled = await size.isDisabled();
+    released.resolve();
+    await section.getByText('Saved.').waitFor();
+    expect([wasDisabled, await size.isDisabled()]).toEqual([true, false]);
+  });
+
   test('shows a writer the quota, but no form', async () => {
     await request('/team', { method: 'PUT' });
     await request('/v1/buckets/team/quota', { method: 'PUT', body: JSON.stringify({ bytes: 45 * 2 ** 20 }) });
