@@ -140,6 +140,12 @@ export function ActionForm({
     if (form.current !== null) onDone?.(fields);
   };
   const { run, reset, error, isDone, isRunning: isBusy } = useChange(submit, true);
+  /** The control that submitted the form. It loses the focus while it is disabled. */
+  const submitter = useRef<Element | null>(null);
+  useEffect(() => {
+    if (!isBusy && document.activeElement === document.body && submitter.current instanceof HTMLElement)
+      submitter.current.focus();
+  }, [isBusy]);
   const onSubmit = (event: TargetedEvent<HTMLFormElement>): void => {
     event.preventDefault();
     const fields = new FormData(event.currentTarget);
@@ -148,6 +154,7 @@ export function ActionForm({
     // The browser submits a form that shows a warning only once its checkbox is checked.
     if (nextWarning !== null && nextWarning !== warning) return setWarning(nextWarning);
     setWarning(null);
+    submitter.current = document.activeElement;
     run(fields);
   };
   const clearDone = (): void => void (isDone && reset());

@@ -273,21 +273,24 @@ describeWithBrowser('console bucket settings', () => {
     expect(JSON.parse(await request(path))).toMatchObject({ bytes: 50 * 2 ** 30, objects: null });
   });
 
-  test('a form cannot be edited while it is being saved', async () => {
+  test('a form cannot be edited while it is being saved, and then has the focus again', async () => {
     await request('/busy', { method: 'PUT' });
     const section = await openSettings('busy', 'Quota');
     const size = section.getByRole('spinbutton', { name: 'Size' });
     const released = Promise.withResolvers<void>();
     await page.route(/\/busy\/quota$/, async (route) => {
-      if (route.request().method() === 'PUT') await released.promise;
-      await route.continue();
+      if (route.request().method() !== 'PUT') return await route.continue();
+      await released.promise;
+      await route.fulfill({ status: 403, json: { code: 'DHT_ERR_FORBIDDEN', detail: 'Refused.' } });
     });
     await size.fill('5');
-    await section.getByRole('button', { name: 'Save' }).click();
+    await size.press('Enter');
     await section.locator('[aria-busy=true]').waitFor();
     const wasDisabled = await size.isDisabled();
+    await section.locator('input:focus').waitFor({ state: 'detached' });
     released.resolve();
-    await section.getByText('Saved.').waitFor();
+    await section.getByText('Refused.').waitFor();
+    await section.locator('input:focus').waitFor({ timeout: 5000 });
     expect([wasDisabled, await size.isDisabled()]).toEqual([true, false]);
   });
 
