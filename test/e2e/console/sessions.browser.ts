@@ -18,8 +18,12 @@ describeWithBrowser('console sessions', () => {
     return fetch(`${fixture.cluster.nodes[0]?.url ?? ''}/${target}`, { method, headers, body });
   }
 
-  /** Replaces the cookie without telling any tab. */
-  async function switchCookieToBob(): Promise<void> {
+  /** Replaces the cookie. The tab cannot find out before `change` settles, even through a background read. */
+  async function switchCookieToBob(change: Promise<unknown>): Promise<void> {
+    await page.route(/\/session$/, async (route) => {
+      if (route.request().method() === 'GET') await change;
+      await route.continue();
+    });
     const data = { accessKey: BOB.id, secretKey: BOB.secret };
     await page.request.post(`${fixture.url}session`, { headers: { 'x-console': '1' }, data });
   }
@@ -60,19 +64,20 @@ describeWithBrowser('console sessions', () => {
     await button(page, 'Select all').click();
     await button(page, 'Delete').click();
     await button(page, 'Delete permanently').waitFor();
-    await switchCookieToBob();
-    const [response] = await Promise.all([
-      page.waitForResponse(/\?delete/),
-      button(page, 'Delete permanently').click(),
-    ]);
+    const deletion = page.waitForResponse(/\?delete/);
+    await switchCookieToBob(deletion);
+    await button(page, 'Delete permanently').click();
+    const response = await deletion;
     expect([response.status(), (await request('HEAD', 'team/a.txt')).status]).toEqual([401, 200]);
     await waitForBob(page);
     expect(await page.locator('dialog, .toast').count()).toBe(0);
   });
 
   test("Sign out does not end another user's session", async () => {
-    await switchCookieToBob();
+    const signOut = page.waitForResponse((response) => response.request().method() === 'DELETE');
+    await switchCookieToBob(signOut);
     await button(page, 'Sign out').click();
+    expect((await signOut).status()).toBe(401);
     await waitForBob(page);
     const session = await page.request.get(`${fixture.url}session`, { headers: { 'x-console': '1' } });
     expect(await session.json()).toMatchObject({ user: { name: 'bob' } });
