@@ -98,9 +98,11 @@ export class ConsoleFixture {
 }
 
 export async function signIn(page: Page, { id, secret }: typeof ROOT_CREDENTIALS): Promise<void> {
-  await page.getByLabel('Access key', { exact: true }).fill(id);
-  await page.getByLabel('Secret key').fill(secret);
-  await page.getByRole('button', { name: 'Sign in' }).click();
+  // A dialog that has just closed can still have fields with the same labels.
+  const form = page.locator('main.sign-in');
+  await form.getByLabel('Access key', { exact: true }).fill(id);
+  await form.getByLabel('Secret key').fill(secret);
+  await form.getByRole('button', { name: 'Sign in' }).click();
 }
 
 /** Enabling versioning, the console's default, takes several seconds. */
