@@ -491,16 +491,17 @@ describe('on two nodes', () => {
   });
 
   test.each([
-    ['deletes', true, STORED],
-    ['writes', false, FULL],
-  ])('the last %s of a node that is down are found by one count for each outage', async (_title, deletes, expected) => {
+    ['deletes', 10_000, true, STORED],
+    ['writes', 10_000, false, FULL],
+    ['deletes', 1_000, true, STORED],
+  ])('one count finds the last %s before each outage, %d ms apart', async (_title, uptimeMs, deletes, expected) => {
     await createBucket({ bytes: 100 });
     let missing: MissingPeer | null = null;
     const [a, b] = createCluster(() => missing);
     const count = jest.spyOn(a.jobs, 'recountUsage');
     for (const outage of [1, 2]) {
       missing = null;
-      await fixture.advance(10_000);
+      await fixture.advance(uptimeMs);
       expect([await fixture.run(put('a', 100, b)), await fixture.run(put('b', 101, a))]).toEqual([STORED, FULL]);
       await b.objects.delete(authorizeOwner(BUCKET, 'a'), {});
       if (!deletes)
