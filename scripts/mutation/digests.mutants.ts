@@ -7,10 +7,10 @@ const SEAL_TESTS = ['body-sealer', 'md5-lanes', 'sealed-source'].map((name) => `
 const UPLOAD_TESTS = ['test/integration/s3/s3-hash-threads.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/kv/replication/staged-file.ts', SIMULATION, [
+  ...createMutants('src/kv/bodies/write/pending-body.ts', SIMULATION, [
     ['a recode changes the algorithm', 'getDigestAlgorithm(body.digest)', "'SHA256'"],
   ]),
-  ...createMutants('src/kv/bodies/download.ts', SIMULATION, [
+  ...createMutants('src/kv/bodies/repair/download.ts', SIMULATION, [
     ['a download is verified with SHA-256', 'getDigestAlgorithm(body.digest)', "'SHA256'"],
   ]),
   ...createMutants('src/storage/bodies/body-format.ts', SIMULATION, [

@@ -7,7 +7,7 @@ import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts
 const TESTS = ['test/unit/host/drives/drives.test.ts'];
 const DIRECTORY_TESTS = ['test/unit/host/drives/drive-directory.test.ts'];
 const MOUNT_TESTS = ['test/unit/platform/runtime/disk/mounts.test.ts'];
-const DIRECT_READ_TESTS = ['test/unit/kv/bodies/direct-reads.test.ts'];
+const DIRECT_READ_TESTS = ['test/unit/kv/bodies/read/direct-reads.test.ts'];
 const SERVICE_TESTS = ['test/simulation/cluster/membership/drive-service.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -35,14 +35,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['a node writes to a bare mount point', 'await rejectIfUnmounted(this.#dataDirectory, this.#directoryId);', ''],
     ['the manifest is written to a bare mount point', 'await rejectIfUnmounted(directory, directoryId);', ''],
   ]),
-  ...createMutants('src/kv/bodies/direct-reads.ts', DIRECT_READ_TESTS, [
+  ...createMutants('src/kv/bodies/read/direct-reads.ts', DIRECT_READ_TESTS, [
     ['direct reads: a rejected file is read', "reply?.state !== 'intact' ||", 'reply === null ||'],
     ['direct reads: a lease never ends', 'elapsedMs(lease.probedAt, now) >= LEASE_MS', 'false'],
     ['direct reads: another shard is accepted', 'isSameShard(metadata.shard, shard)', 'true'],
     ['direct reads: only the first cell of a batch is verified', 'return buffers.every(', 'return buffers.some('],
   ]),
   ...createMutants(
-    'src/kv/bodies/direct-reads.ts',
+    'src/kv/bodies/read/direct-reads.ts',
     ['test/simulation/cluster/erasure-coding/direct-reads.slow.test.ts'],
     [
       [
@@ -52,7 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
-  ...createMutants('src/kv/bodies/drive-threads.ts', DIRECT_READ_TESTS, [
+  ...createMutants('src/kv/bodies/read/drive-threads.ts', DIRECT_READ_TESTS, [
     ['direct reads: one drive takes every thread', 'this.#threadsMax >> 1', 'this.#threadsMax'],
   ]),
   ...createMutants('src/node/lifecycle/administration/drive-service.ts', SERVICE_TESTS, [

@@ -14,7 +14,7 @@ const LAYOUTS = ['test/unit/cluster/layout/coded-layouts.test.ts'];
 const CATCH_UP = ['test/unit/kv/repair/shard-catch-up.test.ts'];
 const REBALANCES = ['test/simulation/must-fail/shard-catch-up-rules.slow.test.ts'];
 const RECODING = ['test/simulation/must-fail/recoding-rules.slow.test.ts'];
-const BODY_SWEEPER = ['test/unit/kv/bodies/body-sweeper.test.ts'];
+const BODY_SWEEPER = ['test/unit/kv/bodies/repair/body-sweeper.test.ts'];
 const SIMULATION = ['test/simulation/swarm/coded.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -28,7 +28,7 @@ export const MUTANTS: readonly Mutant[] = [
       'this.#minVotes || majoritySize(set.length)',
     ],
   ]),
-  ...createMutants('src/kv/replication/staged-file.ts', WRITES, [
+  ...createMutants('src/kv/bodies/write/pending-body.ts', WRITES, [
     ['C1 any unreadable link is exempt', "states.includes('damaged') && !states.includes(null)", 'true'],
     ['C1 a damaged link is exempt while a replica is down', ' && !states.includes(null)', ''],
   ]),
@@ -141,7 +141,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
     ['C8 a wrong shard is kept', "this.marks.get(key, bodyId)?.kind === 'mismatch' || !options", '!options'],
   ]),
-  ...createMutants('src/kv/bodies/body-sweeper.ts', BODY_SWEEPER, [
+  ...createMutants('src/kv/bodies/repair/body-sweeper.ts', BODY_SWEEPER, [
     ['C8 any k shards make a displaced one spare', 'Number(owned.has(i))', '1'],
     ['C8 a shard of another slot counts', ' && outcome.reply.shard?.index === slot', ''],
     ['C8 a damaged shard counts', "outcome.reply.state === 'intact' && ", ''],

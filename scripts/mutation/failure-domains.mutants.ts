@@ -5,7 +5,7 @@ const TESTS = ['test/simulation/must-fail/domain-rules.slow.test.ts'];
 const HOSTS = ['test/simulation/swarm/hosts.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/kv/bodies/body-sweeper.ts', TESTS, [
+  ...createMutants('src/kv/bodies/repair/body-sweeper.ts', TESTS, [
     ['a displaced shard is deleted although a host needs it', '!isNeeded(i)', 'true'],
   ]),
   ...createMutants('src/kv/register/write-operation.ts', TESTS, [

@@ -1,7 +1,9 @@
-/** Mutants for the shards that travel with PREPARE, and for the fsyncs that they share. */
+/** Mutants for the shards and copies that travel with PREPARE, and for the fsyncs that they share. */
 import { createMutants, type Mutant } from './mutant.ts';
 
 const SHARDS = ['test/simulation/cluster/erasure-coding/small-shards.slow.test.ts'];
+const COPIES = 'test/simulation/cluster/logged-copies.slow.test.ts';
+const PLAN = 'test/unit/kv/bodies/write/write-plan.test.ts';
 const UPLOADS = ['test/unit/storage/bodies/body-uploads.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -30,19 +32,27 @@ export const MUTANTS: readonly Mutant[] = [
     ['an inline write waits for files', 'isCoded && uploadSessions.expectsCommit', 'uploadSessions.expectsCommit'],
   ]),
   ...createMutants(
-    'src/kv/bodies/inline-body.ts',
-    ['test/unit/kv/bodies/inline-body.test.ts'],
+    'src/kv/bodies/write/inline-body.ts',
+    ['test/unit/kv/bodies/write/inline-body.test.ts'],
     [['a body stays in the pool', ' && !isPooled(only)', '']],
   ),
-  ...createMutants('src/kv/bodies/small-shards.ts', SHARDS, []),
-  ...createMutants('src/kv/replication/body-stager.ts', SHARDS, [
-    ['stripes in memory have no limit', 'isCandidate && hasRoom', 'isCandidate'],
-    ['a stripe keeps its share', 'this.#stripeShardWrites -= shardCount;', ''],
-    ['a slow stripe causes no pause', 'if (settled === null) this.#pauseStripes();', ''],
+  ...createMutants(
+    'src/kv/bodies/write/write-plan.ts',
+    [PLAN, COPIES],
+    [
+      ['a large copy is sent to any member', 'getMinVersion(view.layout)', 'Infinity'],
+      ['a busy key logs large bodies', ' || inputs.isKeyBusy', ''],
+      ['a stalled replica gets large fragments', ' && !stalledReplicas.has(id)', ''],
+    ],
+  ),
+  ...createMutants('src/kv/bodies/write/prepare-budget.ts', SHARDS, [
+    ['stripes in memory have no limit', '!hasRoom || ', ''],
+    ['a stripe keeps its share', 'this.#largeFragments -= fragments;', ''],
+    ['a slow stripe causes no pause', 'if (settled === null) this.#startPause();', ''],
     ['the pause never grows', '2 * previousMs', 'previousMs'],
   ]),
   ...createMutants('src/kv/replication/quorum-write.ts', SHARDS, [
     ['a late stripe is never uploaded', "isLarge && outcome.kind === 'no-reply'", 'false'],
-    ['a stripe gets no extra time', 'STRIPE_TIMEOUT_FACTOR = 2', 'STRIPE_TIMEOUT_FACTOR = 1'],
+    ['a stripe gets no extra time', 'TIMEOUT_FACTOR = 2', 'TIMEOUT_FACTOR = 1'],
   ]),
 ];

@@ -11,8 +11,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['a failed load blocks its key', 'result.catch(finish);', ''],
   ]),
   ...createMutants(
-    'src/kv/bodies/body-sweeper.ts',
-    ['test/unit/kv/bodies/body-sweeper.test.ts'],
+    'src/kv/bodies/repair/body-sweeper.ts',
+    ['test/unit/kv/bodies/repair/body-sweeper.test.ts'],
     [['claims outlive their layout', 'this.#requireSettledLayout(epoch); return', 'return']],
   ),
 ];

@@ -54,14 +54,14 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/replication/replica.ts', HANDLERS, [
     ['PREPARE trusts the log', 'store.bodies.confirmBody(held.key, codedBodyId)', 'null'],
   ]),
-  ...createMutants('src/kv/bodies/upload-sessions.ts', HANDLERS, [
+  ...createMutants('src/kv/bodies/write/upload-sessions.ts', HANDLERS, [
     ['a small shard trusts the log', 'await store.bodies.confirmBody(key, bodyId);', ''],
     ['an upload trusts the log', 'store.bodies.confirmBody(session.key, bodyId)', 'null'],
   ]),
-  ...createMutants('src/kv/bodies/body-handover.ts', HANDLERS, [
+  ...createMutants('src/kv/bodies/repair/body-handover.ts', HANDLERS, [
     ['a handover trusts the log', 'await store.bodies.confirmBody(key, bodyId);', ''],
   ]),
-  ...createMutants('src/kv/bodies/lost-bodies.ts', HANDLERS, [
+  ...createMutants('src/kv/bodies/repair/lost-bodies.ts', HANDLERS, [
     ['a body report trusts the log', 'await store.bodies.confirmBody(key, bodyId)', 'void [key, bodyId]'],
   ]),
   ...createMutants('src/kv/repair/snapshot-shards.ts', HANDLERS, [

@@ -11,8 +11,8 @@ export const MUTANTS: readonly Mutant[] = [
     [['a rebalance waits for a member that is gone', '|| isMemberGone(layout, input)', '']],
   ),
   ...createMutants(
-    'src/kv/bodies/lost-bodies.ts',
-    ['test/unit/kv/bodies/lost-bodies.test.ts'],
+    'src/kv/bodies/repair/lost-bodies.ts',
+    ['test/unit/kv/bodies/repair/lost-bodies.test.ts'],
     [
       ['an intact copy does not end a loss', "if (states.includes('intact')) return false;", ''],
       ['a silent replica is evidence', '|| (states.includes(null) && !isSourceLost)', ''],
@@ -23,12 +23,12 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/kv/bodies/lost-bodies.ts',
+    'src/kv/bodies/repair/lost-bodies.ts',
     [SEEDED_RUNS],
     [['a lost body stops rebalancing', 'if (isProven)', 'if (false)']],
   ),
   ...createMutants(
-    'src/kv/bodies/download.ts',
+    'src/kv/bodies/repair/download.ts',
     ['test/simulation/cluster/damage/damage-isolation.slow.test.ts'],
     [['repair waits for a replica that is down', '!download.isBackground || nodeId === null', 'true']],
   ),

@@ -30,7 +30,7 @@ export const MUTANTS: readonly Mutant[] = [
     [['only a signed hash is verified', 'declaresAwsChunked(req) ? null', 'true ? null']],
   ),
   ...createMutants(
-    'src/kv/bodies/upload-sessions.ts',
+    'src/kv/bodies/write/upload-sessions.ts',
     ['test/simulation/cluster/environment/slow-clients.slow.test.ts'],
     [['a closing session rejects a resumed upload', 'if (session.isSuspended)', 'if (false)']],
   ),

@@ -48,14 +48,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/storage/bodies/body-files.test.ts'],
     [['a file that was put back is collected', 'key !== null && !state.bodies.isReplaced(key, bodyId)', 'false']],
   ),
-  ...createMutants('src/kv/bodies/shard-commits.ts', BATCHES, [
+  ...createMutants('src/kv/bodies/repair/shard-commits.ts', BATCHES, [
     ['a batch is logged before it is synced', 'const sync = shard.sync();', 'const sync = Promise.resolve();'],
     ['a failed sync is logged', 'await settled[index]?.sync;', 'void [settled, index];'],
     ['a stuck download holds up its batch', "batch.delay = 'elapsed';", ''],
   ]),
   ...createMutants(
-    'src/kv/bodies/shard-commits.ts',
-    ['test/unit/kv/bodies/shard-commits.test.ts'],
+    'src/kv/bodies/repair/shard-commits.ts',
+    ['test/unit/kv/bodies/repair/shard-commits.test.ts'],
     [
       ['a batch has no size limit', 'shards.length >= MAX_BATCH_SHARDS', 'false'],
       ['a batch has no byte limit', 'bytes >= MAX_BATCH_BYTES', 'false'],
@@ -77,10 +77,10 @@ export const MUTANTS: readonly Mutant[] = [
       ['a decoder ignores the digest', 'digest === UNKNOWN_DIGEST ||', 'true ||'],
     ],
   ),
-  ...createMutants('src/kv/bodies/copy-source.ts', SIMULATION, [
+  ...createMutants('src/kv/bodies/read/copy-source.ts', SIMULATION, [
     ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
   ]),
-  ...createMutants('src/kv/bodies/download.ts', LINKS, [
+  ...createMutants('src/kv/bodies/repair/download.ts', LINKS, [
     ['repair expands hard links', '(await store.bodyRepair.linkIdenticalBody(key, body, origin))', 'false'],
     ['copies are downloaded concurrently', 'getLinkPrefix(bodyId) + task.body.digest', 'bodyId'],
   ]),

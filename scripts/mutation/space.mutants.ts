@@ -13,8 +13,8 @@ export const MUTANTS: readonly Mutant[] = [
     [['unreferenced bodies are never swept', 'void sweeper.run();', '']],
   ),
   ...createMutants(
-    'src/kv/bodies/body-sweeper.ts',
-    ['test/unit/kv/bodies/body-sweeper.test.ts', SIMULATION],
+    'src/kv/bodies/repair/body-sweeper.ts',
+    ['test/unit/kv/bodies/repair/body-sweeper.test.ts', SIMULATION],
     [
       ['one pass suffices', '&& previous.get(bodyId)?.isGarbage === true', ''],
       ['a silent member has no claims', "!== 'claims-reply') return null;", "!== 'claims-reply') continue;"],

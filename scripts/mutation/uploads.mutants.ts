@@ -1,10 +1,13 @@
 /** Mutants for the checks that keep an upload's bytes intact while its messages are resent and its buffers reused. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const FAN_OUT_TESTS = ['test/unit/kv/bodies/upload-fan-out.test.ts', 'test/unit/kv/replication/large-put.test.ts'];
+const FAN_OUT_TESTS = [
+  'test/unit/kv/bodies/write/upload-fan-out.test.ts',
+  'test/unit/kv/replication/large-put.test.ts',
+];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/kv/bodies/upload-fan-out.ts', FAN_OUT_TESTS, [
+  ...createMutants('src/kv/bodies/write/upload-fan-out.ts', FAN_OUT_TESTS, [
     [
       'a chunk is reused after a failed send',
       'if (shard.senders.some(({ hasFailed }) => hasFailed)) shard.cells = [];',
@@ -12,7 +15,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['a chunk is reused before the slowest replica has it', 'Math.min(...shard.senders', 'Math.max(...shard.senders'],
   ]),
-  ...createMutants('src/kv/bodies/upload-sender.ts', FAN_OUT_TESTS, [
+  ...createMutants('src/kv/bodies/write/upload-sender.ts', FAN_OUT_TESTS, [
     [
       'a failed send is forgotten',
       "this.#hasFailed = true;\n    this.#flowState = 'draining';",
@@ -31,8 +34,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['a slow replica keeps getting batches', 'msPerChunk > MAX_FAST_MS_PER_CHUNK', 'false'],
   ]),
   ...createMutants(
-    'src/kv/bodies/upload-sessions.ts',
-    ['test/unit/kv/bodies/upload-sessions.test.ts'],
+    'src/kv/bodies/write/upload-sessions.ts',
+    ['test/unit/kv/bodies/write/upload-sessions.test.ts'],
     [
       ['chunks are appended at any offset', 'offset !== session.length', 'false'],
       ['a resent end is rejected', "session.isClosed && session.writer !== 'stored'", 'session.isClosed'],

@@ -64,6 +64,11 @@ import {
 } from './conditional-writes.ts';
 import { WriteOperation, type WriteResult } from '../../src/kv/register/write-operation.ts';
 
+interface MemoryBody extends StagedBody {
+  /** Null for a file. */
+  readonly bytes: Buffer | null;
+}
+
 const NODE_ID = 'ab'.repeat(16) as NodeId;
 const REPLICAS = { old: [NODE_ID], new: [NODE_ID], isMoving: false };
 const START_MS = 1_700_000_000_000;
@@ -305,7 +310,8 @@ export class MemoryObjects implements Registers {
   #addBody(name: string, bytes: Buffer, content: Omit<RecordBody, 'bodyId'>): StageOutcome {
     const descriptor = { ...content, bodyId: this.#nextId() as BodyId };
     if (content.where === 'file') this.stagedBodies.set(descriptor.bodyId, bytes);
-    return { kind: 'staged', body: { name, descriptor, location: content.where === 'file' ? null : bytes } };
+    const body: MemoryBody = { name, descriptor, bytes: content.where === 'file' ? null : bytes };
+    return { kind: 'staged', body };
   }
 
   #update(request: UpdateRequest): UpdateOutcome {
@@ -372,7 +378,7 @@ export class MemoryObjects implements Registers {
       const previous = this.entries.get(name);
       const { bodyId } = record.body;
       if (previous?.record.kind === 'object' && previous.record.body.bodyId === bodyId) ({ body } = previous);
-      else body = (staged?.location as Buffer | null) ?? this.stagedBodies.get(bodyId);
+      else body = (staged as MemoryBody | null)?.bytes ?? this.stagedBodies.get(bodyId);
       this.stagedBodies.delete(bodyId);
     }
     if (body === undefined) throw new Error(`The staged body of ${JSON.stringify(name)} was discarded or replaced.`);

@@ -10,7 +10,7 @@ export const MAX_OBJECT_KEY_BYTES = 1024;
 export const MAX_OBJECT_NAME_BYTES = 63 + 1 + MAX_OBJECT_KEY_BYTES;
 /** Maximum length of any name in the key-value layer, including internal names for object versions and parts. */
 export const MAX_NAME_BYTES = 1280;
-/** Largest body that is sent in one frame and stored in the log (protocol#large-bodies). */
+/** Largest *small* body, which is always held in memory, and is read with its record (protocol#large-bodies). */
 export const MAX_INLINE_BODY_BYTES = 128 * 1024;
 /** Smallest body that an erasure code divides into shards. It takes precedence over MAX_INLINE_BODY_BYTES. */
 export const MIN_CODED_BODY_BYTES = 32 * 1024;

@@ -8,6 +8,11 @@ export interface WriteRejection {
   readonly detail: string;
 }
 
+export const NOT_READY: WriteRejection = {
+  code: 'DHT_ERR_NOT_READY',
+  detail: 'this node has not joined a cluster yet',
+};
+
 /** HTTP status shared by all out-of-space errors. */
 const INSUFFICIENT_STORAGE_STATUS = 507;
 

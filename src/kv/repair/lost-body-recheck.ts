@@ -11,7 +11,7 @@ import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Store } from '../../storage/io/store.ts';
 import type { ScrubTarget } from '../../storage/maintenance/scrub.ts';
-import type { LostBodies } from '../bodies/lost-bodies.ts';
+import type { LostBodies } from '../bodies/repair/lost-bodies.ts';
 
 export interface LostBodyRecheckDeps {
   readonly log: Log;

@@ -43,8 +43,8 @@ import { hasQuorum, majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { isWritable, type ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
 import { isBodyStored, type Store } from '../../storage/io/store.ts';
-import type { LostBodies } from '../bodies/lost-bodies.ts';
-import { matchesBody } from '../bodies/small-body-source.ts';
+import type { LostBodies } from '../bodies/repair/lost-bodies.ts';
+import { matchesBody } from '../bodies/read/small-body-source.ts';
 
 export interface RangeSyncDeps {
   readonly caller: PeerCaller;

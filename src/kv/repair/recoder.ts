@@ -36,7 +36,7 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Standby } from '../../common/ports/standby.ts';
 import type { ScanEntry } from '../../storage/io/store.ts';
-import type { LostBodies } from '../bodies/lost-bodies.ts';
+import type { LostBodies } from '../bodies/repair/lost-bodies.ts';
 import type { RepairStore } from './repair.ts';
 import { getScanPauseMs } from './scan-pacing.ts';
 

@@ -7,7 +7,7 @@
  * hints, by reads and by the scan for missing object data. Corruption repair restores corrupt data from other replicas.
  * Tombstone GC purges old tombstones.
  */
-import type { Transfers } from '../bodies/transfers.ts';
+import type { Transfers } from '../bodies/repair/transfers.ts';
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -33,7 +33,7 @@ import { AntiEntropy, type AntiEntropyOptions } from './anti-entropy.ts';
 import type { RangeSyncOptions } from './range-sync.ts';
 import type { ShardCatchUpDeps } from './shard-catch-up.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
-import { BodyHandover } from '../bodies/body-handover.ts';
+import { BodyHandover } from '../bodies/repair/body-handover.ts';
 import { RecordHandover } from './record-handover.ts';
 import { restoreFromPreviousReplica } from './restore-record.ts';
 import { CatchUp, type CatchUpOptions } from './catch-up.ts';

@@ -50,7 +50,7 @@ import type { PageReply, TransferredRecord } from '../../rpc/protocol/message.ts
 import { findReplicasOf, getAllReplicaSets } from '../../cluster/ring/placement.ts';
 import { isBodyStored, type Store } from '../../storage/io/store.ts';
 import { readWithRetry } from '../../storage/io/unreadable.ts';
-import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from '../bodies/download.ts';
+import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from '../bodies/repair/download.ts';
 import { isNoOpVersion } from '../register/proposal.ts';
 import { findLastCoveredKey, type RangeSyncOptions } from './range-sync.ts';
 import { assessLoss, canRollBack, type RegisterHistory, type UnreadableRecord } from './snapshot-shards.ts';

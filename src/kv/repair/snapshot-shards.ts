@@ -25,7 +25,7 @@ import { buildChunkFetch } from '../../rpc/peer/chunk-fetches.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import type { Store } from '../../storage/io/store.ts';
 import { readWithRetry } from '../../storage/io/unreadable.ts';
-import { serveChunkFetch } from '../bodies/chunk-server.ts';
+import { serveChunkFetch } from '../bodies/read/chunk-server.ts';
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import type { SyncSource } from './sync-source.ts';
 

@@ -35,22 +35,24 @@ import type { Random } from '../../common/ports/random.ts';
 import { HybridClock } from '../register/hybrid-clock.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { BodyHolds } from '../bodies/body-holds.ts';
-import { ReadAheadBudget } from '../bodies/body-reader.ts';
+import { BodyHolds } from '../bodies/write/body-holds.ts';
+import { ReadAheadBudget } from '../bodies/read/body-reader.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { AcceptedBallots } from './accepted-ballots.ts';
-import { BodyStager, getBodyLocation, type BodyStagerOptions } from './body-stager.ts';
+import { BodyStager } from '../bodies/write/body-stager.ts';
+import { toPending } from '../bodies/write/pending-body.ts';
+import type { UploaderOptions } from '../bodies/write/uploader.ts';
 import type { ReadRecordByName } from './listed-records.ts';
 import { Lister } from './list-run.ts';
-import { PeerLatencies } from '../bodies/peer-latencies.ts';
-import {
-  createDeadline,
-  type OperationContext,
-  type OperationOptions,
-  type RepairListener,
-  type RetriedOp,
-  type WriteResultLabel,
+import { PeerLatencies } from '../bodies/read/peer-latencies.ts';
+import { createDeadline } from '../bodies/body-context.ts';
+import type {
+  OperationContext,
+  OperationOptions,
+  RepairListener,
+  RetriedOp,
+  WriteResultLabel,
 } from './operation-context.ts';
 import { OperationTimers } from './operation-timers.ts';
 import { QuorumRead, type QuorumReadOptions } from './quorum-read.ts';
@@ -77,7 +79,7 @@ export interface CoordinatorDeps {
   readonly onWrite: (result: WriteResultLabel) => void;
 }
 
-export interface CoordinatorOptions extends OperationOptions, BodyStagerOptions, RegisterWriterOptions {
+export interface CoordinatorOptions extends OperationOptions, UploaderOptions, RegisterWriterOptions {
   /** Maximum operations in flight. Further ones are rejected with DHT_ERR_OVERLOADED. */
   readonly operationsMax: number;
   /** Maximum running cluster-wide listings, and also range reads, at up to 2 MiB of memory each. Others queue. */
@@ -268,13 +270,13 @@ export class Coordinator implements Registers {
     return outcome.kind === 'unavailable' && outcome.code === 'DHT_ERR_DATA_LOST';
   }
 
-  /** Keeps a large body from being swept until no further update can offer it. Each PREPARE resends an inline one. */
+  /** Keeps a body from being swept until no further update can offer it. Each PREPARE resends a small copy. */
   #holdBody({ body, isIdempotent }: UpdateRequest, update: () => Promise<UpdateOutcome>): Promise<UpdateOutcome> {
-    if (body?.descriptor.where !== 'file') return update();
-    const location = getBodyLocation(body);
+    if (!body || (toPending(body).isInline && body.descriptor.size <= this.#options.bodies.inlineBytesMax))
+      return update();
     const isFinal = ({ kind }: UpdateOutcome): boolean =>
       isIdempotent === true || kind === 'written' || kind === 'unknown';
-    return this.holds.holdDuring(body.name, location.kind === 'replicas' ? location : body.descriptor, update, isFinal);
+    return this.holds.holdDuring(body.name, toPending(body), update, isFinal);
   }
 
   async #admit<T>(operation: () => Promise<T>): Promise<T | NotApplied> {

@@ -34,7 +34,8 @@ import {
   type ListPosition,
 } from '../../common/domain/registers/list-cursor.ts';
 import { isCorruptCopy, isLostRecord, RECORD_LOST, toLostRecord } from '../../common/domain/registers/lost-record.ts';
-import { takeBackoffDelayMs, getRemainingMs, type OperationContext } from './operation-context.ts';
+import { getRemainingMs } from '../bodies/body-context.ts';
+import { takeBackoffDelayMs, type OperationContext } from './operation-context.ts';
 import { getListedRecord, loadListedRecords, type ReadRecordByName, type RecordRef } from './listed-records.ts';
 import { ListQueue } from './list-queue.ts';
 import { KeyMerger, type MergedKey } from './key-merger.ts';

@@ -13,7 +13,8 @@ import { MAX_DESCRIBE_ENTRIES, type DescribeEntry } from '../../rpc/protocol/lis
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { toTarget } from '../../cluster/ring/placement.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
-import { getRemainingMs, type OperationContext } from './operation-context.ts';
+import { getRemainingMs } from '../bodies/body-context.ts';
+import type { OperationContext } from './operation-context.ts';
 
 export interface RecordRef extends DescribeEntry {
   /** The replicas that are known to store this version. May be empty. */

@@ -35,21 +35,21 @@ import { isLostRecord, RECORD_LOST, RECORD_UNAVAILABLE } from '../../common/doma
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { findReplicasOfName, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
-import { matchesBody } from '../bodies/small-body-source.ts';
-import { locateBody, toLocatedBody, type LocatedBody } from './body-lookup.ts';
-import { createFragments } from './body-fragments.ts';
+import { matchesBody } from '../bodies/read/small-body-source.ts';
+import { locateBody, toLocatedBody, type LocatedBody } from '../bodies/read/body-lookup.ts';
+import { createFragments } from '../bodies/read/body-fragments.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
+import { getRemainingMs } from '../bodies/body-context.ts';
+import { rankReplicas } from '../bodies/write/write-replicas.ts';
 import {
-  rankReplicas,
   takeBackoffDelayMs,
   shortenDeadline,
   isUnreachable,
   shortenDeadlineIfUnreachable,
-  getRemainingMs,
   type OperationContext,
 } from './operation-context.ts';
 import type { QuorumWriteResult } from './quorum-write.ts';
-import { createShardPrefetch, type ShardPrefetch } from './shard-prefetch.ts';
+import { createShardPrefetch, type ShardPrefetch } from '../bodies/read/shard-prefetch.ts';
 
 export interface QuorumReadOptions {
   readonly wantBody: boolean;

@@ -9,7 +9,8 @@
  * If a replica is still downloading a large body, the coordinator polls it and extends the deadline as long as it makes
  * progress. The write aborts if no replica has the body, or if the client disconnects before anything is proposed.
  *
- * If the rounds find too few shards of a coded body (C1), the body is restaged, and the same operation continues.
+ * If the rounds find too few shards of a coded body (C1), or a large fragment is late, the body is restaged, and the same
+ * operation continues.
  *
  * If a replica that may lack space misses the chosen record, the others get a second ACCEPT that marks it as chosen.
  * The client does not wait for that. Source: protocol#writes, R2, R3, R9, R19.
@@ -38,21 +39,18 @@ import {
   type WriteResult,
   type WriteStep,
 } from '../register/write-operation.ts';
-import { DownloadProgress } from '../bodies/download-progress.ts';
+import { DownloadProgress } from '../bodies/repair/download-progress.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
+import { createDeadline, getRemainingMs } from '../bodies/body-context.ts';
+import { listWriteDomains, rankReplicas, isQuorumOutOfSpace } from '../bodies/write/write-replicas.ts';
 import {
-  createDeadline,
-  listWriteDomains,
-  rankReplicas,
   takeBackoffDelayMs,
   isUnreachable,
   shortenDeadlineIfUnreachable,
-  isQuorumOutOfSpace,
-  getRemainingMs,
   type OperationContext,
 } from './operation-context.ts';
 import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
-import type { StagedFile } from './staged-file.ts';
+import type { PendingBody } from '../bodies/write/pending-body.ts';
 
 /** The cluster view and the accepting replicas (`chosenBy`) of the final round, which are reported to the client. */
 export interface FinalRound {
@@ -67,7 +65,7 @@ export interface FinalRound {
 export interface WriteTask {
   readonly name: string;
   readonly intent: WriteIntent;
-  readonly body: WriteBody;
+  readonly body: PendingBody | null;
   readonly origin: WriteOrigin;
   /** @see UpdateRequest.hasPriority */
   readonly hasPriority?: boolean;
@@ -99,9 +97,6 @@ export type QuorumWriteResult =
   /** Too many replicas are out of space, or the body could not be restaged. Nothing was proposed. */
   | { readonly kind: 'rejected'; readonly rejection: WriteRejection };
 
-/** The bytes of an inline body, a large body on its replicas, or null for no body. */
-export type WriteBody = Buffer | StagedFile | null;
-
 interface Round {
   /** Whether no earlier round of this run sent an ACCEPT. */
   readonly isFirstProposal: boolean;
@@ -128,8 +123,8 @@ interface Round {
   needsMark: boolean;
   /** Whether a replica has promised a higher ballot. */
   isPreempted: boolean;
-  /** Whether a PREPARE that carried the shard of a large body timed out. */
-  hasLateShard: boolean;
+  /** Whether a PREPARE that carried a fragment of a large body timed out. */
+  hasLateFragment: boolean;
   isChosen: boolean;
   acceptsInFlight: number;
   ackCount: number;
@@ -141,8 +136,8 @@ const MAX_ACCEPT_ATTEMPTS = 3;
 /** Together, the attempts outlast the backoff of a dial that failed just before the replica started. */
 const REDIAL_WAIT_MS = 450;
 const MAX_BACKLOG_WAIT_MS = 250;
-/** A PREPARE with a large shard gets more time instead of a second attempt, which would queue behind the first. */
-const STRIPE_TIMEOUT_FACTOR = 2;
+/** A PREPARE with a large fragment gets more time instead of a second attempt, which would queue behind the first. */
+const LARGE_PREPARE_TIMEOUT_FACTOR = 2;
 /** A body of this many chunks may not fit on an ample volume, and its mark costs little by comparison. */
 const HUGE_BODY_CHUNKS = 16;
 const NO_REPLICAS: readonly NodeId[] = [];
@@ -150,7 +145,7 @@ const NO_REPLICAS: readonly NodeId[] = [];
 export class QuorumWrite {
   readonly #context: OperationContext;
   readonly #name: string;
-  readonly #body: WriteBody;
+  readonly #body: PendingBody | null;
   #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
   readonly #operation: WriteOperation;
@@ -176,10 +171,6 @@ export class QuorumWrite {
     this.#operation = new WriteOperation(task.intent, context.rules);
     this.#task = task;
     this.#onComplete = done;
-  }
-
-  get #file(): StagedFile | null {
-    return Buffer.isBuffer(this.#body) ? null : this.#body;
   }
 
   /** Starts a round with a ballot above `conflictingBallot`. */
@@ -219,7 +210,7 @@ export class QuorumWrite {
       unmarked: null,
       needsMark: false,
       isPreempted: false,
-      hasLateShard: false,
+      hasLateFragment: false,
       isChosen: false,
       acceptsInFlight: 0,
       ackCount: 0,
@@ -229,7 +220,7 @@ export class QuorumWrite {
     this.#operation.begin(ballot, sets, view.unreachable, this.#task.firstSent, (id) => isRemoved(layout, id));
     const { name, hasPriority = false } = this.#task;
     const { intent } = this.#operation;
-    const body = Buffer.isBuffer(this.#body) && this.#body.length > 0 ? this.#body : null;
+    const body = this.#body?.isInline === true && this.#body.descriptor.size > 0 ? (this.#body.bytes ?? null) : null;
     const descriptor = intent.kind === 'update' && body !== null ? intent.body : null;
     const staged = descriptor && { bodyId: descriptor.bodyId, digest: descriptor.digest };
     // Without a body, a replica on an exhausted volume accepts this origin for longer than `frees-space`.
@@ -245,13 +236,13 @@ export class QuorumWrite {
   #protect(view: ClusterView, sets: ReplicaSets, position: Position): readonly FailureDomain[] {
     if (this.#operation.intent.kind !== 'update') return [];
     const { rules, stalledReplicas } = this.#context;
-    const file = this.#file;
+    const body = this.#body;
     // Like its upload, a recode does not depend on departing replicas.
-    const needed = file?.isRecode === true ? { ...sets, old: sets.new } : sets;
+    const needed = body?.isRecode === true ? { ...sets, old: sets.new } : sets;
     const domains = listWriteDomains(view, needed, position, rules);
     this.#operation.protect({
       domains,
-      skipsDomains: file?.skipsDomains === true,
+      skipsDomains: body?.skipsDomains === true,
       stalled: stalledReplicas,
       isBacklogged: this.#task.isBacklogged,
     });
@@ -271,9 +262,9 @@ export class QuorumWrite {
   #reportIfUnprotected({ domains, ballot }: Round): void {
     const { chosenBy } = this.#operation;
     const hasAccepted = (id: NodeId): boolean => chosenBy.includes(id);
-    const file = this.#file;
+    const body = this.#body;
     // Otherwise, the promises have already shown enough shards.
-    const required = file?.skipsDomains === true ? (file.descriptor.dataShards ?? 1) : 1;
+    const required = body?.skipsDomains === true ? (body.descriptor.dataShards ?? 1) : 1;
     for (const domain of domains) {
       if (survivesLoss(domain, hasAccepted, required)) continue;
       for (const id of domain.outside)
@@ -287,13 +278,14 @@ export class QuorumWrite {
       this.#executeStep(round, this.#operation.onPrepareFailure(id));
     };
     const { caller } = this.#context;
-    const shards = this.#file?.shards;
+    const shards = this.#body?.shards;
     const slot = round.sets.slots?.get(id);
-    const isLarge = (shards?.bytes?.length ?? 0) > this.#context.options.bodies.inlineBytesMax;
+    const isLarge = (this.#body?.bytes?.length ?? 0) > this.#context.options.bodies.inlineBytesMax;
+    const timeoutMs = this.#getCallTimeoutMs(isLarge ? LARGE_PREPARE_TIMEOUT_FACTOR : 1);
     const call =
       shards === undefined || slot === undefined
-        ? caller.call<'prepare'>(target, request, this.#getCallTimeoutMs())
-        : shards.prepare(caller, target, slot, request, this.#getCallTimeoutMs(isLarge ? STRIPE_TIMEOUT_FACTOR : 1));
+        ? caller.call<'prepare'>(target, request, timeoutMs)
+        : shards.prepare(caller, target, slot, request, timeoutMs);
     void (this.#task.holdUntil?.then(() => call) ?? call).then((outcome) => {
       const reply = getReply(outcome);
       if (reply?.kind === 'prepare-reply') this.#context.stalledReplicas.delete(id);
@@ -316,7 +308,7 @@ export class QuorumWrite {
         );
       else {
         if (isUnreachable(outcome)) round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
-        round.hasLateShard ||= isLarge && outcome.kind === 'no-reply';
+        round.hasLateFragment ||= isLarge && outcome.kind === 'no-reply';
         const rejection = parseOutOfSpace(reply);
         if (rejection !== null) round.outOfSpaceReplicas = [...(round.outOfSpaceReplicas ?? []), { id, rejection }];
         onFailure();
@@ -432,7 +424,7 @@ export class QuorumWrite {
         return;
       case 'accept': {
         if (this.#abortIfClientDisconnected(round.isFirstProposal)) return;
-        this.#file?.shards?.onSettled?.();
+        this.#body?.settle();
         const { epoch } = round.view.layout;
         const request: AcceptRequest = {
           kind: 'accept',
@@ -454,12 +446,12 @@ export class QuorumWrite {
         return;
       case 'retry':
         // An upload, unlike a round, can wait for a slow link or disk, so it includes the late replicas.
-        if (round.hasLateShard) void this.#restage([]);
+        if (round.hasLateFragment) void this.#restage([]);
         else this.#retry(round, step.conflictingBallot);
         return;
       case 'too-few-shards':
         // Restaging rewrites the body, so a lost message or a shard that is just being synced gets a second chance.
-        if (round.hasLateShard) void this.#restage([]);
+        if (round.hasLateFragment) void this.#restage([]);
         else if (this.#wasShortOfShards) void this.#restage(step.unresponsive);
         else this.#retry(round, round.ballot);
         this.#wasShortOfShards = true;
@@ -519,17 +511,17 @@ export class QuorumWrite {
 
   /** The copy has its own progress timeouts, and the rounds that follow get a new deadline. */
   async #restage(unresponsive: readonly NodeId[]): Promise<void> {
-    const file = this.#body as StagedFile;
+    const body = this.#body as PendingBody;
     const isProposed = this.#operation.hasProposed;
     this.#round = null;
     this.#isRestaging = true;
-    const rejection = await file.restage(unresponsive, isProposed);
+    const rejection = await body.restage(unresponsive, isProposed);
     this.#isRestaging = false;
     if (rejection !== null) {
       this.#finish(isProposed ? { kind: 'aborted', isProposed, reason: 'no-quorum' } : { kind: 'rejected', rejection });
       return;
     }
-    this.#operation.replaceBody(file.descriptor, file.skipsShardCount);
+    this.#operation.replaceBody(body.descriptor, body.skipsShardCount);
     this.#downloadProgress = null;
     this.#attempt = 0;
     this.#wasShortOfShards = false;
@@ -570,7 +562,7 @@ export class QuorumWrite {
     const { intent } = this.#operation;
     const isBodyFromThisWrite =
       intent.kind === 'update' && record.kind === 'object' && record.body.bodyId === intent.body?.bodyId;
-    if (!isBodyFromThisWrite || this.#body === null || Buffer.isBuffer(this.#body)) return reportedHolders;
+    if (!isBodyFromThisWrite || this.#body === null) return reportedHolders;
     return [...this.#body.holders, ...reportedHolders];
   }
 
@@ -615,7 +607,7 @@ export class QuorumWrite {
 
   /** Aborts the run if no replica can get its body. Each has also asked the previous replicas that staged it. */
   #abortIfBodyLost(round: Round): void {
-    if (this.#isDone || this.#isRestaging || this.#body === null || Buffer.isBuffer(this.#body)) return;
+    if (this.#isDone || this.#isRestaging || this.#body === null || this.#body.isInline) return;
     const replicas = round.sets.all.filter((id) => !isRemoved(round.view.layout, id));
     if (this.#downloadProgress?.isMissingOnAll(replicas) === true)
       this.#finish({ kind: 'aborted', isProposed: this.#operation.hasProposed, reason: 'body-lost' });
@@ -632,7 +624,7 @@ export class QuorumWrite {
   }
 
   #finish(outcome: QuorumWriteResult): void {
-    this.#file?.shards?.onSettled?.();
+    this.#body?.settle();
     this.#isDone = true;
     this.#round = null;
     this.#onComplete(outcome);

@@ -29,9 +29,11 @@ import { findMember, getEffectiveReplicas } from '../../cluster/ring/placement.t
 import type { WriteOrigin } from '../../storage/io/store.ts';
 import type { UpdateIntent } from '../register/proposal.ts';
 import type { FirstAttemptTime } from '../register/write-operation.ts';
-import { getBodyLocation } from './body-stager.ts';
+import { toPending } from '../bodies/write/pending-body.ts';
 import { KeyQueue } from './key-queue.ts';
-import { checkCapacity, createDeadline, type OperationContext } from './operation-context.ts';
+import { createDeadline } from '../bodies/body-context.ts';
+import { checkCapacity } from '../bodies/write/write-replicas.ts';
+import type { OperationContext } from './operation-context.ts';
 import { QuorumWrite, type FinalRound, type QuorumWriteResult, type WriteTask } from './quorum-write.ts';
 import { WriteScheduler } from './write-scheduler.ts';
 
@@ -190,22 +192,22 @@ export class RegisterWriter {
     const { name, change, body = null, above = ZERO_BALLOT, isClientWaiting = CLIENT_ALWAYS_WAITING } = request;
     const { replacesLost = false } = request;
     const opId = this.#assignOpId(request);
-    const location = body && getBodyLocation(body);
+    const pending = body && toPending(body);
     const intent: UpdateIntent = {
       kind: 'update',
       opId,
       attempt: request.attempt,
       change,
       body: body?.descriptor ?? null,
-      skipsShardCount: location?.kind === 'replicas' && location.skipsShardCount,
+      skipsShardCount: pending?.skipsShardCount === true,
       above,
       replacesLost,
     };
-    if (location?.kind === 'inline') location.isSent = true;
+    if (pending !== null) pending.isOffered = true;
     const task: WriteTask = {
       name,
       intent,
-      body: location && (location.kind === 'inline' ? location.bytes : location),
+      body: pending,
       origin: getOrigin(request),
       hasPriority: request.hasPriority === true,
       deadline,

@@ -64,19 +64,19 @@ import {
 } from '../../storage/io/store.ts';
 import { isUnreadable } from '../../storage/io/unreadable.ts';
 import type { StoreOperationMetrics } from '../../storage/io/store-operations.ts';
-import type { AwaitedBody, BodyDownloads } from '../bodies/download.ts';
-import type { LostBodies } from '../bodies/lost-bodies.ts';
+import type { AwaitedBody, BodyDownloads } from '../bodies/repair/download.ts';
+import type { LostBodies } from '../bodies/repair/lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
-import { ReadQueue } from '../bodies/read-queue.ts';
-import { serveChunkFetch } from '../bodies/chunk-server.ts';
-import { postponesShard } from '../bodies/slow-replicas.ts';
-import { fetchBody } from '../bodies/small-body-source.ts';
-import { tryHold } from '../bodies/try-hold.ts';
-import type { UploadSessions } from '../bodies/upload-sessions.ts';
+import { ReadQueue } from '../bodies/read/read-queue.ts';
+import { serveChunkFetch } from '../bodies/read/chunk-server.ts';
+import { postponesShard } from '../bodies/write/slow-replicas.ts';
+import { fetchBody } from '../bodies/read/small-body-source.ts';
+import { tryHold } from '../bodies/repair/try-hold.ts';
+import type { UploadSessions } from '../bodies/write/upload-sessions.ts';
 import { HotKeyHistory, type HotKeyHistoryOptions } from './hot-key-history.ts';
 import { IndexLoads } from './index-loads.ts';
 import { TurnQueues } from './turn-queues.ts';
-import { PendingDownloads, type PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
+import { PendingDownloads, type PendingDownloadsOptions } from '../bodies/repair/pending-downloads.ts';
 import { toFaultReply } from '../bodies/rejection.ts';
 import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/io/corrupt-copy.ts';
 

@@ -2,11 +2,11 @@
  * Entry point of the replication subsystem. Builds the coordinator and the replica, owns their metrics and routes their
  * RPCs.
  */
-import { DIRECT_READ_RESULTS, DirectReads } from '../bodies/direct-reads.ts';
-import type { Transfers } from '../bodies/transfers.ts';
-import type { LostBodies } from '../bodies/lost-bodies.ts';
-import type { PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
-import { UploadSessions, type UploadSessionsOptions } from '../bodies/upload-sessions.ts';
+import { DIRECT_READ_RESULTS, DirectReads } from '../bodies/read/direct-reads.ts';
+import type { Transfers } from '../bodies/repair/transfers.ts';
+import type { LostBodies } from '../bodies/repair/lost-bodies.ts';
+import type { PendingDownloadsOptions } from '../bodies/repair/pending-downloads.ts';
+import { UploadSessions, type UploadSessionsOptions } from '../bodies/write/upload-sessions.ts';
 import { assertNever } from '../../common/domain/errors/assert.ts';
 import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
 import { OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
@@ -27,7 +27,7 @@ import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
 import type { ListSourceOptions } from './list-collector.ts';
 import { ListSource } from './list-source.ts';
 import { RETRIED_OPS, WRITE_RESULT_LABELS, type RepairListener } from './operation-context.ts';
-import type { AwaitedBody } from '../bodies/download.ts';
+import type { AwaitedBody } from '../bodies/repair/download.ts';
 import { Replica } from './replica.ts';
 
 export interface ReplicationDeps {

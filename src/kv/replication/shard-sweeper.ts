@@ -28,7 +28,7 @@ import type { SpaceLevel } from '../../common/domain/drives/space-level.ts';
 import { RetryQueue } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { RegisterSummary, ShardPin, Store } from '../../storage/io/store.ts';
-import { tryHold } from '../bodies/try-hold.ts';
+import { tryHold } from '../bodies/repair/try-hold.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { isNoOpVersion } from '../register/proposal.ts';
 import { getBodyId } from '../register/read-decision.ts';

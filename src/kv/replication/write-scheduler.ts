@@ -16,7 +16,8 @@ import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
 import type { SerializedWork } from '../../common/domain/registers/register-update.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
 import { toTarget } from '../../cluster/ring/placement.ts';
-import { getRemainingMs, type OperationContext } from './operation-context.ts';
+import { getRemainingMs } from '../bodies/body-context.ts';
+import type { OperationContext } from './operation-context.ts';
 import { TURN_LEASE_MS } from './turn-queues.ts';
 
 /** How long a key counts as contended after its owner last reported that. */

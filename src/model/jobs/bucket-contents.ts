@@ -9,7 +9,7 @@ import { decodeHead, decodeVersionRow } from '../records/record-codec.ts';
 import { overlayPending, type Head } from '../records/records.ts';
 import { formatRowName, getTablePrefix, toVersionRow } from '../records/row-names.ts';
 import { scanRecords, type ScannedRecord } from '../records/scan.ts';
-import { getSmallBodySize } from '../transaction/key-registers.ts';
+import { getLoggedBodySize } from '../transaction/key-registers.ts';
 import { decodeOpenUpload, type Upload } from '../uploads/upload-records.ts';
 import type { Throttle } from './throttle.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
@@ -88,7 +88,7 @@ async function* readVersions(
   const { current } = head;
   if (current === null) return;
   yield current;
-  const mayHaveDuplicate = head.isArchivable && !head.isBodyInRow && getSmallBodySize(current) > 0;
+  const mayHaveDuplicate = head.isArchivable && !head.isBodyInRow && getLoggedBodySize(current) > 0;
   if (current.prev === null && !mayHaveDuplicate) return;
   for await (const { record } of readRows(getVersionPrefix(name))) {
     if (isLostRecord(record)) continue;

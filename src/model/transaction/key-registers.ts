@@ -1,7 +1,7 @@
 /** Reads and writes the head and rows of one object key. Every method throws DhtError if it cannot reach a quorum. */
 import { equalBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
-import { MAX_INLINE_BODY_BYTES, MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { CHUNK_BYTES, MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import {
   getLostRecord,
   ignoreLost,
@@ -348,10 +348,10 @@ export function hasOwnBody(version: Version): boolean {
   return version.kind === 'object' && version.content.data.kind === 'body';
 }
 
-/** Returns the bytes that a second register would have to copy. That is 0 for a large body, which is hard-linked. */
-export function getSmallBodySize(version: Version): number {
+/** Returns the bytes that a second register may have to copy. That is 0 for a body in files, which is hard-linked. */
+export function getLoggedBodySize(version: Version): number {
   const size = version.kind === 'object' && hasOwnBody(version) ? version.content.size : 0;
-  return size <= MAX_INLINE_BODY_BYTES ? size : 0;
+  return size <= CHUNK_BYTES ? size : 0;
 }
 
 export function hasImportedId({ id, seq }: Version): boolean {

@@ -39,7 +39,7 @@ import { formatRowName, toVersionRow } from '../records/row-names.ts';
 import { NULL_VERSION_ID, type Seq } from '../records/seq.ts';
 import type { ChangeFeed } from './change-feed.ts';
 import { createBucketMismatchError } from './guards.ts';
-import { getLiveRecord, getSmallBodySize, isUnchanged, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
+import { getLiveRecord, getLoggedBodySize, isUnchanged, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
 import { changeRow, createLostHeadError, readBehindLostHead, type RowBehindLostHead } from './lost-head.ts';
 import { buildNextHead, describeChange, isOutboxFull, type CommitStamp, type EventSource } from './next-head.ts';
 import {
@@ -442,7 +442,7 @@ class Transaction {
 
   /** A promoted version keeps its row, so a copy in the head would take the space that the deletion frees. */
   #avoidBodyCopy(change: Change): Change {
-    const bytes = change.current.kind === 'promoted' ? getSmallBodySize(change.current.version) : 0;
+    const bytes = change.current.kind === 'promoted' ? getLoggedBodySize(change.current.version) : 0;
     return bytes === 0 ? change : { ...change, body: 'row' };
   }
 

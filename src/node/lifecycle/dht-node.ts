@@ -28,7 +28,7 @@ import type { LiveRecord } from '../../common/domain/registers/stored-object.ts'
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
-import { getUploadWeight } from '../../kv/replication/body-stager.ts';
+import { getUploadWeight } from '../../kv/bodies/write/uploader.ts';
 import type { Store } from '../../storage/io/store.ts';
 import { renewIdentity } from '../../storage/directory/identity-renewal.ts';
 import type {
@@ -274,7 +274,7 @@ export class DhtNode implements NodeService {
     const layout = store.node.layout();
     this.#commands.joinAtStartup(layout);
     if (layout !== null) repair.resume(layout);
-    if (layout !== null) this.#raiseMinVersion(layout);
+    if (layout !== null) this.#raiseMinVersion();
     this.standby.wake();
     this.#monitor.start();
   }
@@ -732,16 +732,16 @@ export class DhtNode implements NodeService {
     this.#components.discovery.onLayoutChanged();
     this.#components.clockMonitor.onLayout();
     this.#components.drives?.onLayout();
-    this.#raiseMinVersion(layout);
+    this.#raiseMinVersion();
     this.#monitor.onLayout();
     this.standby.wake();
   }
 
   /** Two requests, because a member that lacks the newer version must not hold up the older one. */
-  #raiseMinVersion({ code }: Layout): void {
+  #raiseMinVersion(): void {
     const { versions, tuning } = this.#options;
     this.versionGate.enableEventually(versions.min);
-    this.versionGate.enableEventually(getWantedVersion(code, tuning.bodies, versions));
+    this.versionGate.enableEventually(getWantedVersion(tuning.bodies, versions));
   }
 
   #terminate(termination: NodeTermination): void {

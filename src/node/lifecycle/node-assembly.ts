@@ -16,7 +16,7 @@ import { replaceWallTime } from '../../common/ports/cluster-time.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import type { CapacitySample } from '../../rpc/protocol/message.ts';
-import { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
+import { BodySweeper } from '../../kv/bodies/repair/body-sweeper.ts';
 import { Recoder, type RecoderDeps } from '../../kv/repair/recoder.ts';
 import { SystemRecords, type SystemRecordsDeps } from '../../kv/repair/system/system-records.ts';
 import type { Coordinator } from '../../kv/replication/coordinator.ts';

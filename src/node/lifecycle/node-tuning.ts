@@ -18,16 +18,16 @@ import type { RecoderOptions } from '../../kv/repair/recoder.ts';
 import type { SystemCopyOptions } from '../../kv/repair/system/system-records.ts';
 import type { TombstoneGcOptions } from '../../kv/repair/tombstone-gc.ts';
 import type { ShardSweeperOptions } from '../../kv/replication/shard-sweeper.ts';
-import type { BodySweeperOptions } from '../../kv/bodies/body-sweeper.ts';
-import type { UploadSessionsOptions } from '../../kv/bodies/upload-sessions.ts';
+import type { BodySweeperOptions } from '../../kv/bodies/repair/body-sweeper.ts';
+import type { UploadSessionsOptions } from '../../kv/bodies/write/upload-sessions.ts';
 import type { CoordinatorOptions } from '../../kv/replication/coordinator.ts';
-import type { PendingDownloadsOptions } from '../../kv/bodies/pending-downloads.ts';
+import type { PendingDownloadsOptions } from '../../kv/bodies/repair/pending-downloads.ts';
 import type { ListSourceOptions } from '../../kv/replication/list-collector.ts';
 import type { DiskMonitorOptions } from '../../storage/directory/disk-monitor.ts';
 import type { LocalStoreOptions } from '../../storage/local-store.ts';
 import type { ScrubTuning } from '../../storage/maintenance/scrub.ts';
-import type { BodyDownloadOptions } from '../../kv/bodies/download.ts';
-import type { RemoteBodyReaderOptions } from '../../kv/bodies/body-reader.ts';
+import type { BodyDownloadOptions } from '../../kv/bodies/repair/download.ts';
+import type { RemoteBodyReaderOptions } from '../../kv/bodies/read/body-reader.ts';
 import type { CorruptLogStartupOptions } from './startup/corrupt-log-startup.ts';
 
 export type StoreTuning = Pick<

@@ -26,7 +26,7 @@ import type {
 } from '../../rpc/protocol/message.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import type { PeerServer } from '../../rpc/peer/peer-server.ts';
-import type { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
+import type { BodySweeper } from '../../kv/bodies/repair/body-sweeper.ts';
 import type { Repair } from '../../kv/repair/repair.ts';
 import type { SystemRecordService } from '../../kv/repair/system/system-records.ts';
 import { createRestorePendingError } from '../../kv/repair/system/system-source.ts';

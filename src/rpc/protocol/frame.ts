@@ -301,5 +301,5 @@ function allocateBody(bytes: number, limits: FrameLimits | undefined): readonly 
     return chunks;
   }
   if (limits?.freesBody !== true) return [Buffer.allocUnsafeSlow(bytes)];
-  return [bytes > CHUNK_BYTES ? allocateBuffer(bytes) : allocateChunk(bytes)];
+  return [bytes === CHUNK_BYTES ? allocateChunk(bytes) : allocateBuffer(bytes)];
 }

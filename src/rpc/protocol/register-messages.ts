@@ -6,7 +6,7 @@
  * ballot that tombstone GC has purged in the key's token range.
  */
 import type { BodyId, Epoch, NodeId } from '../../common/domain/ids.ts';
-import { MAX_INLINE_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { KEY_BYTES } from '../../common/domain/cluster/ring-position.ts';
 import { DecodeError } from '../../common/encoding/binary-reader.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
@@ -104,7 +104,8 @@ export const REGISTER_MESSAGES = defineMessages({
     type: 0x40,
     channel: 'data',
     replies: ['prepare-reply', 'stale-epoch'],
-    bodyBytesMax: MAX_INLINE_BODY_BYTES,
+    bodyBytesMax: CHUNK_BYTES,
+    freesBody: true,
     write: (writer, message: PrepareRequest) => {
       writer.u64(message.epoch);
       writer.text(message.name);

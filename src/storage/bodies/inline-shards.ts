@@ -9,7 +9,7 @@
  *
  * Source: docs/internals/erasure-coding/writes.md#small-bodies.
  */
-import { hasInlineShards, type BodyLimits, type CodedSize } from '../../common/domain/bodies/body-limits.ts';
+import { hasLoggedFragments, type BodyLimits, type CodedSize } from '../../common/domain/bodies/body-limits.ts';
 import { getShardSize, isSameShard } from '../../common/domain/bodies/erasure-code.ts';
 import { getMinVersion } from '../../common/domain/cluster/protocol-versions.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
@@ -80,7 +80,7 @@ export class InlineShards {
 
   /** The directory has the format that the layout's version requires before it has that layout. */
   isEnabledFor(body: CodedSize): boolean {
-    return hasInlineShards(body, this.#limits, getMinVersion(this.#deps.state.node.layout));
+    return hasLoggedFragments(body, this.#limits, getMinVersion(this.#deps.state.node.layout));
   }
 
   /** Returns a writer that collects a shard in memory, and holds the key by itself to store it. */

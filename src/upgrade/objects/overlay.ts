@@ -4,10 +4,14 @@ import { ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { ByteRange, GetOutcome, GetRequest } from '../../common/domain/registers/object-operation.ts';
 import type { BodyReader, ListOutcome, ListRequest } from '../../common/domain/registers/object-operation.ts';
-import type { Registers } from '../../common/domain/registers/register-update.ts';
+import type { Registers, StagedBody } from '../../common/domain/registers/register-update.ts';
 import { describeEmptyBody } from '../../common/domain/registers/stored-object.ts';
 import type { FoundRegister } from '../../model/transaction/key-registers.ts';
 import type { MigrationRegisters } from './migration-store.ts';
+
+interface OverlayBody extends StagedBody {
+  readonly bytes: Buffer;
+}
 
 const EMPTY_BODY = describeEmptyBody(ZERO_BALLOT);
 const NEW_RECORD = { version: ZERO_BALLOT, ops: [], historyWatermark: ZERO_BALLOT, createdMs: 0 } as const;
@@ -41,8 +45,8 @@ export class Overlay implements MigrationRegisters {
 
   readonly stage: MigrationRegisters['stage'] = (name, data) => {
     assert(Buffer.isBuffer(data), 'an overlay copies no bodies');
-    const descriptor = { ...EMPTY_BODY, size: data.length };
-    return Promise.resolve({ kind: 'staged', body: { name, descriptor, location: data } });
+    const body: OverlayBody = { name, descriptor: { ...EMPTY_BODY, size: data.length }, bytes: data };
+    return Promise.resolve({ kind: 'staged', body });
   };
 
   readonly update: MigrationRegisters['update'] = async ({ name, change, body }) => {
@@ -53,7 +57,7 @@ export class Overlay implements MigrationRegisters {
     if (result.kind === 'keep') return { kind: 'kept' };
     if (result.kind === 'delete') this.#written.set(name, null);
     else {
-      const bytes = (body?.location ?? Buffer.alloc(0)) as Buffer;
+      const bytes = (body as OverlayBody | null | undefined)?.bytes ?? Buffer.alloc(0);
       const source = result.body === 'current' && current !== null ? current : toRegister(bytes);
       this.#written.set(name, {
         ...source,

@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
-import { MAX_BATCH_DELAY_MS, MAX_BATCH_SHARDS } from '../../../src/kv/bodies/shard-commits.ts';
+import { MAX_BATCH_DELAY_MS, MAX_BATCH_SHARDS } from '../../../src/kv/bodies/repair/shard-commits.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { watchDisk } from '../../support/disk-events.ts';

@@ -22,14 +22,14 @@ const TARGET_CODES = ['2+1', '2+2', '3+1', '3+2', '4+2', '6+2', '6+3'];
  * simulations do not store these settings, so a change to this number can change their runs.
  */
 const EXTENDED_SEED_MIN = 10_000_000;
-/** Likewise, most seeds from here on store the shards of any one stripe in the log. */
+/** Likewise, most seeds from here on store the shards or copies of any one stripe in the log. */
 const LOGGED_STRIPES_SEED_MIN = 20_000_000;
 
 /** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
 export const SIM_BODIES: BodyLimits = {
   inlineBytesMax: 8192,
   codedBytesMin: BODY_LIMITS.codedBytesMin,
-  inlineShards: 'small',
+  loggedBodies: 'small',
   chunkBytes: 16_384,
   lagBytesMax: 49_152,
   progressTimeoutMs: 5_000,
@@ -43,7 +43,10 @@ export const SIM_BODIES: BodyLimits = {
 };
 
 /** Stores all shards in files, which is how an upgraded cluster holds those of its older small bodies. */
-export const SHARD_FILES = { inlineShards: 'none' } satisfies Partial<BodyLimits>;
+export const SHARD_FILES = { loggedBodies: 'small-copies' } satisfies Partial<BodyLimits>;
+
+/** Uses no gated format, so that the nodes do not raise the layout's minimum version beyond their own. */
+export const UNGATED_TUNING = { bodies: { ...BODY_LIMITS, loggedBodies: 'small' } } as const;
 
 export const NEW_CLUSTER = { s3Profile: 'aws' } satisfies Partial<RingOptions>;
 
@@ -111,7 +114,7 @@ export function selectClusterFormat(seed: number): Pick<RingOptions, 's3Profile'
 /** Returns where the small shards of the cluster that `selectClusterFormat` describes are stored. */
 export function selectShardFormat(seed: number): Partial<BodyLimits> {
   if (selectClusterFormat(seed) !== NEW_CLUSTER) return SHARD_FILES;
-  return { inlineShards: seed >= LOGGED_STRIPES_SEED_MIN && seed % 11 !== 0 ? 'stripes' : 'small' };
+  return { loggedBodies: seed >= LOGGED_STRIPES_SEED_MIN && seed % 11 !== 0 ? 'stripes' : 'small' };
 }
 
 /**

@@ -135,7 +135,7 @@ export class RingMember {
         getDrives,
         getStoredBytes: () => store.totals().bodyBytes,
         getBackupAgeMs,
-        ring: { ...ring, minVersion: getWantedVersion(ring.code, tuning.bodies, versions) },
+        ring: { ...ring, minVersion: getWantedVersion(tuning.bodies, versions) },
         needsBootstrapAuthorization: authorizeBootstrap !== null,
         times: { ...tuning.membership, tickMs: tuning.tickMs, outAfterMs },
         rules,

@@ -12,15 +12,15 @@ import {
   STAGING_TTL_MS,
 } from '../limits.ts';
 import { LOGGED_STRIPES_VERSION, type VersionSpan } from '../cluster/protocol-versions.ts';
-import { getShardSize, type ErasureCode } from './erasure-code.ts';
+import { getShardSize } from './erasure-code.ts';
 
 export interface BodyLimits {
-  /** Largest body that is sent in one RPC frame and stored in the log instead of its own file. At most `chunkBytes`. */
+  /** Largest *small* body: one that is always held in memory, and is read with its record. At most `chunkBytes`. */
   readonly inlineBytesMax: number;
-  /** With an erasure code, a body of at least this size is stored as shard files even if it could be inline. */
+  /** With an erasure code, a body of at least this size is stored as shards even if it is small. */
   readonly codedBytesMin: number;
-  /** The bodies whose shards are stored in the log: any of one stripe, or (for tests) those that could be inline. */
-  readonly inlineShards: 'stripes' | 'small' | 'none';
+  /** The bodies that may be stored in the log: any of one stripe, or (for tests) as in earlier releases. */
+  readonly loggedBodies: 'stripes' | 'small' | 'small-copies';
   /** The unit of transfers, checksums and failover between replicas. */
   readonly chunkBytes: number;
   /** A replica that lags an upload by more than this is dropped from the upload and repaired later. */
@@ -46,7 +46,7 @@ export interface BodyLimits {
 export const BODY_LIMITS: BodyLimits = {
   inlineBytesMax: MAX_INLINE_BODY_BYTES,
   codedBytesMin: MIN_CODED_BODY_BYTES,
-  inlineShards: 'stripes',
+  loggedBodies: 'stripes',
   chunkBytes: CHUNK_BYTES,
   lagBytesMax: MAX_BODY_LAG_BYTES,
   progressTimeoutMs: BODY_STALL_TIMEOUT_MS,
@@ -59,33 +59,37 @@ export const BODY_LIMITS: BodyLimits = {
   inventoryPauseMs: 0,
 };
 
-/** Returns the size in bytes from which an erasure code applies. A body that cannot be inline is always coded. */
+/** Returns the size in bytes from which an erasure code applies. A body that is not small is always coded. */
 export function getMinCodedBytes({ codedBytesMin, inlineBytesMax }: BodyLimits): number {
   return Math.min(codedBytesMin, inlineBytesMax + 1);
 }
 
-/** A coded body, as far as it decides where its shards are stored. */
+/** A body, as far as it decides where its fragments are stored. A fragment is one replica's shard or copy. */
 export interface CodedSize {
   readonly size: number;
-  readonly dataShards: number;
+  /** Absent for full copies. */
+  readonly dataShards?: number | undefined;
+}
+
+/** Whether each fragment is at most one chunk. */
+export function isOneStripe({ size, dataShards }: CodedSize, { chunkBytes }: Pick<BodyLimits, 'chunkBytes'>): boolean {
+  return getShardSize(size, dataShards) <= chunkBytes;
 }
 
 /**
- * Whether the shards of a coded body belong in the log instead of in files.
+ * Whether the fragments of a body that is not a small copy may be stored in the log instead of in files.
  *
  * @param minVersion - Of the layout.
  */
-export function hasInlineShards({ size, dataShards }: CodedSize, limits: BodyLimits, minVersion: number): boolean {
-  const { inlineShards, inlineBytesMax, chunkBytes } = limits;
-  if (inlineShards === 'stripes' && minVersion >= LOGGED_STRIPES_VERSION)
-    return getShardSize(size, dataShards) <= chunkBytes;
-  return inlineShards !== 'none' && size <= inlineBytesMax;
+export function hasLoggedFragments(body: CodedSize, limits: BodyLimits, minVersion: number): boolean {
+  const { loggedBodies, inlineBytesMax } = limits;
+  if (loggedBodies === 'stripes' && minVersion >= LOGGED_STRIPES_VERSION) return isOneStripe(body, limits);
+  return loggedBodies !== 'small-copies' && body.size <= inlineBytesMax;
 }
 
-/** Returns the minimum version that a node with these `versions` wants for a layout. Only a code needs the newest. */
-export function getWantedVersion(code: ErasureCode | undefined, limits: BodyLimits, versions: VersionSpan): number {
-  const logsStripes = (code?.dataShards ?? 1) > 1 && limits.inlineShards === 'stripes';
-  return logsStripes && versions.max >= LOGGED_STRIPES_VERSION
+/** Returns the minimum version that a node with these `versions` wants for a layout. */
+export function getWantedVersion(limits: BodyLimits, versions: VersionSpan): number {
+  return limits.loggedBodies === 'stripes' && versions.max >= LOGGED_STRIPES_VERSION
     ? Math.max(LOGGED_STRIPES_VERSION, versions.min)
     : versions.min;
 }

@@ -10,13 +10,13 @@
  * once every reference has been freed or garbage collected. Code that holds a slice must also hold the Buffer.
  *
  * Ownership:
- * - Upload, coordinator: seal/body-sealer.ts allocates the cells; bodies/upload-fan-out.ts frees one once all replicas
+ * - Upload, coordinator: seal/body-sealer.ts allocates the cells; write/upload-fan-out.ts frees one once all replicas
  *   have written it. seal/md5-lanes.ts has its own reference.
  * - Upload, replica: protocol/frame.ts allocates the chunk; peer/server-connection.ts frees it after the reply.
- * - Download: api/http/bodies/response-body.ts frees a chunk after the socket write, bodies/download.ts after the disk
+ * - Download: api/http/bodies/response-body.ts frees a chunk after the socket write, repair/download.ts after the disk
  *   write.
  * - Download, replica: peer/frame-stream.ts frees the body of a fetch reply after the socket write.
- * - Aborted download: response-body.ts frees the chunk being sent, and bodies/body-reader.ts the undelivered ones.
+ * - Aborted download: response-body.ts frees the chunk being sent, and read/body-reader.ts the undelivered ones.
  */
 import { isMainThread } from 'node:worker_threads';
 import { assertDefined } from '../errors/assert.ts';

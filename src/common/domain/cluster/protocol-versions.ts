@@ -25,7 +25,7 @@ export const S3_PROFILE_VERSION = 13;
 /** The first version whose nodes exchange their writes to buckets with a quota. */
 export const QUOTA_EXCHANGE_VERSION = 14;
 
-/** The first version whose nodes can have any shard of one chunk in their logs. */
+/** The first version whose nodes can have any shard or copy of one chunk in their logs. */
 export const LOGGED_STRIPES_VERSION = 14;
 
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */

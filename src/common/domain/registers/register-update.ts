@@ -62,10 +62,8 @@ export const KEEP: RegisterChange = { kind: 'keep' };
  */
 export interface StagedBody {
   readonly name: string;
-  /** Its ID and k change if an update restages a coded body, so do not keep them across an update. */
+  /** Its ID and k change if an update restages the body, so do not keep them across an update. */
   readonly descriptor: RecordBody;
-  /** The bytes of an inline body, or the nodes that store a large one. Opaque outside the coordinator. */
-  readonly location: unknown;
 }
 
 export interface UpdateRequest extends WriteIdentity {

@@ -195,7 +195,7 @@ const VOLUME_GAUGES: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_inodes_available',
-    help: 'Free inodes on the data volume. Each copy above 128 KiB and each shard above 256 KiB uses one.',
+    help: 'Free inodes on the data volume. Each copy or shard above 256 KiB uses one.',
     value: ({ space }) => space.freeInodes,
   },
   {

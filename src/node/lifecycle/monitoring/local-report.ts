@@ -18,7 +18,7 @@ import {
   type TokenRange,
 } from '../../../common/domain/cluster/ring-position.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
-import type { AwaitedBody } from '../../../kv/bodies/download.ts';
+import type { AwaitedBody } from '../../../kv/bodies/repair/download.ts';
 import type { SystemRecords } from '../../../kv/repair/system/system-records.ts';
 import type { PeerClient } from '../../../rpc/peer/peer-client.ts';
 import {

@@ -8,9 +8,9 @@ import type { PeerIdentity } from '../../../common/domain/cluster/peer-identity.
 import type { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Random } from '../../../common/ports/random.ts';
 import { NO_OVERLOAD, type ViewSource } from '../../../cluster/ring/cluster-view.ts';
-import { BodyDownloads } from '../../../kv/bodies/download.ts';
-import { serveChunkFetch } from '../../../kv/bodies/chunk-server.ts';
-import { getDownloadOptions } from '../../../kv/bodies/transfers.ts';
+import { BodyDownloads } from '../../../kv/bodies/repair/download.ts';
+import { serveChunkFetch } from '../../../kv/bodies/read/chunk-server.ts';
+import { getDownloadOptions } from '../../../kv/bodies/repair/transfers.ts';
 import { SnapshotSource } from '../../../kv/repair/snapshot-shards.ts';
 import { SyncSource } from '../../../kv/repair/sync-source.ts';
 import type { PeerCaller, RequestHandler } from '../../../rpc/peer/peer-caller.ts';

@@ -6,8 +6,12 @@ import pMap from 'p-map';
 import { getPartBody, type AccessCheck, type Contents, type Scope } from './contents.ts';
 import { CUSTOMER_KEY, Gateway, getCustomerKey, getObjectRoute } from './gateway.ts';
 
-/** Just too large to be stored in the log. */
-const FILE_BYTES = 128 * 1024 + 1;
+/** In the log of every release. */
+const SMALL_BYTES = 128 * 1024;
+/** In the log from format 14, and in a file before. */
+const MEDIUM_BYTES = SMALL_BYTES + 1;
+/** Just too large to be stored in the log, even as two shards. */
+const FILE_BYTES = 512 * 1024 + 1;
 /** Coded, and longer than one segment of the cipher. Encrypted data does not compress. */
 const ENCRYPTED_BYTES = 66_000;
 const MIN_PART_BYTES = 5 * 2 ** 20;
@@ -75,7 +79,7 @@ export class Writer {
 
   /** @param isCoded - A coded cluster keeps only bodies below 32 KiB in its log. */
   async growLog(isCoded: boolean): Promise<void> {
-    const body = Buffer.alloc(isCoded ? 32 * 1024 - 1 : FILE_BYTES - 1);
+    const body = Buffer.alloc(isCoded ? 32 * 1024 - 1 : SMALL_BYTES);
     const names = Array.from({ length: 4 }, (_, i) => `filler-${i}`);
     await pMap(names, async (name) => {
       for (let bytes = 0; bytes < CHECKPOINT_GROWTH_BYTES / names.length; bytes += body.length)
@@ -91,6 +95,7 @@ export class Writer {
     await this.#deleteV1('deleted');
     if (!this.#isAtLeast('0.2.0')) return;
     await this.gateway.s3.createBucket({ Bucket: 'late' });
+    await this.#put('late', 'medium', MEDIUM_BYTES);
     await this.#put('late', 'large', FILE_BYTES);
     await this.#put('plain', 'overwritten', 200);
     await this.#delete('plain', 'deleted');
@@ -153,7 +158,7 @@ export class Writer {
   async #writeVersions(): Promise<void> {
     const { s3 } = this.gateway;
     const Bucket = 'versioned';
-    await this.#put(Bucket, 'history', FILE_BYTES);
+    await this.#put(Bucket, 'history', MEDIUM_BYTES);
     await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
     await this.#put(Bucket, 'history', FILE_BYTES, { Tagging: 'old=yes' });
     await this.#delete(Bucket, 'history');

@@ -6,7 +6,7 @@ import { expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import type { BodyReader } from '../../../../src/common/domain/registers/object-operation.ts';
-import { ReadAheadBudget } from '../../../../src/kv/bodies/body-reader.ts';
+import { ReadAheadBudget } from '../../../../src/kv/bodies/read/body-reader.ts';
 import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';
 import { commitBody, readText, stageText } from '../../../support/staged-writes.ts';
 import { flipEverywhere } from '../../harness/body-damage.ts';

@@ -8,11 +8,12 @@ import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { applyUpdate } from '../../../support/blocking-layouts.ts';
 import { Scenario } from '../../../support/scenario.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
+import { UNGATED_TUNING } from '../../harness/sim-tuning.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
 
 const OLD = S3_PROFILE_VERSION - 1;
 
-const createScenario = (s3Profile: S3Profile): Scenario => new Scenario(ALL_RULES, {}, { s3Profile });
+const createScenario = (s3Profile: S3Profile): Scenario => new Scenario(ALL_RULES, UNGATED_TUNING, { s3Profile });
 const listProfiles = (scenario: Scenario, nodes: readonly SimNode[]): readonly (S3Profile | null)[] =>
   nodes.map((node) => scenario.getInstance(node).service.ring().s3Profile);
 
@@ -42,7 +43,7 @@ test('any node can change the profile, and a member that was down follows', asyn
 });
 
 describe('a cluster whose minimum version precedes profiles', () => {
-  const createOlder = (): Scenario => Object.assign(new Scenario(ALL_RULES), { protocolMin: OLD });
+  const createOlder = (): Scenario => Object.assign(new Scenario(ALL_RULES, UNGATED_TUNING), { protocolMin: OLD });
 
   test('accepts a profile only while all members are up', async () => {
     await runOnThreeNodes(async (scenario, nodes) => {

@@ -1,11 +1,16 @@
 /** A version is enabled only if every member supports it, and then keeps older nodes out. */
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
-import { PROTOCOL_VERSIONS, UNGATED_VERSION } from '../../../../src/common/domain/cluster/protocol-versions.ts';
+import {
+  LOGGED_STRIPES_VERSION,
+  PROTOCOL_VERSIONS,
+  UNGATED_VERSION,
+} from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { Scenario } from '../../../support/scenario.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
+import { UNGATED_TUNING } from '../../harness/sim-tuning.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
 
 const OLD = PROTOCOL_VERSIONS.min;
@@ -17,11 +22,12 @@ beforeEach(() => void jest.replaceProperty(PROTOCOL_VERSIONS, 'max', NEW));
 afterEach(() => void jest.restoreAllMocks());
 
 const getNode = (scenario: Scenario, node: SimNode): DhtNode => scenario.getInstance(node).service as DhtNode;
+const createUngated = (): Scenario => new Scenario(ALL_RULES, UNGATED_TUNING);
 const getGate = (scenario: Scenario, node: SimNode) => getNode(scenario, node).versionGate;
 
 describe('a version stays disabled', () => {
   test('until the last member is upgraded', async () => {
-    const mixed = new Scenario(ALL_RULES);
+    const mixed = createUngated();
     mixed.protocolMax.set('node:3', OLD);
     await runOnThreeNodes(async (scenario, [a, , c]) => {
       expect(await getGate(scenario, a).findBlockers(NEW)).toEqual(['node:3']);
@@ -38,26 +44,34 @@ describe('a version stays disabled', () => {
       c.crash();
       expect(await getGate(scenario, a).findBlockers(NEW)).toEqual(['node:3']);
       expect(await getGate(scenario, a).enable(NEW)).toBe(false);
-    });
+    }, createUngated());
   });
 });
 
 describe('an enabled version', () => {
   test.each([1, 4])('reaches all of %d nodes, and survives their restart', async (count) => {
-    await runOnNodes(count, async (scenario, nodes) => {
-      const results = await Promise.all(nodes.map((node) => getGate(scenario, node).enable(NEW)));
-      expect(results).not.toContain(false);
-      await scenario.restartAll(nodes);
-      for (const node of nodes) expect(scenario.getInstance(node).service.view().protocolMin).toBe(NEW);
-    });
+    await runOnNodes(
+      count,
+      async (scenario, nodes) => {
+        const results = await Promise.all(nodes.map((node) => getGate(scenario, node).enable(NEW)));
+        expect(results).not.toContain(false);
+        await scenario.restartAll(nodes);
+        for (const node of nodes) expect(scenario.getInstance(node).service.view().protocolMin).toBe(NEW);
+      },
+      createUngated(),
+    );
   });
 
   test('can be requested by a node that is not a voter', async () => {
-    await runOnNodes(2, async (scenario, nodes) => {
-      const voters: readonly string[] = scenario.cluster.newestLayout()?.voters ?? [];
-      const others = nodes.filter((node) => !voters.includes(getNode(scenario, node).nodeId));
-      expect(await Promise.all(others.map((node) => getGate(scenario, node).enable(NEW)))).toEqual([true]);
-    });
+    await runOnNodes(
+      2,
+      async (scenario, nodes) => {
+        const voters: readonly string[] = scenario.cluster.newestLayout()?.voters ?? [];
+        const others = nodes.filter((node) => !voters.includes(getNode(scenario, node).nodeId));
+        expect(await Promise.all(others.map((node) => getGate(scenario, node).enable(NEW)))).toEqual([true]);
+      },
+      createUngated(),
+    );
   });
 
   test('keeps an older node from joining, and admits it after its upgrade', async () => {
@@ -71,11 +85,11 @@ describe('an enabled version', () => {
       scenario.protocolMax.clear();
       await scenario.restartAll([node]);
       expect(getGate(scenario, node).isEnabled(NEW)).toBe(true);
-    });
+    }, createUngated());
   });
 
   test('keeps a member from restarting with a lower --protocol-max', async () => {
-    const scenario = new Scenario(ALL_RULES);
+    const scenario = createUngated();
     const run = runOnThreeNodes(async (_, [a]) => {
       await getGate(scenario, a).enable(NEW);
       scenario.protocolMax.set(a.name, OLD);
@@ -85,9 +99,9 @@ describe('an enabled version', () => {
   });
 });
 
-test('a new cluster requires the oldest supported version from its first layout', async () => {
+test('a new cluster requires the version of the newest format from its first layout', async () => {
   await runOnNodes(1, (scenario) => {
-    expect(scenario.cluster.newestLayout()).toMatchObject({ epoch: 1, minVersion: OLD });
+    expect(scenario.cluster.newestLayout()).toMatchObject({ epoch: 1, minVersion: LOGGED_STRIPES_VERSION });
     return Promise.resolve();
   });
 });
@@ -95,7 +109,7 @@ test('a new cluster requires the oldest supported version from its first layout'
 describe('a cluster that an earlier release left at an older version', () => {
   const OUT_AFTER_MS = 30_000;
   const createOlder = (protocolMin = UNSUPPORTED): Scenario =>
-    Object.assign(new Scenario(ALL_RULES, {}, {}, OUT_AFTER_MS), { protocolMin });
+    Object.assign(new Scenario(ALL_RULES, UNGATED_TUNING, {}, OUT_AFTER_MS), { protocolMin });
   const listMemberIds = (scenario: Scenario) => scenario.cluster.newestLayout()?.members.map(({ nodeId }) => nodeId);
 
   async function start(scenario: Scenario, nodes: readonly SimNode[], min = OLD, max = NEW): Promise<void> {

@@ -18,7 +18,7 @@ test('an exchange reaches the other members, except for those that are down or r
     5,
     async (cluster) => {
       await cluster.getNode(4).node.stop();
-      const peers = assertDefined(cluster.getNode(0).node.getQuotaPeers(), 'peers');
+      const peers = assertDefined(cluster.getNode(3).node.getQuotaPeers(), 'peers');
       const { reports, downSince } = await peers.fetchReports('team/1', REQUEST);
       const freed = await peers.cancelUpload('team/1', 'upload');
       return [
@@ -27,7 +27,7 @@ test('an exchange reaches the other members, except for those that are down or r
         freed.map(({ bytes }) => bytes),
       ];
     },
-    { getQuotas, getVersions: (name) => (name === 'node:4' ? { min, max: min } : PROTOCOL_VERSIONS) },
+    { getQuotas, getVersions: (name) => (name === 'node:1' ? { min, max: min } : PROTOCOL_VERSIONS) },
   );
   expect(results.map((numbers) => numbers.sort((a, b) => a - b))).toEqual([
     [2, 5],

@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { PeerIdentity } from '../../../../src/common/domain/cluster/peer-identity.ts';
 import { deriveLinkId } from '../../../../src/common/domain/ids.ts';
-import { BodyHandover } from '../../../../src/kv/bodies/body-handover.ts';
+import { BodyHandover } from '../../../../src/kv/bodies/repair/body-handover.ts';
 import { SnapshotMerge, type SnapshotMergeDeps } from '../../../../src/kv/repair/snapshot-merge.ts';
 import { SnapshotSource } from '../../../../src/kv/repair/snapshot-shards.ts';
 import {

@@ -365,7 +365,7 @@ describe('in a versioned bucket', () => {
 
   test('the lost row of a large version that is current again is rewritten from the head', async () => {
     const fixture = await StoreFixture.create({ versioning: 'enabled' });
-    const large = '1'.repeat(200_000);
+    const large = '1'.repeat(300_000);
     const first = await fixture.put(large);
     await fixture.deleteVersion(await fixture.put('2'));
     loseVersion(fixture, first);

@@ -1,13 +1,13 @@
 /** The register operations and the space that each change takes. */
 import { describe, expect, test } from '@jest/globals';
 import { assert, assertDefined } from '../../../../src/common/domain/errors/assert.ts';
-import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
+import { CHUNK_BYTES } from '../../../../src/common/domain/limits.ts';
 import { formatRowName, parseRowName } from '../../../../src/model/records/row-names.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
 
 const AUTHZ = authorizeOwner(BUCKET, 'a');
-const LARGE = 'x'.repeat(MAX_INLINE_BODY_BYTES + 1);
+const LARGE = 'x'.repeat(CHUNK_BYTES + 1);
 
 async function measure({ registers }: StoreFixture, work: () => Promise<unknown>) {
   registers.takeCosts();

@@ -148,7 +148,7 @@ describe('a successful call', () => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       let storedBody: Buffer | null = null;
       b.handle = (_from, request) => {
-        if (request.kind === 'prepare') storedBody = request.body;
+        if (request.kind === 'prepare') storedBody = request.body && Buffer.from(request.body);
         return Promise.resolve(
           request.kind === 'prepare' ? { kind: 'stale-epoch', epoch: 2, layout: null } : buildReadReply(storedBody),
         );

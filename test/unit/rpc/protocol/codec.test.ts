@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
+import { CHUNK_BYTES, MAX_FRAME_BODY_BYTES, MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
 import { omitHistory } from '../../../../src/common/domain/registers/stored-object.ts';
 import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
@@ -173,7 +173,7 @@ describe('message codec', () => {
   });
 
   test('rejects a message that exceeds the frame limit', () => {
-    const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
+    const body = Buffer.alloc(CHUNK_BYTES + 1);
     const staged = { bodyId: '1'.repeat(32) as BodyId, digest: '2'.repeat(64) };
     expect(
       encodeMessage(

@@ -3,7 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
-import { serveChunkFetch } from '../../../../src/kv/bodies/chunk-server.ts';
+import { serveChunkFetch } from '../../../../src/kv/bodies/read/chunk-server.ts';
 import { buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { BODY_FOOTER_BYTES, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
 import { describeCorruptRecord } from '../../../../src/storage/io/corrupt-copy.ts';
