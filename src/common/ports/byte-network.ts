@@ -8,6 +8,8 @@ import type { NodeAddress } from '../domain/cluster/node-address.ts';
 export interface ByteStreamHandlers {
   /** Delivers bytes in order, with arbitrary chunk boundaries. The buffer is valid only during the call. */
   onBytes(bytes: Buffer): void;
+  /** Delivers what the other end has passed, in order with its bytes. */
+  onPassed?(message: unknown): void;
   /** The write buffer has drained after `write` returned false. */
   onDrain(): void;
   /** Called exactly once, after all other handlers. `error` is null for a graceful close by either side. */
@@ -26,6 +28,12 @@ export interface ByteStream {
    * @returns False above the high-water mark. The caller should then wait for onDrain.
    */
   write(chunks: readonly Uint8Array[]): boolean;
+  /**
+   * Like `write`, but hands over the message itself. Only a stream within one process has it.
+   *
+   * @param size - The bytes that the message counts for in the queue.
+   */
+  pass?(message: unknown, size: number): boolean;
   /**
    * Offers memory for the next bytes. Call it only from `onBytes`. If the stream can, it fills all of `target` and then
    * passes that same Buffer to `onBytes`. Otherwise it delivers the bytes as usual, and does not write to `target`.

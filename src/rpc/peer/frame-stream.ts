@@ -5,6 +5,9 @@
  * connection that was opened before the join is therefore closed if the two nodes end up in different clusters.
  * Likewise, it is closed once the node requires a higher protocol version than the one that was negotiated.
  *
+ * Within one process, the most frequent messages are passed by reference instead of being encoded. They go through the
+ * same handshake and checks.
+ *
  * Invariants: no frame is delivered before HELLO is accepted (I23) or after the stream is closed. Malformed input can
  * at worst close this connection. Source: protocol#hello.
  */
@@ -16,7 +19,7 @@ import { isSameAddress } from '../../common/domain/cluster/node-address.ts';
 import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import type { ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { encodeMessage, FRAME_LIMITS, findMembershipKind } from '../protocol/codec.ts';
+import { encodeMessage, FRAME_LIMITS, findMembershipKind, passMessage } from '../protocol/codec.ts';
 import { FRAME_HEADER_BYTES, FrameDecoder, type Envelope, type Frame } from '../protocol/frame.ts';
 import {
   decodeHello,
@@ -121,6 +124,12 @@ export class FrameStream {
       onBytes: (bytes) => {
         this.#receive(bytes);
       },
+      onPassed: (frame) => {
+        if (this.#state !== 'ready') return;
+        this.#lastReceivedAt = this.#deps.clock.monotonicNow();
+        meters.frames.add('in', 1);
+        this.#handleFrame(frame as Frame);
+      },
       onDrain: () => {
         this.#isBlocked = false;
         if (this.#state === 'ready') this.#events.onDrain();
@@ -197,19 +206,26 @@ export class FrameStream {
         kind: 'not-sent',
         detail: `${message.kind} is not supported by negotiated protocol version ${this.#version}`,
       };
-    const { local, meters } = this.#deps;
+    const { stream, local, meters } = this.#deps;
     const envelope: Envelope = { reqId, epoch: local.epoch(), timeoutMs: remainingMs };
-    const outcome = encodeMessage(message, envelope);
+    const outcome = (stream.pass && passMessage(message, envelope)) ?? encodeMessage(message, envelope);
     if (outcome.kind === 'too-large') return { kind: 'not-sent', detail: outcome.detail };
     if (local.clusterId() !== this.#announcedClusterId) this.#sendHello();
     meters.frames.add('out', 1);
+    if (outcome.kind === 'frame') {
+      this.#writtenBytes += outcome.passed.bytes;
+      if (stream.pass?.(outcome, outcome.passed.bytes) === false) this.#isBlocked = true;
+      return SENT;
+    }
     meters.gossip.record('out', message.kind, outcome.bytes);
     this.#write(outcome.chunks, outcome.bytes);
     return SENT;
   }
 
-  /** Frees the body of the message that was just sent, once the stream no longer needs it. */
+  /** Frees the body of the reply that was just sent, once the stream no longer needs it. */
   freeWhenFlushed(body: Uint8Array): void {
+    // A body that was passed now belongs to the receiver.
+    if (this.#deps.stream.pass !== undefined) return;
     this.freeFlushedBodies();
     this.#sentBodies.push({ body, endBytes: this.#writtenBytes });
   }

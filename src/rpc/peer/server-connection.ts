@@ -11,6 +11,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { freeBody } from '../../common/domain/bodies/body-memory.ts';
+import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { sumLengths } from '../../common/encoding/bytes.ts';
 import { decodeMessage } from '../protocol/codec.ts';
 import type { Frame } from '../protocol/frame.ts';
@@ -167,14 +168,14 @@ export class ServerConnection {
 
   async #processRequest(
     request: PeerRequest,
-    { reqId, epoch, metadata, body, chunks }: Frame,
+    { reqId, epoch, metadata, body, chunks, passed }: Frame,
     remainingMs: number,
   ): Promise<void> {
     const peer = this.#frames.peer;
     if (peer === null) return;
-    const bytes = metadata.length + body.length + sumLengths(chunks);
+    const bytes = passed?.bytes ?? metadata.length + body.length + sumLengths(chunks);
     // Otherwise, messages with several chunks would multiply the memory that a slow disk can occupy.
-    const weight = Math.max(1, chunks.length);
+    const weight = Math.max(1, chunks.length, Math.floor((passed?.bytes ?? 0) / CHUNK_BYTES));
     this.#requestsInFlight += weight;
     this.#bytesInFlight += bytes;
     const reply: PeerReply = await this.#deps.handler.handle<RequestKind>(peer, request, remainingMs, epoch);

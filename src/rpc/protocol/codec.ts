@@ -27,6 +27,14 @@ const CODECS_BY_TYPE: readonly (MessageEntry<PeerMessage> | undefined)[] = index
 /** Large enough for the header and fields of a typical Paxos ACCEPT message. */
 const INITIAL_BUFFER_BYTES = 896;
 
+const PASSED_KINDS: ReadonlySet<MessageKind> = new Set<MessageKind>([
+  ...(['prepare', 'prepare-shard', 'prepare-link', 'prepare-reply', 'accept', 'accept-reply'] as const),
+  ...(['read', 'read-reply', 'ballots', 'ballots-reply', 'list', 'list-reply'] as const),
+  ...(['stage', 'stage-reply', 'stage-end-reply', 'shard-read', 'chunk-fetch', 'chunk-fetch-reply'] as const),
+]);
+const NO_BYTES = Buffer.alloc(0);
+const NO_CHUNKS: readonly Buffer[] = [];
+
 /** Size limits for the frame decoder, indexed by frame type. */
 export const FRAME_LIMITS: readonly (FrameLimits | undefined)[] = CODECS_BY_TYPE.map((codec, type) =>
   isHandshakeType(type) ? HELLO_LIMITS : codec,
@@ -64,11 +72,37 @@ export function encodeMessage(message: PeerMessage, envelope: Envelope): EncodeO
   return { kind: 'encoded', chunks: [headerAndMetadata, ...body], bytes: headerAndMetadata.length + bodyBytes };
 }
 
+/**
+ * Returns a frame that refers to the message, for a stream within one process, or null if it must be encoded. Only the
+ * messages of clients' requests qualify. A node also sends those to itself, so their senders never modify them, and
+ * free their buffers only after the reply.
+ */
+export function passMessage(message: PeerMessage, envelope: Envelope): Required<Frame> | null {
+  if (!PASSED_KINDS.has(message.kind)) return null;
+  const body = 'body' in message && Buffer.isBuffer(message.body) ? message.body : NO_BYTES;
+  const bytes = INITIAL_BUFFER_BYTES + (message.kind === 'stage' ? sumLengths(message.chunks) : body.length);
+  const { reqId, epoch, timeoutMs } = envelope;
+  const { type } = MESSAGES[message.kind];
+  const passed = { message, bytes };
+  return {
+    kind: 'frame',
+    type,
+    reqId,
+    epoch,
+    timeoutMs,
+    metadata: NO_BYTES,
+    body: NO_BYTES,
+    chunks: NO_CHUNKS,
+    passed,
+  };
+}
+
 export type DecodeOutcome =
   { readonly kind: 'message'; readonly message: PeerMessage } | { readonly kind: 'malformed'; readonly detail: string };
 
 /** Decodes a frame that has already been validated against `FRAME_LIMITS`. */
 export function decodeMessage(frame: Frame): DecodeOutcome {
+  if (frame.passed !== undefined) return { kind: 'message', message: frame.passed.message as PeerMessage };
   const codec = CODECS_BY_TYPE[frame.type];
   if (codec === undefined) return { kind: 'malformed', detail: `frame type ${frame.type} is not a message` };
   try {

@@ -59,6 +59,8 @@ export interface Frame extends Envelope {
   readonly body: Buffer;
   /** Replaces `body` for a type with `isChunked`. Each but the last has `CHUNK_BYTES`. */
   readonly chunks: readonly Buffer[];
+  /** Replaces the three fields above within a process. The buffers of a request still belong to its sender. */
+  readonly passed?: { readonly message: unknown; readonly bytes: number };
 }
 
 export type InvalidReason = 'magic' | 'version' | 'type' | 'number' | 'metadata-length' | 'body-length' | 'crc';

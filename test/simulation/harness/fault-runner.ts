@@ -206,19 +206,26 @@ export class FaultRunner {
   async #crash(node: SimNode | null, fault: Fault, downMs: number): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
-    node.crash();
+    const nodes = this.#listProcess(node);
+    for (const each of nodes) each.crash();
     await this.#sleep(downMs);
-    node.start();
+    for (const each of nodes) each.start();
     return true;
   }
 
   async #kill(node: SimNode | null, fault: FaultByKind<'kill'>): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
-    node.kill();
+    const nodes = this.#listProcess(node);
+    for (const each of nodes) each.kill();
     await this.#sleep(fault.downMs);
-    node.start();
+    for (const each of nodes) each.start();
     return true;
+  }
+
+  /** Returns the running nodes of this node's process. The other faults end a node alone, as a failed drive does. */
+  #listProcess(node: SimNode): readonly SimNode[] {
+    return this.#deps.cluster.nodes().filter((other) => other.sharesProcessWith(node) && other.isUp());
   }
 
   async #crashAtOperation(

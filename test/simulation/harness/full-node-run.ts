@@ -46,6 +46,7 @@ import { Simulation } from './simulation.ts';
 import type { WorkloadOptions } from './workload.ts';
 import { Workload } from './workload.ts';
 import { peek } from '../../support/peek.ts';
+import { drawProcesses } from './sim-tuning.ts';
 
 export interface FullNodeRunOptions {
   readonly simulation: SimulationOptions;
@@ -116,7 +117,7 @@ export class FullNodeRun {
     };
     this.#cluster = new SimCluster(
       { sim, network: this.#network, startInstance: startWatched },
-      { disk: options.disk, diskRandom: saltedRandom },
+      { disk: options.disk, diskRandom: saltedRandom, selectProcess: drawProcesses(sim.seed) },
     );
     this.#faults = new FaultRunner({
       sim,

@@ -2,8 +2,9 @@
  * Wraps a network endpoint so that events are delivered only while the simulated process is running. The ProcessGate
  * defers events while the process is paused, drops them after a crash, and counts open handles.
  */
-import type { NodeAddress } from '../../../src/common/domain/cluster/node-address.ts';
+import { formatAddress, type NodeAddress } from '../../../src/common/domain/cluster/node-address.ts';
 import type { ByteNetwork, ByteStream, ByteStreamHandlers, Listener } from '../../../src/common/ports/byte-network.ts';
+import type { PipeEndpoint } from '../../../src/common/ports/pipes.ts';
 import type { ProcessGate } from './process-gate.ts';
 
 export class ProcessNetwork implements ByteNetwork {
@@ -47,6 +48,23 @@ export class ProcessNetwork implements ByteNetwork {
       },
     };
   }
+}
+
+/** Lets the node `name` reach the other nodes of its process as `NodeNetwork` does, bypassing the network's faults. */
+export function addPipes(network: ByteNetwork, pipes: PipeEndpoint, name: string): ByteNetwork {
+  return {
+    lookup: (host) => network.lookup(host),
+    dial: async (address, timeoutMs) => pipes.dial(formatAddress(address)) ?? (await network.dial(address, timeoutMs)),
+    listen: async (host, port, onStream) => {
+      const listener = await network.listen(host, port, onStream);
+      const stop = pipes.listen(name, onStream);
+      const close = (): Promise<void> => {
+        stop();
+        return listener.close();
+      };
+      return { port: listener.port, close };
+    },
+  };
 }
 
 class ProcessStream implements ByteStream {

@@ -10,6 +10,7 @@ import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
 import type { NodeView } from '../../../src/node/status/node-service.ts';
 import type { Timer } from '../../../src/common/ports/clock.ts';
+import { Pipes } from '../../../src/common/ports/pipes.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { checkIndex, IndexCoverage } from './checkers/indexes.ts';
 import { LayoutChecker } from './checkers/layouts.ts';
@@ -43,6 +44,8 @@ export interface SimClusterOptions {
   readonly disk: SimDiskOptions;
   /** The source of disk latencies and torn writes. The default is that of the simulation. */
   readonly diskRandom?: Random;
+  /** Returns the same name for the nodes that share a process, or null for a node with its own. */
+  readonly selectProcess?: (config: SimNodeConfig) => string | null;
 }
 
 export class SimCluster {
@@ -52,6 +55,7 @@ export class SimCluster {
   readonly layoutSizes: number[] = [];
   readonly #registerChecker: RegisterChecker;
   readonly #indexes = new IndexCoverage();
+  readonly #pipesByProcess = new Map<string, Pipes>();
   readonly #indexFaults: Record<string, number> = {};
   readonly #slots = new SlotChecker();
   readonly #replicationFactors = new Set<number>();
@@ -87,12 +91,15 @@ export class SimCluster {
       { ...this.#options.disk, ...latencies },
     );
     const attachment = { endpoint: network.endpoint(name), disconnect: () => network.crash(name) };
+    const process = this.#options.selectProcess?.(nodeConfig) ?? null;
+    const pipes = process === null ? undefined : this.#pipesByProcess.getOrInsertComputed(process, () => new Pipes());
     const node = new SimNode(
       {
         sim,
         disk,
         latencies,
         attachment,
+        pipes,
         startInstance: async (adapters, config) => {
           const instance = await startInstance({ ...adapters, meter: this.shards.coverage.meter }, config);
           this.#indexes.track(name, instance.store);

@@ -17,6 +17,7 @@ import type { Clock } from '../../../src/common/ports/clock.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { Log } from '../../../src/common/ports/log.ts';
 import type { Meter } from '../../../src/common/ports/meter.ts';
+import type { PipeEndpoint, Pipes } from '../../../src/common/ports/pipes.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { isInlineShard } from '../../../src/storage/index/staged-bodies.ts';
 import type { Store } from '../../../src/storage/io/store.ts';
@@ -27,7 +28,7 @@ import { ProcessGate } from './process-gate.ts';
 import type { WallSkew } from './process-clock.ts';
 import { ProcessClock } from './process-clock.ts';
 import { ProcessDisk } from './process-disk.ts';
-import { ProcessNetwork } from './process-network.ts';
+import { addPipes, ProcessNetwork } from './process-network.ts';
 import type { FileArea, FileOperation } from './fault.ts';
 import type { DiskSnapshot, LatencyRange, SimDisk } from './sim-disk.ts';
 import { SEGMENT_SUFFIX, type PathFilter } from './sim-disk.ts';
@@ -101,6 +102,8 @@ export interface SimNodeDeps {
   /** Mutable; the disk reads these on every operation. */
   readonly latencies: DiskLatencies;
   readonly attachment: NetworkAttachment;
+  /** The same object for the nodes that share a process. */
+  readonly pipes?: Pipes | undefined;
   readonly startInstance: StartInstance;
   /** Returns the names of all current nodes, as DNS would. */
   readonly listNodeNames: () => readonly string[];
@@ -125,6 +128,7 @@ interface NodeProcess {
   /** Number of disk faults before this process started. An exit is expected only after a further fault. */
   readonly faultsBefore: number;
   readonly gate: ProcessGate;
+  readonly pipes: PipeEndpoint | undefined;
   readonly exited: Promise<void>;
   readonly onExit: () => void;
   instance: NodeInstance | null;
@@ -216,10 +220,14 @@ export class SimNode {
     if (this.#process !== null || this.#isGone) return;
     const { sim, attachment } = this.#deps;
     const gate = new ProcessGate(sim.clock);
+    const clock = new ProcessClock(sim.clock, gate, this.skew);
+    const network = new ProcessNetwork(attachment.endpoint, gate);
+    const pipes = this.#deps.pipes?.connect(clock);
     const { promise: exited, resolve: onExit } = Promise.withResolvers<void>();
     const process: NodeProcess = {
       faultsBefore: this.disk.faultCount(),
       gate,
+      pipes,
       exited,
       onExit,
       instance: null,
@@ -227,9 +235,9 @@ export class SimNode {
     };
     this.#process = process;
     const adapters: NodeAdapters = {
-      clock: new ProcessClock(sim.clock, gate, this.skew),
+      clock,
       disk: Object.assign(new ProcessDisk(this.disk.boot(), gate), { peek: this.disk.peek.bind(this.disk) }),
-      network: new ProcessNetwork(attachment.endpoint, gate),
+      network: pipes === undefined ? network : addPipes(network, pipes, this.name),
       random: sim.random.fork(`${this.name}, life ${this.#startCount++}`),
       log: new SimLog((level, text) => sim.note(this.name, level === 'info' ? text : `${level}: ${text}`), {}),
       meter: SIM_METER,
@@ -263,6 +271,10 @@ export class SimNode {
     if (seeds.length === 0 || this.#config.hasOnlySeeds === true) return this.#config;
     const others = this.#deps.listNodeNames().filter((name) => name !== this.name && !seeds.includes(name));
     return { ...this.#config, seeds: [...seeds, ...others] };
+  }
+
+  sharesProcessWith(other: SimNode): boolean {
+    return this === other || (this.#deps.pipes !== undefined && this.#deps.pipes === other.#deps.pipes);
   }
 
   crash(): void {
@@ -477,6 +489,7 @@ export class SimNode {
     this.#process = null;
     this.#isPaused = false;
     process.gate.kill();
+    process.pipes?.close();
     this.#deps.attachment.disconnect();
     process.onExit();
   }

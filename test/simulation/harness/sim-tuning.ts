@@ -24,6 +24,8 @@ const TARGET_CODES = ['2+1', '2+2', '3+1', '3+2', '4+2', '6+2', '6+3'];
 const EXTENDED_SEED_MIN = 10_000_000;
 /** Likewise, most seeds from here on store the shards or copies of any one stripe in the log. */
 const LOGGED_STRIPES_SEED_MIN = 20_000_000;
+/** Likewise, most seeds from here on run several nodes in one process. */
+const SHARED_PROCESS_SEED_MIN = 40_000_000;
 
 /** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
 export const SIM_BODIES: BodyLimits = {
@@ -109,6 +111,13 @@ export function codesSmallBodies(seed: number): boolean {
  */
 export function selectClusterFormat(seed: number): Pick<RingOptions, 's3Profile'> {
   return codesSmallBodies(seed) && seed % 7 !== 0 ? NEW_CLUSTER : {};
+}
+
+/** Returns a function that assigns a node to a random one of up to three processes, or to its own. */
+export function drawProcesses(seed: number): () => string | null {
+  const random = new SimRandom(`seed ${seed}`).fork('processes');
+  const count = seed < SHARED_PROCESS_SEED_MIN ? 0 : random.intBelow(4);
+  return () => (count === 0 ? null : `process ${random.intBelow(count)}`);
 }
 
 /** Returns where the small shards of the cluster that `selectClusterFormat` describes are stored. */

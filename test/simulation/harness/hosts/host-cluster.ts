@@ -13,6 +13,7 @@ import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import {
+  drawProcesses,
   drawTinyIndex,
   codesSmallBodies,
   selectClusterFormat,
@@ -117,9 +118,14 @@ export class HostCluster {
     });
     this.network = new SimNetwork({ clock: sim.clock, random: sim.forkTiming('network') }, HEALTHY_NETWORK);
     const latencies = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
+    const drawProcess = drawProcesses(sim.seed);
+    const selectProcess = ({ host }: { readonly host: string }): string | null => {
+      const process = drawProcess();
+      return process && `${process} of ${host}`;
+    };
     this.cluster = new SimCluster(
       { sim, network: this.network, startInstance },
-      { disk: { capacityBytes: VOLUME_BYTES, ...latencies } },
+      { disk: { capacityBytes: VOLUME_BYTES, ...latencies }, selectProcess },
     );
   }
 
