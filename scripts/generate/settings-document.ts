@@ -62,9 +62,9 @@ const SECTIONS: readonly Section[] = [
   },
   {
     title: 'Request limits and shutdown',
-    keys: /^(http|drain|hashThreads)/,
+    keys: /^(http|drain|driveProcesses|hashThreads)/,
     introduction:
-      '`--hash-threads` has two defaults. With 8 cores and 4 drives on a host, each node has 2 cores, so it uses\n' +
+      '`--hash-threads` has two defaults. With 8 cores and 4 drives on a host, each process has 2 cores, so it uses\n' +
       '1 thread for uploads. To recompute shards, it counts all 8 cores, and so uses the default maximum of 2 threads.',
   },
   { title: 'Metrics and logs', keys: /^(metrics|log|audit)/ },

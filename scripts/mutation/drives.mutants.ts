@@ -32,9 +32,34 @@ export const MUTANTS: readonly Mutant[] = [
     ['records are written through a symbolic link', 'if (!(await isOwnDirectory(directory))) return false;', ''],
   ]),
   ...createMutants('src/platform/runtime/disk/drive-files.ts', DIRECTORY_TESTS, [
-    ['a node writes to a bare mount point', 'await rejectIfUnmounted(this.#dataDirectory, this.#directoryId);', ''],
+    [
+      'a node writes to a bare mount point',
+      'rejectIfUnmounted(this.#dataDirectory, this.#directoryId)',
+      'Promise.resolve()',
+    ],
     ['the manifest is written to a bare mount point', 'await rejectIfUnmounted(directory, directoryId);', ''],
   ]),
+  ...createMutants(
+    'src/platform/runtime/disk/drive-io.ts',
+    ['test/unit/platform/runtime/disk/drive-io.test.ts'],
+    [
+      ['a drive takes every thread', 'read + other < this.#threadsMax', 'true'],
+      ['a lock is released under a running write', 'await this.#idle.promise', 'await null'],
+      [
+        'an ended node goes on writing',
+        'if (this.#idle !== null) return;\n      if (this.#hasThread',
+        'if (this.#hasThread',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/host/drives/shared-process.ts',
+    ['test/unit/host/drives/drive.test.ts'],
+    [
+      ['one node takes its process down', '!this.#isSilent(child) && child.runs', 'false && child.runs'],
+      ['a blocked process has released its drives', ', whenReleased: child.process.exited', ''],
+    ],
+  ),
   ...createMutants('src/kv/bodies/read/direct-reads.ts', DIRECT_READ_TESTS, [
     ['direct reads: a rejected file is read', "reply?.state !== 'intact' ||", 'reply === null ||'],
     ['direct reads: a lease never ends', 'elapsedMs(lease.probedAt, now) >= LEASE_MS', 'false'],

@@ -11,8 +11,8 @@ import { assertNever } from '../common/domain/errors/assert.ts';
 import { runCommand } from './program/commands.ts';
 import { CONVERSION_COMMAND } from '../migration/conversion/conversion-command.ts';
 import { DRIVE_NODE_COMMAND } from '../host/drives/drive-state.ts';
-import { SupervisorLink } from '../host/drives/supervisor-link.ts';
-import { runDriveNode, runNode } from './program/run-node.ts';
+import { runDrives } from './program/run-drives.ts';
+import { runNode } from './program/run-node.ts';
 import { ignoreUnusedSignals } from '../platform/runtime/process/process-signals.ts';
 import { ProcessTerminal } from '../platform/runtime/process/process-terminal.ts';
 import { setV8Flags } from '../platform/runtime/process/v8-flags.ts';
@@ -25,8 +25,7 @@ async function main(): Promise<void> {
   if (command === 'server') return await (await import('./program/run-server.ts')).runServer(args);
   if (command === CONVERSION_COMMAND && process.connected)
     return (await import('./program/run-server.ts')).runPrivateCluster();
-  const link = command === DRIVE_NODE_COMMAND ? await SupervisorLink.connect() : null;
-  await (link === null ? runCommand() : runDriveNode(link));
+  if (command !== DRIVE_NODE_COMMAND || !runDrives(args)) await runCommand();
 }
 
 async function runNodeCommand(args: readonly string[]): Promise<void> {

@@ -428,11 +428,17 @@ export const settingsSchema = z.object({
       'Retry-After. One user, or all anonymous clients together, may use at most 75% of the limit. Allow 256 KiB ' +
       'of memory per request, because a stalled download buffers that much.',
   }),
+  driveProcesses: setting(integer(1, 1000), null, {
+    help:
+      'Number of processes that run the nodes of a host with several drives. It is at most the number of drives. ' +
+      'Fewer processes need less CPU time and memory, and more can use more cores.',
+    defaultText: 'one for every two cores',
+  }),
   hashThreads: setting(integer(0, 64), null, {
     help:
       'Maximum worker threads that hash and encrypt uploads from 512 KiB, and recompute missing shards. They start ' +
       'under load and exit when idle. With 0, the main thread does that work. For uploads, the default first ' +
-      'divides the cores among the nodes on this host, rounding up.',
+      'divides the cores among the node processes on this host, rounding up.',
     defaultText: 'the number of cores minus 1, and at most 2',
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
@@ -483,6 +489,9 @@ export type NodeSettings = Readonly<z.output<typeof settingsSchema>> & {
   readonly explicitKeys?: readonly string[];
   /** Set by a supervisor: how many of its drives are on the file system of this one. */
   readonly directoryCount?: number;
+  /** Set by a supervisor: the number of its node processes, and of the drives in this node's. */
+  readonly processCount?: number;
+  readonly drivesInProcess?: number;
   /** Set by a supervisor. See `listPlannedNodes`. */
   readonly listedNodes?: readonly string[];
   /** Set by a supervisor that has enrolled: the text of the drive's secret file, even if it could not be written. */

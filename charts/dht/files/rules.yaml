@@ -46,7 +46,7 @@ groups:
           runbook: docs/operations/runbooks/DhtReplicasNotReady.md
       - alert: DhtNodeRestarting
         expr: |
-          changes(process_start_time_seconds{job="dht"}[1h]) > 3
+          changes(process_start_time_seconds{job="dht"}[1h]) > 3 or increase(dht_drive_restarts_total{job="dht"}[1h]) > 3
         for: 5m
         labels:
           severity: warning

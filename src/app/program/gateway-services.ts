@@ -94,6 +94,8 @@ export interface GatewayServicesDeps {
   readonly random: Random;
   readonly log: Log;
   readonly meter: Meter;
+  /** Those of the process, if it runs several nodes. */
+  readonly sealers?: HashThreads | undefined;
   /** Null if auditing is off. */
   readonly audit: AuditLog | null;
 }
@@ -279,14 +281,16 @@ function createObjectServices(
   const { settings, deps, clusterTime, clock, node, startedNode, registers, localReplica, isSingleNode } = context;
   const { scope, random, log, meter, audit, s3Options = DEFAULT_SERVER_OPTIONS } = deps;
   const maxScanIntervalMs = s3Options.staleUploads.intervalMs ?? getStaleUploadSetting(settings, s3Options);
-  const sealers = new HashThreads(
-    { log, clock },
-    {
-      // A rebuild saturates only its own node's main thread.
-      getThreadsMax: (isRebuild) =>
-        settings.hashThreads ?? getDefaultThreadCount(isRebuild ? 1 : countNodesOnHost(startedNode())),
-    },
-  );
+  const sealers =
+    deps.sealers ??
+    new HashThreads(
+      { log, clock },
+      {
+        // A rebuild saturates only its own node's main thread.
+        getThreadsMax: (isRebuild) =>
+          settings.hashThreads ?? getDefaultThreadCount(isRebuild ? 1 : countNodesOnHost(startedNode())),
+      },
+    );
   const store = new ObjectModel(
     {
       clusterTime,
@@ -515,7 +519,7 @@ function registerBucketMetrics(context: ServiceContext, { buckets }: ObjectModel
   return traffic;
 }
 
-/** Counts the members that share the node's cores, such as those of other drives, including the node itself. */
+/** Counts the members that share the node's cores, including the node itself. */
 function countNodesOnHost(node: DhtNode | null): number {
   const names = node?.getMemberNames();
   return names?.all.filter((name) => isSameHost(name, names.self)).length ?? 1;

@@ -61,12 +61,19 @@ export function getConfiguredConnectionLimits(settings: NodeSettings): Connectio
   };
 }
 
+/** Returns the node's share of the open file limit of its process. */
+export function getNodeFileLimit({ drivesInProcess = 1 }: NodeSettings): number {
+  return Math.floor(getOpenFileLimit() / drivesInProcess);
+}
+
 /** Returns the connection limit of each port, lowered to fit the open file limit. */
 export function getEffectiveConnectionLimits(settings: NodeSettings, log: Log): ConnectionLimits {
-  const openFileLimit = getOpenFileLimit();
+  const openFileLimit = getNodeFileLimit(settings);
   const configuredLimits = getConfiguredConnectionLimits(settings);
   const effectiveLimits = fitConnectionLimits(openFileLimit, configuredLimits);
-  if (effectiveLimits.gateway < configuredLimits.gateway)
+  // A limit that the operator has set is already divided among the drives.
+  const nodeCount = settings.httpConnectionsMax === null ? (settings.drivesInProcess ?? 1) : 1;
+  if (effectiveLimits.gateway * nodeCount < configuredLimits.gateway)
     log.warn('The open file limit allows fewer client connections than --http-connections-max', {
       openFilesMax: openFileLimit,
       wanted: configuredLimits.gateway,

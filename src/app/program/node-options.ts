@@ -7,7 +7,8 @@ import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
-import { fitOpenFiles, getOpenFileLimit } from '../../platform/runtime/network/connection-limits.ts';
+import { fitOpenFiles } from '../../platform/runtime/network/connection-limits.ts';
+import { getNodeFileLimit } from './limits.ts';
 import { planMemory } from '../../platform/runtime/process/memory-limit.ts';
 import { IMPLIED_PROFILES } from '../../upgrade/profile/profile-upgrade.ts';
 
@@ -25,7 +26,7 @@ export function toNodeOptions(
   const { host, port, replicas, code, keyBits, tokens, candidates, s3Profile } = settings;
   const isExplicit = (key: keyof NodeSettings): boolean => settings.explicitKeys?.includes(key) === true;
   const isPlanned = command === 'server' && !isExplicit('code') && !isExplicit('replicas');
-  const openFilesMax = fitOpenFiles(getOpenFileLimit());
+  const openFilesMax = fitOpenFiles(getNodeFileLimit(settings));
   return {
     address: { host, port },
     advertise: settings.advertise === null ? null : formatAddress(getAdvertisedAddress(settings)),

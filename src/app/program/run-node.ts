@@ -1,5 +1,4 @@
 /** Sets up logging and process-level error handling, then runs the node. */
-import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
 import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { DhtError, ERRORS } from '../../common/domain/errors/error-catalog.ts';
@@ -12,9 +11,7 @@ import { createLogSink } from '../../platform/runtime/logging/log-output.ts';
 import { getRuntimeWarning } from '../../platform/runtime/program/patched-runtime.ts';
 import { onHangUp } from '../../platform/runtime/process/process-signals.ts';
 import { needsSupervisor, supervise } from './supervise.ts';
-import type { SupervisorLink } from '../../host/drives/supervisor-link.ts';
 import { rejectForeignVolumes } from './foreign-volume.ts';
-import { RefusalError } from '../../host/refusal.ts';
 import { serve } from './serve.ts';
 
 /** Runs a node or, for several drives, their supervisor. */
@@ -28,23 +25,10 @@ export async function runNode(settings: NodeSettings): Promise<void> {
   });
 }
 
-/** Not part of `runProcess`, where the process of each drive would repeat it. */
+/** Not part of `setUpProcess`, where each node process would repeat it. */
 export function warnIfRuntimeUnpatched(log: Log): void {
   const detail = getRuntimeWarning();
   if (detail !== null) log.warn('Unpatched Node.js runtime', { detail });
-}
-
-/** Runs the node of one drive, in a process that the supervisor has started. */
-export async function runDriveNode(link: SupervisorLink): Promise<void> {
-  const { settings } = link;
-  await runProcess(settings, { node: formatAddress(settings), drive: settings.dataDir }, async (log) => {
-    try {
-      await serve(settings, log, link, link.minio ?? undefined);
-    } catch (error) {
-      link.reportStartupFailure(getErrorMessage(error), error instanceof RefusalError);
-      throw error;
-    }
-  });
 }
 
 export async function runProcess(
@@ -52,13 +36,23 @@ export async function runProcess(
   fields: LogFields,
   run: (log: Log) => Promise<void>,
 ): Promise<void> {
+  const log = setUpProcess(settings, fields);
+  await run(log).catch((error: unknown) => exitProcess(logStartupFailure(error, log)));
+}
+
+/**
+ * Returns the log.
+ *
+ * @param ownFields - Added to the messages about the whole process, if `fields` do not identify it.
+ */
+export function setUpProcess(settings: NodeSettings, fields: LogFields, ownFields: LogFields = {}): Log {
   const isText = settings.logFormat === 'text' || (settings.logFormat === 'auto' && process.stderr.isTTY);
   const write = createLogSink((count) => {
     log.warn('Log lines were dropped because the output was full or too slow', { count });
   });
   const log: Log = createLogger(write, { level: settings.logLevel, format: isText ? 'text' : 'json', fields });
   const exitOnError = (error: unknown): void => {
-    log.error('Internal error', { error: error instanceof Error ? error.stack : String(error) });
+    log.error('Internal error', { ...ownFields, error: error instanceof Error ? error.stack : String(error) });
     exitProcess(EXIT.INTERNAL);
   };
   // A failed log write (full disk or closed pipe) must not terminate the node.
@@ -70,19 +64,20 @@ export async function runProcess(
       detail: 'certificate and provider files are reloaded automatically; other changes require a restart',
     });
   });
-  try {
-    if (checkCodec() === 'scalar') log.warn('WebAssembly SIMD is unavailable or faulty; erasure coding will be slow');
-    await run(log);
-  } catch (error) {
-    // Expected startup failures: a port or directory in use, another node's data directory, an unreadable secret.
-    if (!(error instanceof DhtError) && !(error instanceof Error && 'code' in error)) throw error;
-    log.error('Node failed to start', {
-      code: String(error.code),
-      detail: error.message,
-      ...(error instanceof DhtError && getStartupAdvice(error)),
-    });
-    exitProcess(error.code === 'DHT_ERR_SETTING_INVALID' ? EXIT.USAGE : EXIT.ERROR);
-  }
+  if (checkCodec() === 'scalar') log.warn('WebAssembly SIMD is unavailable or faulty; erasure coding will be slow');
+  return log;
+}
+
+/** Returns the exit code. @throws The error, if it is a bug. */
+export function logStartupFailure(error: unknown, log: Log): number {
+  // Expected startup failures: a port or directory in use, another node's data directory, an unreadable secret.
+  if (!(error instanceof DhtError) && !(error instanceof Error && 'code' in error)) throw error;
+  log.error('Node failed to start', {
+    code: String(error.code),
+    detail: error.message,
+    ...(error instanceof DhtError && getStartupAdvice(error)),
+  });
+  return error.code === 'DHT_ERR_SETTING_INVALID' ? EXIT.USAGE : EXIT.ERROR;
 }
 
 function getStartupAdvice({ code }: DhtError): LogFields {

@@ -190,16 +190,18 @@ async function loadContext(
   parsedSettings: NodeSettings,
   base: Pick<ProcessContext, 'log' | 'supervisor' | 'options'>,
 ): Promise<ProcessContext> {
-  const { log } = base;
+  const { log, supervisor } = base;
   const version = readProgramVersion();
-  const clock = new NodeClock();
+  const clock = supervisor?.resources.clock ?? new NodeClock();
   const processScope = new TaskScope(clock, log);
+  supervisor?.resources.defer(() => processScope.stop());
   const scope = processScope.createChild();
   const random = new NodeRandom();
-  const meter = new PromMeter(getBuildInfo());
-  registerLoopDelayMetrics(meter);
+  const meter = new PromMeter(getBuildInfo(), supervisor?.process.readProcessMetrics);
+  const stopSampling = registerLoopDelayMetrics(meter);
+  supervisor?.resources.defer(stopSampling);
   const connections = getEffectiveConnectionLimits(parsedSettings, log);
-  if (base.supervisor === null) warnIfMemoryIsShort(parsedSettings, log);
+  if (supervisor === null) warnIfMemoryIsShort(parsedSettings, log);
   const files = createSettingFiles(parsedSettings, clock);
   scope.run('permission-check', () => files.checkPermissions(log));
   const configured = await loadRootKey(parsedSettings, files);
@@ -253,6 +255,7 @@ async function loadServices(context: ProcessContext, audit: Audit | null): Promi
     checkCertificates: () => state.tls && findInvalidCertificate(state.tls, clock.wallNow()),
     s3Options: options,
     isConverting: options.conversionKey !== undefined,
+    sealers: context.supervisor?.process.sealers,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => state.secret,
@@ -273,17 +276,18 @@ async function loadServices(context: ProcessContext, audit: Audit | null): Promi
 function handleStopDuringStartup(context: ServingContext): StopHandler {
   const { installation, supervisor, processScope, state, servers, services, log } = context;
   const onSignal = (signal: string): void => {
-    if (installation === null) return exitProcess(EXIT.OK);
+    if (installation === null) return exit(context, EXIT.OK);
     void installation
       .waitIfSurplus(() => (state.node ?? state.blockedReason) === null)
       .then(() => installation.restoreSecrets())
-      .then(() => (state.node === null ? exitProcess(EXIT.OK) : handler.onSignal(signal)));
+      .then(() => (state.node === null ? exit(context, EXIT.OK) : handler.onSignal(signal)));
+  };
+  const onOwnSignal = (signal: string): void => {
+    notifySystemd('STOPPING', log);
+    handler.onSignal(signal);
   };
   // The kubelet repeats the signal when it or the container runtime restarts, which must not end a handoff.
-  const remove = onStopSignal((signal) => {
-    if (supervisor === null) notifySystemd('STOPPING', log);
-    handler.onSignal(signal);
-  }, installation !== null);
+  const remove = supervisor === null ? onStopSignal(onOwnSignal, installation !== null) : () => undefined;
   const handler: StopHandler = { onSignal, remove };
   supervisor?.attach({ scope: processScope, state, servers, services, stop: () => handler.onSignal('supervisor') });
   return handler;
@@ -298,15 +302,26 @@ async function waitForClusterSecret(context: ProcessContext): Promise<void> {
   if (state.secret !== null) state.operatorToken = deriveAdminToken(state.secret);
 }
 
-function createPeerNetwork({ settings, supervisor, state, meter, connections }: ProcessContext): NodeNetwork {
-  return new NodeNetwork({
+function createPeerNetwork({ settings, supervisor, state, clock, meter, connections }: ProcessContext): NodeNetwork {
+  // Behind port forwarding, a sibling's own port may be the advertised one of another host.
+  const siblings = getAdvertisedAddress(settings).port === settings.port ? supervisor : null;
+  const network = new NodeNetwork({
     secret: settings.insecureTransport ? null : state.secret,
     ownHost: getOwnHost(settings),
-    // Behind port forwarding, a sibling's own port may be the advertised one of another host.
-    socketDirectory: getAdvertisedAddress(settings).port === settings.port ? supervisor?.socketDirectory : null,
+    socketDirectory: siblings?.socketDirectory,
+    pipes: siblings?.process.pipes.connect(clock),
+    openPort: supervisor?.openPeerPort,
     onLookup: countLookups(meter),
     handshakesMax: connections.handshakes,
   });
+  supervisor?.resources.defer(() => network.close());
+  return network;
+}
+
+/** A supervised node may share its process with others. */
+function exit({ supervisor }: ProcessContext, code: number): void {
+  if (supervisor === null) exitProcess(code);
+  else supervisor.exit(code);
 }
 
 /** Makes the started node available to the gateway. */
@@ -398,7 +413,7 @@ interface Provisioning {
   readonly dropSecondSecret: () => void;
   readonly onProvisioned?: () => void;
   readonly options?: ServerOptions;
-  /** Exits the process. */
+  /** Ends the node. */
   readonly refuse: (error: RefusalError) => void;
 }
 
@@ -465,7 +480,7 @@ export function startBackgroundWork(
   void node.whenTerminated.then(() => scope.stop());
 }
 
-/** Waits for the node to stop, closes the servers and exits the process. */
+/** Waits for the node to stop, closes the servers and exits. */
 async function exitWhenStopped(context: ServingContext, node: DhtNode, shutdown: GracefulShutdown): Promise<void> {
   const { options, supervisor, processScope, servers, audit, log } = context;
   const termination = await node.whenTerminated;
@@ -482,8 +497,7 @@ async function exitWhenStopped(context: ServingContext, node: DhtNode, shutdown:
   processScope.stop();
   logExitReason(termination, log);
   const exitCode = termination.kind === 'stopped' || termination.kind === 'left' ? EXIT.OK : EXIT.ERROR;
-  if (termination.kind !== 'failed') supervisor?.reportClosed(exitCode);
-  exitProcess(exitCode);
+  exit(context, exitCode);
 }
 
 function createNodeDeps(context: ServingContext, network: NodeNetwork, refuse: Provisioning['refuse']): NodeDeps {
@@ -491,7 +505,7 @@ function createNodeDeps(context: ServingContext, network: NodeNetwork, refuse: P
   const disk =
     supervisor === null
       ? new SingleDriveDisk(getNodeDirectory(settings.dataDir, settings))
-      : new DriveDisk(settings.dataDir, supervisor.directoryId);
+      : new DriveDisk(supervisor.resources.io, settings.dataDir, supervisor.directoryId);
   const error = checkBootstrapKey(settings, supervisor !== null) ?? checkInitialNodes(settings);
   const refusal = error && {
     onBootstrapAlone: () => refuse(error),

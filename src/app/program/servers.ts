@@ -49,6 +49,7 @@ import { capConcurrentRequests, type ConnectionLimits } from '../../platform/run
 import { readConsolePage } from '../../platform/runtime/program/console-page.ts';
 import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http/http-server.ts';
 import { NODE_HEAP } from '../../platform/runtime/process/node-heap.ts';
+import type { NodeResources } from '../../platform/runtime/process/node-resources.ts';
 import { getProgramCommand } from '../../platform/runtime/program/program-command.ts';
 import type { TlsIdentity } from '../../platform/runtime/http/tls-identity.ts';
 import { createMinioFilesReader } from '../../migration/conversion/state-files.ts';
@@ -83,6 +84,7 @@ export interface Supervision {
   readonly ports: { readonly httpPort: number; readonly adminPort: number; readonly consolePort: number };
   /** Returns the address that connected to the supervisor's admin port, or null if the request came directly. */
   getForwardedPeer(req: Parameters<App>[0]): string | null;
+  readonly resources: Pick<NodeResources, 'defer'>;
 }
 
 export interface ServersDeps {
@@ -463,14 +465,16 @@ async function startClientServer(
   return server;
 }
 
-function startServer(context: AppContext, app: App, listener: Listener): Promise<HttpServer> {
+async function startServer(context: AppContext, app: App, listener: Listener): Promise<HttpServer> {
   const operationsMax = capConcurrentRequests(listener.connectionsMax, MAX_OPERATIONS);
   const trace = context.services.tracer.feed;
-  return HttpServer.start(withRequestContext({ ...context, operationsMax, trace }, app), {
+  const server = await HttpServer.start(withRequestContext({ ...context, operationsMax, trace }, app), {
     ...listener,
     progress: HTTP_STALL_THRESHOLDS,
     formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, context.requestIds.next()),
   });
+  context.supervisor?.resources.defer(() => server.close(0));
+  return server;
 }
 
 /** Adds the name of the port's flag to an EADDRINUSE error. */

@@ -23,6 +23,7 @@ import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
 import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
 import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
+import { shrinkHeapAfterStartup } from '../../platform/runtime/process/node-heap.ts';
 import { onStopSignal } from '../../platform/runtime/process/process-signals.ts';
 import { getBuildInfo } from '../../platform/runtime/program/program-version.ts';
 import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
@@ -106,7 +107,7 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
   const { httpListen } = getBindInterfaces(settings);
   const gateway = await withPortHint('--http-port', acceptConnections(httpListen, settings.httpPort, routeGateway));
   const requestIds = new RequestIds(random);
-  const adminPort = await openAdminPorts(settings, { clock, log, requestIds, supervisor });
+  const admin = await openAdminPorts(settings, { clock, log, requestIds, supervisor });
   const consoleListen = server === undefined ? httpListen : (server.minio.consoleListen ?? null);
   const acceptConsole = (host: string, port: number): ReturnType<typeof acceptConnections> =>
     acceptConnections(host, port, (connection) => supervisor.route('console', connection));
@@ -125,18 +126,22 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
     log.info('Supervisor stopping', { signal });
     notifySystemd('STOPPING', log);
     void supervisor.stop(closeListeners).then(() => {
+      // A hung drive can keep this process from exiting, and its successor needs the ports.
+      consoleListener?.close();
+      admin.close();
       log.info('Supervisor stopped');
       exitProcess(EXIT.OK);
     });
   });
   const ports = {
     httpPort: gateway.port,
-    adminPort,
+    adminPort: admin.port,
     consolePort: consoleListener?.port ?? 0,
     ...(website && { websitePort: website.port }),
   };
   (server?.announce ?? announceServer)(server === undefined ? 'node' : 'server', settings, ports);
   await supervisor.start(ports);
+  shrinkHeapAfterStartup();
   if (supervisor.isStopping) return;
   log.info('Supervisor listening', { ...ports, drives: supervisor.listStatuses().length });
   if (!(await supervisor.waitUntilServing())) return;
@@ -178,8 +183,8 @@ async function createSupervisor(
   return { supervisor, routeGateway };
 }
 
-/** Opens the admin port and the optional probe port. Returns the bound admin port. */
-async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<number> {
+/** Opens the admin port and the optional probe port. `port` is the bound admin port. */
+async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<{ port: number; close: () => void }> {
   const { requestIds, supervisor } = deps;
   const { listen, adminListen } = getBindInterfaces(settings);
   const limits = getConfiguredConnectionLimits(settings);
@@ -204,9 +209,11 @@ async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<
     forward: (req, res) => forwardToPrimary(supervisor, req, res),
   });
   const admin = await withPortHint('--admin-port', start(app, adminListen, settings.adminPort, limits.admin));
-  if (settings.probePort !== null)
-    await withPortHint('--probe-port', start(createProbesApp(checks), listen, settings.probePort, limits.probes));
-  return admin.port;
+  const probes =
+    settings.probePort === null
+      ? null
+      : await withPortHint('--probe-port', start(createProbesApp(checks), listen, settings.probePort, limits.probes));
+  return { port: admin.port, close: () => [admin, probes].forEach((server) => void server?.close(0)) };
 }
 
 function assessSupervisor(supervisor: Supervisor): ReturnType<typeof assessHost> {

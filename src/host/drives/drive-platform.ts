@@ -1,4 +1,5 @@
 /** The files and processes of the drive supervisor, which the simulator replaces. */
+import { availableParallelism } from 'node:os';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import {
   readDrive,
@@ -8,18 +9,19 @@ import {
   writeDrive,
 } from '../../platform/runtime/disk/drive-files.ts';
 import { isDirectoryLocked, revalidate } from '../../platform/runtime/disk/directory-lock.ts';
+import { POOL_THREADS } from '../../platform/runtime/disk/drive-io.ts';
+import { isLockedByKilledProcess } from '../../platform/runtime/disk/killed-holder.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
+import { getOpenFileLimit } from '../../platform/runtime/network/connection-limits.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { SupervisedProcess } from '../../platform/runtime/process/supervised-process.ts';
+import { acceptConnections, SupervisedProcess } from '../../platform/runtime/process/supervised-process.ts';
+import { scaleYoungGeneration } from '../../platform/runtime/process/v8-flags.ts';
 import { readIdentity } from '../../storage/directory/identity-file.ts';
 import { checkConversionSpace } from '../../upgrade/directory/conversion-space.ts';
 import { lockStartupDirectory } from '../startup-lock.ts';
-import type { NodeCommand, NodeReport } from './drive-state.ts';
-
-export type NodeProcess = Pick<
-  SupervisedProcess<NodeCommand, NodeReport>,
-  'pid' | 'exited' | 'send' | 'kill' | 'dropQueuedConnections'
->;
+import { DRIVE_NODE_COMMAND } from './drive-state.ts';
+import { getPoolThreads, type ProcessLimits } from './process-messages.ts';
+import { SharedProcess, type SharedProcessDeps } from './shared-process.ts';
 
 /** A hung drive must not keep the others from starting. */
 const SPACE_CHECK_TIMEOUT_MS = 60_000;
@@ -32,7 +34,9 @@ export const DRIVE_PLATFORM = {
   renameNodeDirectory,
   // A data directory may be a symbolic link, which the trailing dot resolves.
   revalidateDirectory: (directory: string): Promise<void> => revalidate(`${directory}/.`),
-  isDirectoryLocked,
+  // A node takes over the lock of a killed process.
+  isDirectoryLocked: async (directory: string): Promise<boolean> =>
+    (await isDirectoryLocked(directory)) && !(await isLockedByKilledProcess(directory)),
   lockStartupDirectory,
   readMembers,
   checkConversionSpace: async (
@@ -43,8 +47,15 @@ export const DRIVE_PLATFORM = {
     const checking = checkConversionSpace(new NodeDisk(), volumes, reserveMib, onMeasure);
     await new Sleeper(new NodeClock()).withTimeout(checking, SPACE_CHECK_TIMEOUT_MS);
   },
-  spawn: (args: readonly string[], onReport: (report: NodeReport) => void): NodeProcess =>
-    new SupervisedProcess<NodeCommand, NodeReport>(args, onReport),
+  // The cores respect the CPU affinity and a container's CPU limit.
+  getProcessLimits: (): ProcessLimits => ({ coreCount: availableParallelism(), openFilesMax: getOpenFileLimit() }),
+  openProcess: (directories: readonly string[]): Pick<SharedProcess, 'start'> => {
+    const env = { ...process.env, UV_THREADPOOL_SIZE: String(getPoolThreads(POOL_THREADS, directories.length)) };
+    const execArgv = scaleYoungGeneration(process.execArgv, directories.length);
+    const spawn: SharedProcessDeps['spawn'] = (onReport) =>
+      new SupervisedProcess([DRIVE_NODE_COMMAND, ...directories], onReport, { env, execArgv });
+    return new SharedProcess({ clock: new NodeClock(), spawn, acceptConnections });
+  },
 };
 export type DrivePlatform = typeof DRIVE_PLATFORM;
 

@@ -7,7 +7,7 @@ import type { ExternalKeyId } from '../../model/encryption/object-cipher.ts';
 import { MAX_FAULT_TEXT_BYTES, MAX_FAULTS, type DriveFault } from '../../rpc/protocol/health-messages.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 
-/** The first argument of a supervised node. Its settings, which may contain secrets, arrive as a message. */
+/** The first argument of a node process, before its drives. The settings may contain secrets, and arrive as a message. */
 export const DRIVE_NODE_COMMAND = 'drive-node';
 
 /**
@@ -98,9 +98,7 @@ export type NodeEvent =
   /** The supervisor responds with `drive-reply`. */
   | { readonly driveRequest: DriveRequest & { readonly id: number } }
   /** The startup has failed. A fatal failure applies to the nodes of all drives, so the supervisor must exit. */
-  | { readonly isFatal: boolean }
-  /** The node has closed its store and its ports, so that another process can take its place. */
-  | { readonly exitCode: number };
+  | { readonly isFatal: boolean };
 
 /** A heartbeat, with at most one event. */
 export type NodeReport = NodeHeartbeat | (NodeHeartbeat & NodeEvent);

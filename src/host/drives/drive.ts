@@ -1,4 +1,4 @@
-/** One drive of the supervisor: its files, its node process and its restart backoff. */
+/** One drive of the supervisor: its files, its node and its restart backoff. */
 import { dirname, resolve as resolvePath } from 'node:path';
 import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import type { NodeSettings } from '../../config/settings.ts';
@@ -12,14 +12,13 @@ import { encryptSecret } from '../../iam/identity/secret-encryption.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import type { DriveContents } from '../../platform/runtime/disk/drive-files.ts';
 import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
-import type { Connection, ProcessExit } from '../../platform/runtime/process/supervised-process.ts';
+import type { Connection } from '../../platform/runtime/process/supervised-process.ts';
 import { releaseIfConfirmed, type EnrollmentGrant } from '../enrollment/enrollment-rules.ts';
 import type { Inspection } from './drive-plan.ts';
-import { DRIVE_PLATFORM, type DrivePlatform, type NodeProcess } from './drive-platform.ts';
+import { DRIVE_PLATFORM, type DrivePlatform } from './drive-platform.ts';
 import {
   assessMembership,
   assessNode,
-  DRIVE_NODE_COMMAND,
   getRestartDelayMs,
   HEARTBEAT_LATE_MS,
   listDriveFaults,
@@ -31,6 +30,7 @@ import {
   type PublicPorts,
   type RootKeyReply,
 } from './drive-state.ts';
+import type { NodeExit, NodeRun, SharedProcess } from './shared-process.ts';
 
 export const DRIVE_TIMEOUT_MS = 5_000;
 /** Interval between inspections of a drive that cannot be used. */
@@ -40,8 +40,6 @@ const HANDOFF_TIMEOUT_MS = 15_000;
 /** Loading the program is slow when all nodes start at once on a busy host. */
 const STARTUP_TIMEOUT_FACTOR = 5;
 const ROOT_KEY_CHECK_TIMEOUT_MS = 3_000;
-/** How long the process of a closed node may take to exit before it is abandoned. */
-const EXIT_TIMEOUT_MS = 3_000;
 const OFFLINE_REASON =
   'it was taken offline. Run "dht drive replace" for a new drive, or "dht drive online" for the same one';
 
@@ -49,6 +47,7 @@ export interface DriveDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly platform?: DrivePlatform | undefined;
+  readonly process: Pick<SharedProcess, 'start'>;
   readonly proxyToken: string;
   readonly socketDirectory?: string | null | undefined;
   /** Set if the command is `dht server`. */
@@ -65,7 +64,9 @@ export class Drive {
   readonly directory: string;
   readonly #deps: DriveDeps;
   readonly #platform: DrivePlatform;
-  #process: NodeProcess | null = null;
+  #run: NodeRun | null = null;
+  /** Killed processes that are blocked in the kernel, and still have the drive's files open. */
+  #blockedProcessCount = 0;
   #report: NodeReport | null = null;
   #heardAtMs = 0;
   /** Null once the heartbeat is late. */
@@ -95,19 +96,19 @@ export class Drive {
     this.#platform = deps.platform ?? DRIVE_PLATFORM;
   }
 
-  /** False for a killed process, which may never exit if it is blocked on its drive. */
+  /** False for a killed node, which may never exit if it is blocked on its drive. */
   get isRunning(): boolean {
-    return this.#process !== null && !this.#isKilled;
+    return this.#run !== null && !this.#isKilled;
   }
 
-  /** How the previous process exited. Null if none has, or if a signal killed it. */
+  /** How the previous node exited. Null if none has, or if a signal killed it. */
   get exitCode(): number | null {
     return this.#exitCode;
   }
 
   /** Whether it is time to try starting the node. */
   get isDue(): boolean {
-    if (this.#process !== null || this.#isOffline || this.#report?.state === 'left') return false;
+    if (this.#run !== null || this.#isOffline || this.#report?.state === 'left') return false;
     return this.#deps.clock.monotonicNow() >= this.#dueAtMs;
   }
 
@@ -118,7 +119,8 @@ export class Drive {
 
   /** `offline` only once neither the node nor the supervisor can have a file open. */
   get serviceState(): SupervisedDrive['state'] {
-    if (this.#isOffline) return this.#process !== null || this.#hasPendingIo ? 'stopping' : 'offline';
+    const isInUse = this.#run !== null || this.#blockedProcessCount > 0 || this.#hasPendingIo;
+    if (this.#isOffline) return isInUse ? 'stopping' : 'offline';
     return this.isRunning ? 'running' : 'stopped';
   }
 
@@ -130,7 +132,7 @@ export class Drive {
     this.#deps.onUnhealthy?.();
   }
 
-  /** Makes the node due, as soon as any previous process has exited. */
+  /** Makes the node due, as soon as any previous one has exited. */
   resume(): void {
     this.#isOffline = false;
     this.#killAtMs = Infinity;
@@ -176,13 +178,13 @@ export class Drive {
       name: this.#name,
       restarts: Math.max(0, this.#starts - 1),
       ...this.#assess(),
-      adminPort: this.#process === null ? null : (this.#report?.adminPort ?? null),
+      adminPort: this.#run === null ? null : (this.#report?.adminPort ?? null),
     };
   }
 
   #assess(): Pick<DriveStatus, 'state' | 'reason'> {
     if (this.#isOffline) return { state: 'offline', reason: OFFLINE_REASON };
-    if (this.#process !== null) return assessNode(this.#report, this.#getSilentMs());
+    if (this.#run !== null) return assessNode(this.#report, this.#getSilentMs());
     if (this.#report?.state === 'left') return assessNode(this.#report, 0);
     return this.#failure === null ? assessNode(null, 0) : { state: 'failed', reason: this.#failure };
   }
@@ -271,29 +273,17 @@ export class Drive {
   #spawn(settings: NodeSettings, directoryId: string, ports: PublicPorts): void {
     const { clock, log, proxyToken, socketDirectory = null, minio = null, onReport } = this.#deps;
     const startedAtMs = clock.monotonicNow();
-    let exitTimer: Timer | undefined;
-    const handleExit = (exit: ProcessExit): void => {
-      exitTimer?.cancel();
-      if (this.#process === child) this.#handleExit(exit, clock.monotonicNow() - startedAtMs);
-    };
-    // A read of another drive can hang so that no signal ends it, and the process cannot exit until it returns.
-    const abandon = (code: number): void => {
-      child.kill();
-      child.dropQueuedConnections();
-      handleExit({ code, description: `exit code ${code}, but its process is blocked in the kernel` });
-    };
-    const child = this.#platform.spawn([DRIVE_NODE_COMMAND, this.directory], (report) => {
-      if (this.#process !== child) return;
+    const run = this.#deps.process.start((report) => {
+      if (this.#run !== run) return;
       this.#recordReport(report);
-      if ('exitCode' in report) exitTimer ??= clock.after(EXIT_TIMEOUT_MS, () => abandon(report.exitCode));
-      else if ('rootKeyCheck' in report) this.#rootKeyChecks.get(report.rootKeyCheck.id)?.(report);
+      if ('rootKeyCheck' in report) this.#rootKeyChecks.get(report.rootKeyCheck.id)?.(report);
       else if ('driveRequest' in report) {
         const { id, ...request } = report.driveRequest;
-        void this.#deps.onDriveRequest?.(request).then((outcome) => child.send({ kind: 'drive-reply', id, outcome }));
+        void this.#deps.onDriveRequest?.(request).then((outcome) => run.send({ kind: 'drive-reply', id, outcome }));
       }
       onReport(report);
     });
-    this.#process = child;
+    this.#run = run;
     this.#report = null;
     this.#heardAtMs = startedAtMs;
     this.#name = formatAddress(settings);
@@ -304,9 +294,9 @@ export class Drive {
     this.#sentSiblings = '';
     this.#nodeDirectory = resolvePath(getNodeDirectory(this.directory, settings));
     this.#starts++;
-    child.send({ kind: 'start', settings, minio, directoryId, ports, proxyToken, socketDirectory });
-    log.info('Started the node of a drive', { drive: this.directory, node: this.#name, pid: child.pid });
-    void child.exited.then(handleExit);
+    run.send({ kind: 'start', settings, minio, directoryId, ports, proxyToken, socketDirectory });
+    log.info('Started the node of a drive', { drive: this.directory, node: this.#name, pid: run.pid });
+    void run.exited.then((exit) => this.#handleExit(exit, clock.monotonicNow() - startedAtMs));
   }
 
   #recordReport(report: NodeReport): void {
@@ -324,7 +314,7 @@ export class Drive {
 
   send(command: NodeCommand, connection?: Connection): void {
     if (command.kind === 'stop') this.#isStopping = true;
-    this.#process?.send(command, connection);
+    this.#run?.send(command, connection);
   }
 
   /** Sends only changes, and none to an unresponsive node, for which they would accumulate. */
@@ -352,7 +342,7 @@ export class Drive {
     // The supervisor was paused too, as when a laptop sleeps.
     if (nowMs - this.#checkedAtMs > HANDOFF_TIMEOUT_MS) this.#heardAtMs = nowMs;
     this.#checkedAtMs = nowMs;
-    if (this.#getSilentMs() > HANDOFF_TIMEOUT_MS) this.#process?.dropQueuedConnections();
+    if (this.#getSilentMs() > HANDOFF_TIMEOUT_MS) this.#run?.dropQueuedConnections();
     const limitMs = this.#report === null ? STARTUP_TIMEOUT_FACTOR * timeoutMs : timeoutMs;
     if (this.#getSilentMs() > limitMs || nowMs > this.#killAtMs) this.kill();
   }
@@ -362,16 +352,18 @@ export class Drive {
     if (!this.isRunning) return;
     this.#deps.log.error('Killing the unresponsive node of a drive', { drive: this.directory, node: this.#name });
     this.#isKilled = true;
-    this.#process?.kill();
+    this.#run?.kill();
   }
 
   #getSilentMs(): number {
     return this.#deps.clock.monotonicNow() - this.#heardAtMs;
   }
 
-  #handleExit(exit: ProcessExit, uptimeMs: number): void {
+  #handleExit(exit: NodeExit, uptimeMs: number): void {
     const { clock, log, onExit } = this.#deps;
-    this.#process = null;
+    this.#run = null;
+    if (exit.whenReleased !== undefined) this.#blockedProcessCount++;
+    void exit.whenReleased?.then(() => this.#blockedProcessCount--);
     this.#exitCode = exit.code;
     this.#failure = this.#report?.state === 'failed' ? this.#report.reason : `the node exited (${exit.description})`;
     this.#restartDelayMs = getRestartDelayMs(this.#restartDelayMs, uptimeMs);

@@ -5,7 +5,9 @@ import type { NodeSettings } from '../../config/settings.ts';
 import { assertNever } from '../../common/domain/errors/assert.ts';
 import type { DriveControl } from '../../common/domain/drives/drive-control.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
+import type { Pipes } from '../../common/ports/pipes.ts';
 import type { SiblingDrives } from '../../common/ports/sibling-drives.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { AuthRequirement } from '../../iam/identity/auth-requirement.ts';
@@ -13,11 +15,12 @@ import type { SecretProtection } from '../../iam/identity/secret-protection.ts';
 import type { ExternalKey } from '../../model/encryption/external-key.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
-import { exitProcess } from '../../platform/runtime/process/exit-process.ts';
+import { NodeResources } from '../../platform/runtime/process/node-resources.ts';
+import type { HashThreads } from '../../platform/runtime/sealing/hash-threads.ts';
 import type { HttpServer } from '../../platform/runtime/http/http-server.ts';
-import { POOL_THREADS } from '../../platform/runtime/disk/read-limit.ts';
+import { DriveIo } from '../../platform/runtime/disk/drive-io.ts';
 import { openSiblingFile } from '../../platform/runtime/disk/sibling-file.ts';
-import { connectToParent, type Connection } from '../../platform/runtime/process/supervised-process.ts';
+import type { Connection } from '../../platform/runtime/process/supervised-process.ts';
 import type { DriveFault } from '../../rpc/protocol/health-messages.ts';
 import { getParity } from '../refusal.ts';
 import {
@@ -30,12 +33,22 @@ import {
   type PublicPorts,
   type RootKeyCheck,
 } from './drive-state.ts';
+import type { RunCommand, RunReport } from './process-messages.ts';
 
-/** The mutable state from which a node's process reports its health. */
+/** What the nodes of one process share. */
+export interface ProcessServices {
+  /** Each drive's share of the thread pool. */
+  readonly driveThreads: number;
+  readonly pipes: Pipes;
+  readonly sealers: HashThreads;
+  readonly readProcessMetrics: () => Promise<string>;
+}
+
+/** The mutable state from which a node reports its health. */
 export interface NodeProcessState {
   /** Null until the node has started. */
   node: DhtNode | null;
-  /** The prerequisite that the process is waiting for before it starts the node, if any. */
+  /** The prerequisite that the node is waiting for before it starts, if any. */
   waitReason: string | null;
   /** Why the node's startup is blocked, if it is. */
   blockedReason: string | null;
@@ -73,15 +86,14 @@ export class SupervisorLink {
   readonly socketDirectory: string | null;
   warnings: readonly string[] = [];
   faults: readonly DriveFault[] = [];
-  readonly siblingDrives: SiblingDrives = {
-    // These count toward the limit on reads, so they take no thread from an fsync.
-    threadsMax: Math.floor(POOL_THREADS / 4),
-    findDirectory: (memberName) => this.#siblingDirectories.get(memberName),
-    open: openSiblingFile,
-  };
+  readonly process: ProcessServices;
+  readonly resources: NodeResources;
+  readonly siblingDrives: SiblingDrives;
   #siblingDirectories = new Map<string, string>();
   readonly #proxyToken: string;
-  readonly #send: (report: NodeReport) => void;
+  readonly #send: (report: RunReport) => void;
+  #peerPort: { readonly opening: PromiseWithResolvers<void>; readonly accept: (it: Connection) => void } | null = null;
+  #hasExited = false;
   readonly #driveRequests = new Map<number, (outcome: DriveOutcome) => void>();
   #nextRequestId = 0;
   #node: SupervisedNode | null = null;
@@ -89,9 +101,10 @@ export class SupervisorLink {
   #isReady = false;
   #finalState: Pick<NodeReport, 'state' | 'reason'> | null = null;
 
-  private constructor(
+  constructor(
     { settings, minio, directoryId, ports, proxyToken, socketDirectory }: Extract<NodeCommand, { kind: 'start' }>,
-    send: (report: NodeReport) => void,
+    process: ProcessServices,
+    send: (report: RunReport) => void,
   ) {
     this.settings = settings;
     this.minio = minio;
@@ -100,21 +113,45 @@ export class SupervisorLink {
     this.socketDirectory = socketDirectory;
     this.#proxyToken = proxyToken;
     this.#send = send;
+    this.process = process;
+    this.resources = new NodeResources(new DriveIo(process.driveThreads));
+    this.siblingDrives = this.#createSiblingDrives();
   }
 
-  /** Waits for the node's settings. Resolves to null if this process has no supervisor. */
-  static connect(): Promise<SupervisorLink | null> {
-    return new Promise((resolve) => {
-      let link: SupervisorLink | null = null;
-      const send = connectToParent((message, connection) => {
-        const command = message as NodeCommand;
-        if (command.kind !== 'start') return void (link !== null && link.#handle(command, connection));
-        link = new SupervisorLink(command, (report) => send?.(report));
-        resolve(link);
-      });
-      if (send === null) resolve(null);
-    });
+  /** Another drive may hang, so these reads take none of the node's own threads, and do not delay its exit. */
+  #createSiblingDrives(): SiblingDrives {
+    const io = new DriveIo(this.process.driveThreads);
+    this.resources.defer(() => io.close());
+    return {
+      threadsMax: Math.floor(this.process.driveThreads / 4),
+      findDirectory: (memberName) => this.#siblingDirectories.get(memberName),
+      open: (path) => openSiblingFile(io, path),
+    };
   }
+
+  /** Whether the node's HTTP ports are open. */
+  get isServing(): boolean {
+    return this.#node !== null && !this.#hasExited;
+  }
+
+  /** Ends the node as the end of its process would. The supervisor learns of it once the drive has been released. */
+  exit(code: number): void {
+    if (this.#hasExited) return;
+    this.#hasExited = true;
+    void this.resources.close().then(() => this.#send({ kind: 'exit', code }));
+  }
+
+  /** See `NodeNetworkOptions.openPort`. */
+  readonly openPeerPort = async (host: string, port: number, accept: (it: Connection) => void): Promise<() => void> => {
+    const opening = Promise.withResolvers<void>();
+    this.#peerPort = { opening, accept };
+    if (!this.#hasExited) this.#send({ kind: 'listen', host, port });
+    await opening.promise;
+    return () => {
+      this.#peerPort = null;
+      this.#send({ kind: 'unlisten' });
+    };
+  };
 
   /** Starts to report the node's state and to accept connections. */
   attach(node: SupervisedNode): void {
@@ -159,13 +196,8 @@ export class SupervisorLink {
     else this.#finish('failed', termination.detail);
   }
 
-  /** Call only after the store and all listeners have been closed. */
-  reportClosed(exitCode: number): void {
-    this.#report({ exitCode });
-  }
-
   reportStartupFailure(reason: string, isFatal: boolean): void {
-    this.#send({ state: 'failed', reason, isFatal, isMember: false, adminPort: 0 });
+    this.#send({ kind: 'report', report: { state: 'failed', reason, isFatal, isMember: false, adminPort: 0 } });
   }
 
   #finish(state: NodeReport['state'], reason: string): void {
@@ -174,7 +206,7 @@ export class SupervisorLink {
   }
 
   #report(event?: NodeEvent): void {
-    if (this.#node === null) return;
+    if (this.#node === null || this.#hasExited) return;
     const { state, servers } = this.#node;
     const health = this.#finalState ?? assessHealth(state, this.minio !== null);
     this.#isReady = health.state === 'ready';
@@ -182,14 +214,9 @@ export class SupervisorLink {
     for (const server of [servers.gateway, servers.website]) server?.drain(this.#isDraining || !this.#isReady);
     const isMember = this.#isReady || state.node?.readiness().isOk === true;
     const cluster = state.node && { clusterId: state.node.clusterId };
-    this.#send({
-      ...health,
-      ...cluster,
-      ...event,
-      isMember,
-      isProvisioned: state.isProvisioned,
-      adminPort: servers.ports.adminPort,
-    });
+    const { isProvisioned } = state;
+    const { adminPort } = servers.ports;
+    this.#send({ kind: 'report', report: { ...health, ...cluster, ...event, isMember, isProvisioned, adminPort } });
   }
 
   #reportRootKey(id: number, check: RootKeyCheck): void {
@@ -210,10 +237,18 @@ export class SupervisorLink {
     this.#finish('closed', 'the node is stopping');
   }
 
-  #handle(command: Exclude<NodeCommand, { kind: 'start' }>, connection: Connection | undefined): void {
+  handle(command: Exclude<RunCommand, { kind: 'start' }>, connection?: Connection): void {
+    if (this.#hasExited) return void connection?.destroy();
     switch (command.kind) {
       case 'connection':
-        return connection === undefined ? undefined : this.#node?.servers[command.server]?.adopt(connection);
+        return connection && this.#node?.servers[command.server]?.adopt(connection);
+      case 'peer-connection':
+        return connection && (this.#peerPort === null ? void connection.destroy() : this.#peerPort.accept(connection));
+      case 'listening':
+        if (command.error === null) return this.#peerPort?.opening.resolve();
+        return this.#peerPort?.opening.reject(Object.assign(new Error(), command.error));
+      case 'abort':
+        return this.exit(EXIT.ERROR);
       case 'faults':
         this.faults = command.faults;
         return void (this.warnings = command.warnings);
@@ -230,7 +265,7 @@ export class SupervisorLink {
       case 'close-gateway':
         return void this.#closeGateway();
       case 'stop':
-        return this.#node === null ? exitProcess(0) : this.#node.stop();
+        return this.#node === null ? this.exit(EXIT.OK) : this.#node.stop();
       default:
         return assertNever(command);
     }

@@ -1,4 +1,4 @@
-/** Runs one node process per drive, restarts those that fail, and hands each connection to one that can serve it. */
+/** Runs one node per drive, restarts those that fail, and hands each connection to one that can serve it. */
 import { resolve } from 'node:path';
 import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
@@ -56,6 +56,7 @@ import {
   type NodeCommand,
   type PublicPorts,
 } from './drive-state.ts';
+import { getProcessCount } from './process-messages.ts';
 import { findNamesake, findRenameId, planRename, type HostRename } from './host-rename.ts';
 
 const TICK_MS = 250;
@@ -109,6 +110,8 @@ export class Supervisor implements EnrollingDrives {
   readonly #settings: NodeSettings;
   readonly #deps: SupervisorDeps;
   readonly #drives: readonly Drive[];
+  /** The data directories of each node process. */
+  readonly #processDirectories: readonly (readonly string[])[];
   #manifest: DriveManifest | null = null;
   #secret: string | null = null;
   #seed: string | null = null;
@@ -133,10 +136,15 @@ export class Supervisor implements EnrollingDrives {
     const { log, platform = DRIVE_PLATFORM, onWait = () => undefined } = deps;
     this.#startupLock = new StartupLock({ scope: this.#scope, log, platform, onWait });
     this.proxyToken = deps.random.hex(PROXY_TOKEN_BYTES);
-    this.#drives = listDataDirectories(settings.dataDir).map(
-      (directory) =>
+    const directories = listDataDirectories(settings.dataDir);
+    const count = getProcessCount(settings.driveProcesses, directories.length, platform.getProcessLimits());
+    this.#processDirectories = [...Map.groupBy(directories, (_, index) => index % count).values()];
+    const processes = this.#processDirectories.map(platform.openProcess);
+    this.#drives = directories.map(
+      (directory, index) =>
         new Drive(directory, {
           ...deps,
+          process: assertDefined(processes[index % count], 'the process of a drive'),
           minio: deps.minio && selectVolume(deps.minio, directory),
           proxyToken: this.proxyToken,
           onReport: (report) => {
@@ -613,7 +621,12 @@ export class Supervisor implements EnrollingDrives {
     const assignment = { directory, port: decision.port, manifest, driveCount, runningPorts, cacheMib };
     // A node that found no secret file would listen on the network without authentication.
     const secret = this.#deps.enroll && { storedSecret: inspection.secret ?? this.#secret };
-    drive.start({ ...deriveNodeSettings(this.#settings, assignment), ...secret, directoryCount }, directoryId, ports);
+    const sharing = {
+      directoryCount,
+      processCount: this.#processDirectories.length,
+      drivesInProcess: this.#processDirectories.find((group) => group.includes(directory))?.length ?? 1,
+    };
+    drive.start({ ...deriveNodeSettings(this.#settings, assignment), ...secret, ...sharing }, directoryId, ports);
   }
 
   get #kmsKey(): StaticKey | null {

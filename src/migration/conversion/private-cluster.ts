@@ -48,11 +48,9 @@ export async function withPrivateCluster(
   work: PrivateWork,
 ): Promise<void> {
   const { promise: listening, resolve } = Promise.withResolvers<{ readonly httpPort: number }>();
-  const child = new SupervisedProcess<ServerSetup, Awaited<typeof listening>>(
-    [CONVERSION_COMMAND],
-    resolve,
-    MALLOC_TUNING,
-  );
+  const child = new SupervisedProcess<ServerSetup, Awaited<typeof listening>>([CONVERSION_COMMAND], resolve, {
+    env: { ...MALLOC_TUNING, ...process.env },
+  });
   const http = new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES });
   const sleeper = new Sleeper(clock);
   const key = { id: 'conversion', secret: new NodeRandom().hex(SECRET_BYTES) };

@@ -1,6 +1,6 @@
 /**
- * Implements the Meter interface for Prometheus. Each node has its own registry, so tests can run several nodes in one
- * process. Declared label sets are initialized to zero, because `rate()` misses the first event of a new series.
+ * Implements the Meter interface for Prometheus. Each node has its own meter, because a process can run several
+ * nodes. Declared label sets are initialized to zero, because `rate()` misses the first event of a new series.
  *
  * prom-client provides only the process's default metrics. It validates and hashes labels on every event and formats
  * every series at each scrape, which would dominate an idle node's CPU time. Here, only changed series are formatted.
@@ -41,15 +41,24 @@ interface HistogramSeries extends ScalarSeries {
   readonly counts: Float64Array;
 }
 
+/** Starts to collect the default metrics of the process. Returns a function that formats them. */
+export function createProcessMetrics(): () => Promise<string> {
+  const registry = new prom.Registry();
+  prom.collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: HOUR_MS });
+  for (const name of EXCLUDED_METRICS) registry.removeSingleMetric(name);
+  return () => registry.metrics();
+}
+
 export class PromMeter implements Meter {
-  readonly #registry = new prom.Registry();
+  /** Of the exposition format. */
+  readonly contentType: string = prom.Registry.PROMETHEUS_CONTENT_TYPE;
+  readonly #readProcessMetrics: () => Promise<string>;
   readonly #scrapeCallbacks: ((namesBuckets: boolean) => void)[] = [];
   /** By metric name. Each returns the lines of its family. */
   readonly #formatters = new Map<string, () => string>();
 
-  constructor(options: PromMeterOptions) {
-    prom.collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: HOUR_MS });
-    for (const name of EXCLUDED_METRICS) this.#registry.removeSingleMetric(name);
+  constructor(options: PromMeterOptions, readProcessMetrics = createProcessMetrics()) {
+    this.#readProcessMetrics = readProcessMetrics;
     const { version, revision, nodeVersion } = options;
     this.gauge({
       name: 'dht_build_info',
@@ -58,16 +67,11 @@ export class PromMeter implements Meter {
     }).set(1, { version, revision, node_version: nodeVersion });
   }
 
-  /** Content-Type of the exposition format. */
-  get contentType(): string {
-    return this.#registry.contentType;
-  }
-
   async text(namesBuckets = false): Promise<string> {
     // The series are refreshed and formatted in one step, so that no concurrent scrape sees the names of this one.
     for (const refresh of this.#scrapeCallbacks) refresh(namesBuckets);
     const families = Array.from(this.#formatters.values(), (format) => format());
-    return [await this.#registry.metrics(), ...families].join('\n');
+    return [await this.#readProcessMetrics(), ...families].join('\n');
   }
 
   counter(options: MetricOptions): Counter {

@@ -63,6 +63,12 @@ tests:
       - { series: 'process_start_time_seconds{namespace="s",job="dht",instance="a"}', values: '0x10 1x10 2x10 3x10 4x30' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtNodeRestarting",alertstate="firing"}) or vector(0)', eval_time: 58m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtNodeRestarting fires for a drive whose process keeps running
+    interval: 1m
+    input_series:
+      - { series: 'dht_drive_restarts_total{namespace="s",job="dht",instance="a",drive="/data1"}', values: '0x10 1x10 2x10 3x10 4x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtNodeRestarting",alertstate="firing"}) or vector(0)', eval_time: 58m, exp_samples: [{ labels: '{}', value: 1 }] }
   - name: DhtNodeRestarting does not fire
     interval: 1m
     input_series:

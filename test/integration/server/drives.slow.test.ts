@@ -25,68 +25,75 @@ function isAlive(pid: number): boolean {
   }
 }
 
-test('a drive that fails under load affects only its own node, and the nodes die with the supervisor', async () => {
-  const drives = ['a', 'b', 'c'].map((name) => path.join(directory, name));
-  const [failing = ''] = drives;
-  for (const drive of drives) fs.mkdirSync(drive);
-  const port = await reservePortRange(drives.length);
-  const ports = ['--port', String(port), '--http-port', '0', '--admin-port', '0'];
-  const host = new Program(['node', ...ports, '--data-dir', drives.join()]);
-  const { httpPort, adminPort } = await host.waitForLog('Supervisor listening');
-  const getAdmin = async (route: string): Promise<string> =>
-    (await fetch(`http://127.0.0.1:${String(adminPort)}${route}`)).text();
-  const waitForAdmin = (route: string, text: string): Promise<void> =>
-    waitUntil(
-      // A request that is in flight on the failing node is disconnected.
-      async () => (await getAdmin(route).catch(() => '')).includes(text),
-      () => `${route} lacks ${text}\n${host.stderr}`,
-    );
-  const toUrl = (key: string): string => `http://127.0.0.1:${String(httpPort)}/v1/objects/${key}`;
-  const put = async (key: string): Promise<boolean> => {
-    const response = await fetch(toUrl(key), { method: 'PUT', body: key, headers: { connection: 'close' } });
-    await response.arrayBuffer();
-    return response.ok;
-  };
-  await waitForAdmin('/readyz', '3 of 3 drives');
+test.each([1, 3])(
+  'with %d processes, a failing drive spares the others, which die with the supervisor',
+  async (count) => {
+    const drives = ['a', 'b', 'c'].map((name) => path.join(directory, name));
+    const [failing = ''] = drives;
+    for (const drive of drives) fs.mkdirSync(drive);
+    const port = await reservePortRange(drives.length);
+    const ports = ['--port', String(port), '--http-port', '0', '--admin-port', '0'];
+    const host = new Program(['node', ...ports, '--data-dir', drives.join(), `--drive-processes=${count}`]);
+    const { httpPort, adminPort } = await host.waitForLog('Supervisor listening');
+    const getAdmin = async (route: string): Promise<string> =>
+      (await fetch(`http://127.0.0.1:${String(adminPort)}${route}`)).text();
+    const waitForAdmin = (route: string, text: string): Promise<void> =>
+      waitUntil(
+        // A request that is in flight on the failing node is disconnected.
+        async () => (await getAdmin(route).catch(() => '')).includes(text),
+        () => `${route} lacks ${text}\n${host.stderr}`,
+      );
+    const toUrl = (key: string): string => `http://127.0.0.1:${String(httpPort)}/v1/objects/${key}`;
+    const put = async (key: string): Promise<boolean> => {
+      const response = await fetch(toUrl(key), { method: 'PUT', body: key, headers: { connection: 'close' } });
+      await response.arrayBuffer();
+      return response.ok;
+    };
+    await waitForAdmin('/readyz', '3 of 3 drives');
 
-  const acknowledged: string[] = [];
-  const stopLoad = new AbortController();
-  const load = (async (): Promise<void> => {
-    for (let i = 0; !stopLoad.signal.aborted; i++)
-      if (await put(`k${i}`).catch(() => false)) acknowledged.push(`k${i}`);
-  })();
-  try {
+    const acknowledged: string[] = [];
+    const stopLoad = new AbortController();
+    const load = (async (): Promise<void> => {
+      for (let i = 0; !stopLoad.signal.aborted; i++)
+        if (await put(`k${i}`).catch(() => false)) acknowledged.push(`k${i}`);
+    })();
+    try {
+      await waitUntil(
+        () => acknowledged.length >= 10,
+        () => host.stderr,
+      );
+      // An unmounted drive leaves its mount point, where an upload in flight recreates the body directories.
+      fs.renameSync(failing, `${failing}-unmounted`);
+      fs.mkdirSync(path.join(failing, `localhost_${port}`, 'bodies'), { recursive: true });
+      await waitForAdmin(
+        '/v1/ring',
+        `Drive ${failing} (localhost:${port}) is not serving: the directory holds no data`,
+      );
+    } finally {
+      stopLoad.abort();
+      await load;
+    }
+
+    for (let i = 0; i < 6; i++) expect(await put(`after${i}`)).toBe(true);
+    for (const key of acknowledged.filter((_, i) => i < 10 || i % 20 === 0))
+      expect(await (await fetch(toUrl(key))).text()).toBe(key);
+    expect(fs.readdirSync(failing)).toEqual([`localhost_${port}`]);
+    expect(await getAdmin('/readyz')).toContain('"status": "ok"');
+    const metrics = await getAdmin('/metrics');
+    expect(metrics).toContain(`dht_drive_up{drive="${failing}"} 0`);
+    expect(metrics).toContain(`dht_storage_stalled_seconds{drive="${drives[1] ?? ''}"} 0`);
+    expect(await host.waitForLog('Drive is unusable')).toMatchObject({ drive: failing });
+
+    const pids = Array.from(host.stderr.matchAll(/"pid":(\d+)/g), ([, pid]) => Number(pid));
+    expect(new Set(pids.filter(isAlive)).size).toBe(Math.min(count, 2));
+    expect(metrics.match(/^process_cpu_seconds_total\{.*drive=/gm)).toHaveLength(Math.min(count, 2));
+    host.process.kill('SIGKILL');
     await waitUntil(
-      () => acknowledged.length >= 10,
-      () => host.stderr,
+      () => !pids.some(isAlive),
+      () => 'a node outlived the supervisor',
     );
-    // An unmounted drive leaves its mount point, where an upload in flight recreates the body directories.
-    fs.renameSync(failing, `${failing}-unmounted`);
-    fs.mkdirSync(path.join(failing, `localhost_${port}`, 'bodies'), { recursive: true });
-    await waitForAdmin('/v1/ring', `Drive ${failing} (localhost:${port}) is not serving: the directory holds no data`);
-  } finally {
-    stopLoad.abort();
-    await load;
-  }
-
-  for (let i = 0; i < 6; i++) expect(await put(`after${i}`)).toBe(true);
-  for (const key of acknowledged.filter((_, i) => i < 10 || i % 20 === 0))
-    expect(await (await fetch(toUrl(key))).text()).toBe(key);
-  expect(fs.readdirSync(failing)).toEqual([`localhost_${port}`]);
-  expect(await getAdmin('/readyz')).toContain('"status": "ok"');
-  const metrics = await getAdmin('/metrics');
-  expect(metrics).toContain(`dht_drive_up{drive="${failing}"} 0`);
-  expect(metrics).toContain(`dht_storage_stalled_seconds{drive="${drives[1] ?? ''}"} 0`);
-  expect(await host.waitForLog('Drive is unusable')).toMatchObject({ drive: failing });
-
-  const pids = Array.from(host.stderr.matchAll(/"pid":(\d+)/g), ([, pid]) => Number(pid));
-  expect(pids.filter(isAlive)).toHaveLength(2);
-  host.process.kill('SIGKILL');
-  await waitUntil(
-    () => !pids.some(isAlive),
-    () => 'a node outlived the supervisor',
-  );
-});
+  },
+);
 
 test('a drive stays offline across a restart, until it is brought back or replaced', async () => {
   const drives = ['a', 'b', 'c'].map((name) => path.join(directory, name));
@@ -95,7 +102,7 @@ test('a drive stays offline across a restart, until it is brought back or replac
   const port = await reservePortRange(drives.length + 1);
   const adminPort = port + drives.length;
   const ports = ['--port', String(port), '--http-port', '0', '--admin-port', String(adminPort)];
-  const start = (): Program => new Program(['node', ...ports, '--data-dir', drives.join()]);
+  const start = (): Program => new Program(['node', ...ports, '--data-dir', drives.join(), '--drive-processes=1']);
   let host = start();
   const waitFor = (route: string, text: string, init: RequestInit = {}): Promise<void> =>
     waitUntil(
@@ -117,7 +124,8 @@ test('a drive stays offline across a restart, until it is brought back or replac
 
   await run('offline', '"state": "offline"');
   const pid = Number(new RegExp(`"node":"localhost:${port}","pid":(\\d+)`).exec(host.stderr)?.[1]);
-  expect([pid > 0, isAlive(pid)]).toEqual([true, false]);
+  expect(listOpenFiles(pid)).toContain(`${drives[1]}/`);
+  expect(listOpenFiles(pid)).not.toContain(`${first}/`);
   host.process.kill('SIGTERM');
   await once(host.process, 'exit');
   host = start();
@@ -145,7 +153,7 @@ test('a connection is closed if its node dies during the handoff', async () => {
   const isReady = async (): Promise<boolean> =>
     (await (await fetch(`http://127.0.0.1:${String(adminPort)}/readyz`)).text()).includes('2 of 2');
   await waitUntil(isReady, () => host.stderr);
-  const pids = Array.from(host.stderr.matchAll(/"pid":(\d+)/g), ([, pid]) => Number(pid));
+  const pids = new Set(Array.from(host.stderr.matchAll(/"pid":(\d+)/g), ([, pid]) => Number(pid)));
   for (const pid of pids) process.kill(pid, 'SIGSTOP');
   const socket = net.connect(Number(httpPort), '127.0.0.1').on('error', () => undefined);
   try {
@@ -244,7 +252,7 @@ test("a node's admin port takes the client address only from the supervisor", as
       http.request(options, resolve).on('error', resolve).end();
     });
   const { pid } = await host.waitForLog('Started the node of a drive');
-  for (const port of listEphemeralPorts(Number(pid), Number(ports[1]))) await post(port, '127.0.0.6');
+  for (const port of listListeningPorts(Number(pid))) await post(port, '127.0.0.6');
   await post(Number(adminPort), '127.0.0.5');
   const readAudit = (): string => fs.readFileSync(path.join(directory, 'audit'), 'utf8');
   await waitUntil(() => ['127.0.0.5', '127.0.0.6'].every((address) => readAudit().includes(address)), readAudit);
@@ -261,13 +269,16 @@ test("a node's admin port takes the client address only from the supervisor", as
   expect([status.status, status.text]).toEqual([200, expect.stringContaining('DHT_TRUSTED_PROXIES')]);
 });
 
-function listEphemeralPorts(pid: number, peerPort: number): readonly number[] {
-  const { stdout } = spawnSync('ls', ['-l', `/proc/${pid}/fd`], { encoding: 'utf8' });
+function listOpenFiles(pid: number): string {
+  return spawnSync('ls', ['-l', `/proc/${pid}/fd`], { encoding: 'utf8' }).stdout;
+}
+
+function listListeningPorts(pid: number): readonly number[] {
+  const openFiles = listOpenFiles(pid);
   return fs
     .readFileSync('/proc/net/tcp', 'utf8')
     .split('\n')
     .map((line) => line.trim().split(/\s+/))
-    .filter((fields) => fields[3] === '0A' && stdout.includes(`socket:[${fields[9] ?? ''}]`))
-    .map(([, address = '']) => Number.parseInt(address.slice(-4), 16))
-    .filter((port) => port !== peerPort);
+    .filter((fields) => fields[3] === '0A' && openFiles.includes(`socket:[${fields[9] ?? ''}]`))
+    .map(([, address = '']) => Number.parseInt(address.slice(-4), 16));
 }

@@ -4,7 +4,8 @@
  */
 import { parseSettings, getBindInterfaces, LOOPBACK } from '../../../src/config/parse-settings.ts';
 import type { NodeSettings } from '../../../src/config/settings.ts';
-import type { DrivePlatform, NodeProcess } from '../../../src/host/drives/drive-platform.ts';
+import type { DrivePlatform } from '../../../src/host/drives/drive-platform.ts';
+import type { NodeRun } from '../../../src/host/drives/shared-process.ts';
 import { HEARTBEAT_MS, type NodeReport } from '../../../src/host/drives/drive-state.ts';
 import { Supervisor, type Enroll } from '../../../src/host/drives/supervisor.ts';
 import { Enrollment } from '../../../src/host/enrollment/enrollment.ts';
@@ -213,14 +214,15 @@ export class ServerMachine {
         if (secret !== null) await change(path, { secret });
         await change(path, { manifestText, isConfirmed: false });
       },
-      spawn: (_, onReport) => this.#spawn(process, onReport),
+      getProcessLimits: () => ({ coreCount: 2, openFilesMax: Infinity }),
+      openProcess: () => ({ start: (onReport) => this.#spawn(process, onReport) }),
     };
   }
 
-  #spawn(process: ServerProcess, onReport: (report: NodeReport) => void): NodeProcess {
+  #spawn(process: ServerProcess, onReport: (report: NodeReport) => void): NodeRun {
     let node: DhtNode | null = null;
     let child = process;
-    const send: NodeProcess['send'] = (command) => {
+    const send: NodeRun['send'] = (command) => {
       if (command.kind === 'start')
         this.#runNode(
           (child = { ...process, ...this.#world.wrapNodePorts?.(process, command.settings.port) }),

@@ -62,10 +62,12 @@ class Host {
       writeDrive,
       lockStartupDirectory: this.lock,
       revalidateDirectory: () => Promise.resolve(),
-      spawn: (_args, onReport) => {
-        nodes.push(onReport);
-        return { pid: 1, exited: new Promise(ignore), send: ignore, kill: ignore, dropQueuedConnections: ignore };
-      },
+      openProcess: () => ({
+        start: (onReport) => {
+          nodes.push(onReport);
+          return { pid: 1, exited: new Promise(ignore), send: ignore, kill: ignore, dropQueuedConnections: ignore };
+        },
+      }),
       ...overrides,
     };
     const deps = { clock: this.clock, random: new NodeRandom(), log: silentLog, exit: ignore, platform, onWait };

@@ -20,6 +20,7 @@ import {
 } from '../../../common/domain/drives/lock-files.ts';
 import type { DiskLock, SharedVolume } from '../../../common/ports/disk.ts';
 import { classifyFileSystem, isDrivePool } from './file-system-kind.ts';
+import { isLockedByKilledProcess } from './killed-holder.ts';
 import { LockSocket } from './lock-socket.ts';
 
 /** How long a lease is watched for a renewal. */
@@ -27,7 +28,24 @@ const LEASE_WATCH_MS = 3 * LEASE_RENEWAL_MS;
 const OPEN_FLAGS = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW;
 
 /** @see Disk.lock */
-export async function lockDirectory(directory: string): Promise<DiskLock> {
+export function lockDirectory(directory: string): Promise<DiskLock> {
+  return lockIfFree(directory).catch(async (error: unknown) => {
+    const isInUse = error instanceof DhtError && error.code === 'DHT_ERR_DATA_DIR_IN_USE';
+    if (!isInUse || !(await isLockedByKilledProcess(directory))) throw error;
+    await breakLock(directory);
+    return await lockIfFree(directory);
+  });
+}
+
+/** The marker makes every successor take a lease, and detach the writes that the holder may still have in flight. */
+async function breakLock(directory: string): Promise<void> {
+  await fs.writeFile(path.join(directory, LOCK_FILES.dirty), '', { flush: true });
+  // Another successor may have been faster while the drive was hung.
+  if (!(await isLockedByKilledProcess(directory))) return;
+  for (const name of [LOCK_FILES.socket, LOCK_FILES.file]) await fs.rm(path.join(directory, name), { force: true });
+}
+
+async function lockIfFree(directory: string): Promise<DiskLock> {
   const socket = await LockSocket.open(directory);
   let file: fs.FileHandle | null = null;
   const release = (): Promise<void> => socket.close().finally(() => file?.close());

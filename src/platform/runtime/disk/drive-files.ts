@@ -9,6 +9,7 @@ import { isNodeDirectory } from '../cli-files/file-walk.ts';
 import { isDirectoryLocked } from './directory-lock.ts';
 import { identifyFileSystem } from './file-system-space.ts';
 import { isUnmounted, readMount, SYSTEM_MOUNT_FILES } from './mounts.ts';
+import type { DriveIo } from './drive-io.ts';
 import { NodeDisk } from './node-disk.ts';
 import { NodeLocalFiles } from '../cli-files/node-local-files.ts';
 import { retryOnResourceShortage } from './resource-shortage.ts';
@@ -183,14 +184,14 @@ export class DriveDisk extends NodeDisk {
   readonly #dataDirectory: string;
   readonly #directoryId: string;
 
-  constructor(dataDirectory: string, directoryId: string) {
-    super();
+  constructor(io: DriveIo, dataDirectory: string, directoryId: string) {
+    super(io);
     this.#dataDirectory = dataDirectory;
     this.#directoryId = directoryId;
   }
 
   override async makeDirectory(directory: string, apartFrom?: readonly string[]): Promise<void> {
-    await rejectIfUnmounted(this.#dataDirectory, this.#directoryId);
+    await this.run(() => rejectIfUnmounted(this.#dataDirectory, this.#directoryId));
     await super.makeDirectory(directory, apartFrom);
   }
 }
@@ -210,7 +211,7 @@ export class SingleDriveDisk extends NodeDisk {
 
   /** @throws Error with the code ENOENT if the node's directory has disappeared. */
   override async makeDirectory(directory: string, apartFrom?: readonly string[]): Promise<void> {
-    if (this.#isCreated) await retryOnResourceShortage(() => fs.stat(this.#nodeDirectory));
+    if (this.#isCreated) await this.run(() => fs.stat(this.#nodeDirectory));
     await super.makeDirectory(directory, apartFrom);
     this.#isCreated ||= directory === this.#nodeDirectory;
   }

@@ -95,6 +95,8 @@ export class LockSocket {
   }
 
   async close(): Promise<void> {
+    // Closing deletes the socket synchronously, which would block the event loop if the drive were frozen.
+    if (this.#server !== null) await this.#unlink().catch(() => undefined);
     await this.#server?.[Symbol.asyncDispose]();
     this.#server = null;
     if (this.#isPinned) await fs.rmdir(path.join(this.#directory, LOCK_FILES.pin)).catch(() => undefined);

@@ -14,12 +14,12 @@ import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { SerialQueue } from '../../../common/pacing/serial-queue.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../../common/ports/disk.ts';
 import { lockDirectory } from './directory-lock.ts';
+import { PROCESS_IO, type DriveIo } from './drive-io.ts';
 import { FileDescriptor } from './file-descriptor.ts';
 import { identifyFileSystem, readSpace } from './file-system-space.ts';
 import { flushVolume } from './flush-volume.ts';
 import { createApart } from './inode-placement.ts';
 import { makeDirectory } from './make-directory.ts';
-import { limitRead } from './read-limit.ts';
 import { retryOnResourceShortage, toShortageError } from './resource-shortage.ts';
 
 /** Error codes that file systems return for unsupported operations. */
@@ -38,6 +38,7 @@ const OPEN_FLAGS = {
 } as const;
 
 class NodeDiskFile implements DiskFile {
+  readonly #io: DriveIo;
   readonly #path: string;
   readonly #handle: FileDescriptor;
   /** O_DSYNC descriptor. Opened on first use, unless it is `#handle`. */
@@ -45,17 +46,14 @@ class NodeDiskFile implements DiskFile {
   /** O_DIRECT descriptor, opened on first use. Resolves to null if the volume or platform does not support it. */
   #directHandle: Promise<FileDescriptor | null> | undefined;
 
-  constructor(file: string, handle: FileDescriptor, isDsync: boolean) {
+  constructor(io: DriveIo, file: string, handle: FileDescriptor, isDsync: boolean) {
+    this.#io = io;
     this.#path = file;
     this.#handle = handle;
     this.#syncHandle = isDsync ? handle : null;
   }
 
-  read(position: number, length: number): Promise<Buffer> {
-    return limitRead(() => this.#read(position, length));
-  }
-
-  async #read(position: number, length: number): Promise<Buffer> {
+  async read(position: number, length: number): Promise<Buffer> {
     const buffer = allocateBuffer(length);
     let bytesFilled = 0;
     while (bytesFilled < length) {
@@ -89,7 +87,7 @@ class NodeDiskFile implements DiskFile {
    * the number of bytes written.
    */
   async #writeDirect(position: number, chunks: readonly Uint8Array[]): Promise<number> {
-    const directHandle = await (this.#directHandle ??= openDirect(this.#path));
+    const directHandle = await (this.#directHandle ??= openDirect(this.#io, this.#path));
     if (directHandle === null) return 0;
     const written = await directHandle.write(chunks, position).catch(() => null);
     if (written !== null) return written;
@@ -104,7 +102,7 @@ class NodeDiskFile implements DiskFile {
   /** Must not be called concurrently. */
   async writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void> {
     const syncHandle = (this.#syncHandle ??= await retryOnResourceShortage(() =>
-      FileDescriptor.open(this.#path, constants.O_WRONLY | constants.O_DSYNC),
+      FileDescriptor.open(this.#io, this.#path, constants.O_WRONLY | constants.O_DSYNC),
     ));
     await retryOnResourceShortage(() => writeAll(syncHandle, position, chunks));
   }
@@ -127,19 +125,19 @@ class NodeDiskFile implements DiskFile {
   }
 }
 
-function openDescriptor(file: string, flags: number): Promise<FileDescriptor> {
-  return FileDescriptor.open(file, flags, 0o640);
+function openDescriptor(io: DriveIo, file: string, flags: number): Promise<FileDescriptor> {
+  return FileDescriptor.open(io, file, flags, 0o640);
 }
 
 /** O_NOATIME exists only on Linux, and only the file's owner may use it. */
-function openWithoutAccessTime(file: string, flags: number): Promise<FileDescriptor> {
-  return openDescriptor(file, flags | constants.O_NOATIME).catch(() => openDescriptor(file, flags));
+function openWithoutAccessTime(io: DriveIo, file: string, flags: number): Promise<FileDescriptor> {
+  return openDescriptor(io, file, flags | constants.O_NOATIME).catch(() => openDescriptor(io, file, flags));
 }
 
-async function openDirect(file: string): Promise<FileDescriptor | null> {
+async function openDirect(io: DriveIo, file: string): Promise<FileDescriptor | null> {
   // O_DIRECT exists only on Linux.
   if (!Object.hasOwn(constants, 'O_DIRECT')) return null;
-  return FileDescriptor.open(file, constants.O_WRONLY | constants.O_DIRECT).catch(() => null);
+  return FileDescriptor.open(io, file, constants.O_WRONLY | constants.O_DIRECT).catch(() => null);
 }
 
 /** Never retries: after a failed fsync the kernel may mark dirty pages clean, so a retry would falsely succeed. */
@@ -190,9 +188,11 @@ class OpenDirectory {
   readonly #queue = new SerialQueue();
   #nextSync: Promise<void> | null = null;
 
-  constructor(directory: string) {
+  constructor(io: DriveIo, directory: string) {
     this.path = directory;
-    this.#opening = retryOnResourceShortage(() => FileDescriptor.open(directory, constants.O_RDONLY));
+    this.#opening = retryOnResourceShortage(() =>
+      FileDescriptor.open(io, directory, constants.O_RDONLY | constants.O_DIRECTORY),
+    );
     void this.#queue.run(() => this.#opening);
   }
 
@@ -216,10 +216,20 @@ export class NodeDisk implements Disk {
   /** The directory that was synced last. Opening and closing it would triple the trips through the thread pool. */
   #openDirectory: OpenDirectory | null = null;
   readonly #fileSystemIds = new Map<string, number>();
+  readonly #io: DriveIo;
+
+  constructor(io = PROCESS_IO) {
+    this.#io = io;
+  }
+
+  /** Runs an idempotent operation on one of the drive's threads. */
+  protected run<T>(operation: () => Promise<T>): Promise<T> {
+    return retryOnResourceShortage(() => this.#io.run('other', operation));
+  }
 
   async makeDirectory(directory: string, apartFrom: readonly string[] = []): Promise<void> {
-    const create = (): Promise<string | null> => retryOnResourceShortage(() => makeDirectory(directory));
-    const firstCreated = await createApart(directory, apartFrom, create);
+    const create = (): Promise<string | null> => this.run(() => makeDirectory(directory));
+    const firstCreated = await createApart(this.#io, directory, apartFrom, create);
     // The open directory may have been deleted from this path.
     this.#closeDirectory();
     if (firstCreated === null) return;
@@ -233,7 +243,7 @@ export class NodeDisk implements Disk {
 
   async list(directory: string): Promise<string[]> {
     try {
-      return (await retryOnResourceShortage(() => fs.readdir(directory))).sort();
+      return (await this.run(() => fs.readdir(directory))).sort();
     } catch (error) {
       if (getErrnoCode(error) === 'ENOENT') return [];
       throw error;
@@ -244,28 +254,24 @@ export class NodeDisk implements Disk {
     const isDsync = hints?.writesDurably === true;
     const flags = OPEN_FLAGS[mode] | (isDsync ? constants.O_DSYNC : 0);
     const openFile = hints?.keepsAccessTime === true ? openWithoutAccessTime : openDescriptor;
-    const open = (): Promise<FileDescriptor> => retryOnResourceShortage(() => openFile(file, flags));
-    const opening = mode === 'read' ? limitRead(open) : createApart(file, hints?.apartFrom ?? [], open);
-    return new NodeDiskFile(file, await opening, isDsync);
+    const open = (): Promise<FileDescriptor> => retryOnResourceShortage(() => openFile(this.#io, file, flags));
+    return new NodeDiskFile(this.#io, file, await createApart(this.#io, file, hints?.apartFrom ?? [], open), isDsync);
   }
 
   /** Node 26 does this in one round trip to the thread pool. */
   readFile(file: string): Promise<Buffer> {
-    const read = (): Promise<Buffer> =>
-      new Promise((resolve, reject) => {
-        const signal = new ReadBudget() as unknown as AbortSignal;
-        readFile(file, { signal }, (error, content) => (error === null ? resolve(content) : reject(error)));
-      });
-    return limitRead(() => retryOnResourceShortage(read));
+    return retryOnResourceShortage(() =>
+      this.#io.call('read', (done) => readFile(file, { signal: new ReadBudget() as unknown as AbortSignal }, done)),
+    );
   }
 
   async rename(from: string, to: string): Promise<void> {
-    await retryOnResourceShortage(() => fs.rename(from, to));
+    await this.run(() => fs.rename(from, to));
     this.#closeDirectory();
   }
 
   link(from: string, to: string): Promise<void> {
-    return retryOnResourceShortage(() => fs.link(from, to));
+    return this.run(() => fs.link(from, to));
   }
 
   flushVolume(directory: string): Promise<void> {
@@ -273,18 +279,18 @@ export class NodeDisk implements Disk {
   }
 
   async getFileId(file: string, scope?: 'image'): Promise<string> {
-    const { dev, ino, ctimeNs } = await retryOnResourceShortage(() => fs.stat(file, { bigint: true }));
+    const { dev, ino, ctimeNs } = await this.run(() => fs.stat(file, { bigint: true }));
     return scope === 'image' ? `${ino}@${ctimeNs}` : `${dev}:${ino}`;
   }
 
   remove(file: string): Promise<void> {
-    return retryOnResourceShortage(() => fs.unlink(file));
+    return this.run(() => fs.unlink(file));
   }
 
   async removeDirectory(directory: string): Promise<void> {
     // Its descriptor would not sync a new directory at the same path.
     if (this.#openDirectory?.path === directory) this.#closeDirectory();
-    await retryOnResourceShortage(() => fs.rmdir(directory));
+    await this.run(() => fs.rmdir(directory));
   }
 
   async syncDirectory(directory: string): Promise<void> {
@@ -307,7 +313,7 @@ export class NodeDisk implements Disk {
 
   #open(directory: string): OpenDirectory {
     this.#closeDirectory();
-    const opened = new OpenDirectory(directory);
+    const opened = new OpenDirectory(this.#io, directory);
     setTimeout(() => this.#closeDirectory(opened), DIRECTORY_REUSE_MS).unref();
     return (this.#openDirectory = opened);
   }
@@ -319,7 +325,7 @@ export class NodeDisk implements Disk {
   }
 
   async getSpace(directory: string): Promise<DiskSpace> {
-    return await retryOnResourceShortage(async () => {
+    return await this.run(async () => {
       const fileSystemId = this.#fileSystemIds.get(directory) ?? (await identifyFileSystem(directory));
       this.#fileSystemIds.set(directory, fileSystemId);
       return { ...(await readSpace(directory)), fileSystemId };
@@ -327,6 +333,14 @@ export class NodeDisk implements Disk {
   }
 
   lock(directory: string): Promise<DiskLock> {
-    return lockDirectory(directory);
+    return this.#io.run('other', async () => {
+      const lock = await lockDirectory(directory);
+      const disown = this.#io.own(() => lock.release());
+      const release = (): Promise<void> => {
+        disown();
+        return lock.release();
+      };
+      return { ...lock, release: () => this.#io.run('other', release) };
+    });
   }
 }

@@ -12,7 +12,7 @@ import { getErrnoCode } from '../../../common/domain/errors/caught-errors.ts';
 import { isLoopback, isSameAddress, isWildcardHost } from '../../../common/domain/cluster/node-address.ts';
 import { createLookupError } from '../../../common/ports/byte-network.ts';
 import { declareLabels, type Meter } from '../../../common/ports/meter.ts';
-import { POOL_THREADS } from '../disk/read-limit.ts';
+import { POOL_THREADS } from '../disk/drive-io.ts';
 
 export type LookupResult = 'ok' | 'nxdomain' | 'timeout' | 'error';
 

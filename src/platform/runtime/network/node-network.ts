@@ -13,6 +13,7 @@ import * as tls from 'node:tls';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { NodeAddress } from '../../../common/domain/cluster/node-address.ts';
 import type { ByteNetwork, ByteStream, Listener, RejectedConnection } from '../../../common/ports/byte-network.ts';
+import type { PipeEndpoint } from '../../../common/ports/pipes.ts';
 import { bindServer } from './bind-server.ts';
 import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connection-slots.ts';
 import {
@@ -40,6 +41,11 @@ export interface NodeNetworkOptions {
   readonly ownHost?: OwnHost;
   /** Shared by the nodes of one supervisor, which all advertise `ownHost` (see sibling-sockets.ts). */
   readonly socketDirectory?: string | null | undefined;
+  /** Reaches the nodes of the same process. Like the Unix sockets, it requires that they advertise `ownHost`. */
+  readonly pipes?: PipeEndpoint | undefined;
+  /** Has another process listen, and hand over the connections. Resolves to a function that closes the port. */
+  readonly openPort?:
+    ((host: string, port: number, onConnection: (socket: net.Socket) => void) => Promise<() => void>) | undefined;
   /** Called after each DNS lookup. */
   readonly onLookup?: (result: LookupResult) => void;
   /** Maximum concurrent incoming TLS handshakes (see connection-slots.ts). Unlimited by default. */
@@ -55,6 +61,10 @@ export class NodeNetwork implements ByteNetwork {
   readonly #findKey: TransportKeys['findIncoming'];
   readonly #handshakesMax: number;
   readonly #siblings: SiblingSockets | null;
+  readonly #pipes: PipeEndpoint | undefined;
+  readonly #openPort: NodeNetworkOptions['openPort'];
+  /** One for each listener and socket. Null once the network is closed. */
+  #closers: Set<() => void> | null = new Set();
   /** The latest address of `ownHost`. */
   #ownIp: string | undefined;
 
@@ -64,8 +74,10 @@ export class NodeNetwork implements ByteNetwork {
     this.#onLookup = onLookup;
     this.#ownHost = options.ownHost;
     this.#activeKey = keys?.outgoing ?? (secret === null ? null : deriveTransportKey(secret.active));
+    this.#pipes = options.pipes;
+    this.#openPort = options.openPort;
     this.#siblings =
-      socketDirectory === null ? null : new SiblingSockets(socketDirectory, this.#activeKey?.identity ?? 'plain');
+      socketDirectory === null ? null : new SiblingSockets(socketDirectory, this.#keyIdentity, this.#createStream);
     this.#findKey = keys?.findIncoming ?? ((identity) => this.#acceptedKeys.get(identity) ?? null);
     this.#acceptedKeys = new Map(
       secret?.accepted.map((accepted) => {
@@ -74,6 +86,35 @@ export class NodeNetwork implements ByteNetwork {
       }),
     );
   }
+
+  /** Nodes with different secrets must meet in a TLS handshake, so it is part of the names of pipes and Unix sockets. */
+  get #keyIdentity(): string {
+    return this.#activeKey?.identity ?? 'plain';
+  }
+
+  /** Closes all ports and connections, including those that are still being opened. */
+  close(): void {
+    const closers = this.#closers ?? [];
+    this.#closers = null;
+    this.#pipes?.close();
+    for (const close of closers) close();
+  }
+
+  /** Returns a function that calls `close` instead. */
+  #own(close: () => void): () => void {
+    if (this.#closers === null) close();
+    this.#closers?.add(close);
+    return () => void (this.#closers?.delete(close) === true && close());
+  }
+
+  readonly #createStream = (socket: net.Socket): NodeStream => {
+    const stream = new NodeStream(socket);
+    socket.once(
+      'close',
+      this.#own(() => socket.destroy()),
+    );
+    return stream;
+  };
 
   /** Accepts new connections only with the active secret from now on. */
   dropSecondSecret(): void {
@@ -96,7 +137,10 @@ export class NodeNetwork implements ByteNetwork {
 
   async dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
     const isOwnHost = address.host === this.#ownIp || address.host === this.#ownHost?.name;
-    const stream = isOwnHost && this.#siblings !== null ? await this.#siblings.dial(address.port) : null;
+    if (this.#closers === null) throw new Error('the network is closed');
+    const stream = isOwnHost
+      ? (this.#pipes?.dial(`${address.port}-${this.#keyIdentity}`) ?? (await this.#siblings?.dial(address.port)))
+      : null;
     return stream ?? (await this.#dialTcp(address, timeoutMs));
   }
 
@@ -140,7 +184,7 @@ export class NodeNetwork implements ByteNetwork {
           return;
         }
         socket.off('error', onError);
-        stream = new NodeStream(socket);
+        stream = this.#createStream(socket);
         resolve(stream);
       });
     });
@@ -154,20 +198,27 @@ export class NodeNetwork implements ByteNetwork {
   ): Promise<Listener> {
     const server = this.#activeKey === null ? net.createServer() : this.#createTlsServer(onRejected);
     server.on(this.#activeKey === null ? 'connection' : 'secureConnection', (socket: net.Socket) => {
-      onStream(new NodeStream(socket));
+      onStream(this.#createStream(socket));
     });
-    const boundPort = await bindServer(server, host, port);
+    const closePort = await this.#openPort?.(host, port, (socket) => server.emit('connection', socket));
+    const boundPort = closePort === undefined ? await bindServer(server, host, port) : port;
     // A failed accept, such as EMFILE, must not crash the node.
     server.on('error', () => {});
     const closeSiblingSocket = this.#siblings?.listen(boundPort, onStream);
+    const closePipe = this.#pipes?.listen(`${boundPort}-${this.#keyIdentity}`, onStream);
+    const close = this.#own(() => {
+      closePipe?.();
+      closeSiblingSocket?.();
+      closePort?.();
+      server.close();
+    });
     return {
       port: boundPort,
       close: () =>
         new Promise((resolve) => {
           // Do not wait for the 'close' event, which fires only after all connections end. The port is free
           // immediately.
-          closeSiblingSocket?.();
-          server.close();
+          close();
           setImmediate(resolve);
         }),
     };

@@ -37,9 +37,11 @@ function removeQuietly(target: string): void {
 export class SiblingSockets {
   readonly #directory: string;
   readonly #keyIdentity: string;
+  readonly #createStream: (socket: net.Socket) => NodeStream;
 
   /** @param keyIdentity - Part of each name, so that nodes with different secrets meet in a TLS handshake instead. */
-  constructor(directory: string, keyIdentity: string) {
+  constructor(directory: string, keyIdentity: string, createStream: (socket: net.Socket) => NodeStream) {
+    this.#createStream = createStream;
     this.#directory = directory;
     this.#keyIdentity = keyIdentity;
   }
@@ -52,7 +54,7 @@ export class SiblingSockets {
       let stream: NodeStream | null = null;
       const socket = net.connect({ path: socketPath, onread: NodeStream.createReader(() => stream) });
       socket.once('error', () => resolve(null));
-      socket.once('connect', () => resolve((stream = new NodeStream(socket))));
+      socket.once('connect', () => resolve((stream = this.#createStream(socket))));
     });
   }
 
@@ -65,7 +67,7 @@ export class SiblingSockets {
     const socketPath = this.#findPath(port);
     if (socketPath === null) return () => undefined;
     removeQuietly(socketPath);
-    const server = net.createServer((socket) => onStream(new NodeStream(socket)));
+    const server = net.createServer((socket) => onStream(this.#createStream(socket)));
     server.on('error', () => undefined).listen(socketPath);
     return () => void server.close();
   }

@@ -1,4 +1,4 @@
-import { hasPendingReads } from '../disk/read-limit.ts';
+import { hasPendingIo } from '../disk/drive-io.ts';
 
 /**
  * Exits immediately, even if I/O is stuck.
@@ -9,7 +9,7 @@ import { hasPendingReads } from '../disk/read-limit.ts';
  */
 export function exitProcess(code: number): never {
   // Node does not list a pending `readFile`.
-  if (hasPendingReads() || process.getActiveResourcesInfo().some((resource) => /Req/.test(resource))) {
+  if (hasPendingIo() || process.getActiveResourcesInfo().some((resource) => /Req/.test(resource))) {
     try {
       process.execve?.(process.execPath, [process.execPath, '--eval', `process.exit(${code})`], {});
     } catch {

@@ -5,7 +5,8 @@ import { LoopDelayMonitor } from './loop-delay-monitor.ts';
 /** A coarse interval is enough, because scrapes are many seconds apart. */
 const SAMPLE_MS = 1_000;
 
-export function registerLoopDelayMetrics(meter: Meter): void {
+/** Returns a function that stops the sampling. */
+export function registerLoopDelayMetrics(meter: Meter): () => void {
   const monitor = new LoopDelayMonitor(SAMPLE_MS);
   const median = meter.gauge({
     name: 'nodejs_eventloop_lag_p50_seconds',
@@ -20,4 +21,5 @@ export function registerLoopDelayMetrics(meter: Meter): void {
     median.set(medianMs / 1000);
     p99.set(p99Ms / 1000);
   });
+  return () => monitor.stop();
 }

@@ -1,7 +1,11 @@
 /** Measures and collects V8's heap. */
+import type { EventLoopUtilization } from 'node:perf_hooks';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Heap } from '../../../common/ports/heap.ts';
+
+const STARTUP_MS = 5_000;
+const IDLE_UTILIZATION = 0.05;
 
 let collector: NodeJS.GCFunction | null = null;
 
@@ -19,3 +23,16 @@ export const NODE_HEAP: Heap = {
   },
   collectGarbage: () => getGarbageCollector()(),
 };
+
+/**
+ * Returns the memory that the startup has needed, unless the process is busy by then. This collection also shrinks the
+ * young generation and discards optimized code, so it would slow down a process under load.
+ */
+export function shrinkHeapAfterStartup(): void {
+  const shrinkIfIdle = (since: EventLoopUtilization): void => {
+    if (performance.eventLoopUtilization(since).utilization < IDLE_UTILIZATION)
+      getGarbageCollector()({ type: 'major', execution: 'sync', flavor: 'last-resort' });
+  };
+  const observe = (): void => void setTimeout(shrinkIfIdle, STARTUP_MS, performance.eventLoopUtilization()).unref();
+  setTimeout(observe, STARTUP_MS).unref();
+}

@@ -4,7 +4,7 @@
  * Connections are passed as file descriptors, as node:cluster does, so no request data flows through the parent and
  * SO_REUSEPORT is not needed. node:cluster itself cannot skip a worker that is listening but unable to serve.
  */
-import { fork, type ChildProcess } from 'node:child_process';
+import { fork, type ChildProcess, type ForkOptions } from 'node:child_process';
 import { createServer, type Socket } from 'node:net';
 import { bindServer } from '../network/bind-server.ts';
 import { exitProcess } from './exit-process.ts';
@@ -14,6 +14,9 @@ const MAX_QUEUED_CONNECTIONS = 1024;
 const TCP_KEEPALIVE_DELAY_MS = 60_000;
 
 export type Connection = Socket;
+
+/** By default, the parent's. */
+export type ChildRuntime = Pick<ForkOptions, 'env' | 'execArgv'>;
 
 export interface ProcessExit {
   readonly code: number | null;
@@ -27,13 +30,11 @@ export class SupervisedProcess<Command extends object, Report> {
   readonly #queued = new Set<Socket>();
   readonly exited: Promise<ProcessExit>;
 
-  /** @param variables - Defaults for its environment. */
-  constructor(args: readonly string[], onReport: (report: Report) => void, variables: NodeJS.ProcessEnv = {}) {
-    const env = { ...variables, ...process.env };
+  constructor(args: readonly string[], onReport: (report: Report) => void, runtime: ChildRuntime = {}) {
     // Detached, so that Ctrl-C reaches only the parent, which orders the shutdown.
     const child = fork(process.argv[1] ?? '', args, {
       detached: true,
-      env,
+      ...runtime,
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
     this.#child = child;

@@ -15,6 +15,18 @@ const FLAGS = [
   '--concurrent-turbofan-max-threads=1',
 ];
 
+/** Bounds the memory of the young generation. */
+const MAX_SEMI_SPACE_FACTOR = 4;
+
+/**
+ * Returns the startup flags for a process of several nodes. With one node's young generation, the objects of their
+ * requests would survive a minor collection and fill the old one.
+ */
+export function scaleYoungGeneration(flags: readonly string[], nodeCount: number): string[] {
+  const factor = Math.min(nodeCount, MAX_SEMI_SPACE_FACTOR);
+  return flags.map((flag) => flag.replace(/(?<=^--max-semi-space-size=)\d+/, (mib) => String(Number(mib) * factor)));
+}
+
 /**
  * Call after the program has loaded. Once these flags differ from their defaults, V8 rejects the code cache of Node's
  * built-in modules and compiles them from source, which costs a start about 100 ms.

@@ -10,6 +10,7 @@ import {
 } from '../../../../src/platform/runtime/disk/drive-files.ts';
 import { FakeMounts } from '../../../support/fake-mounts.ts';
 import { directory, useTestDirectory } from '../../../support/program.ts';
+import { PROCESS_IO } from '../../../../src/platform/runtime/disk/drive-io.ts';
 
 useTestDirectory();
 
@@ -20,7 +21,7 @@ test.each([
   const drive = `${directory}/a`;
   fs.mkdirSync(drive);
   const { directoryId } = await readDrive(drive);
-  const disk = new DriveDisk(drive, directoryId);
+  const disk = new DriveDisk(PROCESS_IO, drive, directoryId);
   await disk.makeDirectory(`${drive}/localhost_7400`);
   fs.renameSync(drive, `${directory}/unmounted`);
   if (hasMountPoint) fs.mkdirSync(drive);

@@ -1,8 +1,9 @@
 import { constants } from 'node:fs';
 import { expect, test } from '@jest/globals';
+import { PROCESS_IO } from '../../../../../src/platform/runtime/disk/drive-io.ts';
 import { FileDescriptor } from '../../../../../src/platform/runtime/disk/file-descriptor.ts';
 
-const open = (): Promise<FileDescriptor> => FileDescriptor.open('/dev/zero', constants.O_RDONLY);
+const open = (): Promise<FileDescriptor> => FileDescriptor.open(PROCESS_IO, '/dev/zero', constants.O_RDONLY);
 
 test('closes only after the calls in flight', async () => {
   const file = await open();
