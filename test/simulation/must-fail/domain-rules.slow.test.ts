@@ -395,7 +395,10 @@ describe('a slow disk', () => {
           bodyIds.add(message.bodyId);
           return true;
         });
-        await put(cast, TEXT.slice(0, 20_000));
+        // A body of unknown length is streamed.
+        const chunks = [Buffer.from(TEXT.slice(0, 20_000))];
+        const staged = await cast.registers.stage('x', { next: () => Promise.resolve(chunks.shift() ?? null) });
+        await commitBody(cast.registers, requireStaged(staged));
         expect((await readText(cast.registers, 'x')).dataShards).toBe(cast.scenario.code.dataShards - 1);
         expect(bodyIds.size).toBe(1);
       }),

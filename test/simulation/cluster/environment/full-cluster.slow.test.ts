@@ -161,7 +161,7 @@ describe('a node that returns with stale data', () => {
       const cluster = new FullCluster(kind);
       await cluster.check(async ([, , , away]) => {
         await cluster.write('old');
-        cluster.fill(away, 0.7);
+        cluster.fill(away, 0.6);
         const hold = cluster.hold(({ kind: request }) => request === 'caught');
         away.crash();
         expect(await cluster.eventually(() => cluster.isIn('moving', 4))).toBe(true);
