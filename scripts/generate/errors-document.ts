@@ -43,7 +43,7 @@ slowly, and 431 if they exceed 16 KiB.
 
 The entries use these terms:
 
-- A [node](../glossary.md#node) is one dht process. The nodes that store an object are its *replicas*, and a
+- A [node](../glossary.md#node) serves one drive. The nodes that store an object are its *replicas*, and a
   [quorum](../glossary.md#quorum) is a majority of them.
 - A *seed* is a node whose address you give to a new node, in \`--join\` or \`dht join\`, so that it finds the cluster.
 - The \`Idempotency-Key\` is a header with which a \`/v1\` client can [retry a write](v1-api.md#retries) without

@@ -296,7 +296,7 @@ export const ERRORS = {
     status: 500,
     retryable: false,
     title: 'A disk write failed',
-    remedy: 'The process exits to protect the data. Check the volume, then restart the node.',
+    remedy: 'The node exits to protect the data. Check the volume, then restart the node.',
   },
   DHT_ERR_CLUSTER_FOREIGN: {
     status: 500,
