@@ -1,5 +1,4 @@
 /** The files and processes of the drive supervisor, which the simulator replaces. */
-import { availableParallelism } from 'node:os';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import {
   readDrive,
@@ -10,9 +9,9 @@ import {
 } from '../../platform/runtime/disk/drive-files.ts';
 import { isDirectoryLocked, revalidate } from '../../platform/runtime/disk/directory-lock.ts';
 import { POOL_THREADS } from '../../platform/runtime/disk/drive-io.ts';
-import { isLockedByKilledProcess } from '../../platform/runtime/disk/killed-holder.ts';
+import { isKilledProcess, isLockedByKilledProcess } from '../../platform/runtime/disk/killed-holder.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
-import { getOpenFileLimit } from '../../platform/runtime/network/connection-limits.ts';
+import { getProcessLimits } from '../../platform/runtime/process/process-limits.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { acceptConnections, SupervisedProcess } from '../../platform/runtime/process/supervised-process.ts';
 import { scaleYoungGeneration } from '../../platform/runtime/process/v8-flags.ts';
@@ -20,7 +19,7 @@ import { readIdentity } from '../../storage/directory/identity-file.ts';
 import { checkConversionSpace } from '../../upgrade/directory/conversion-space.ts';
 import { lockStartupDirectory } from '../startup-lock.ts';
 import { DRIVE_NODE_COMMAND } from './drive-state.ts';
-import { getPoolThreads, type ProcessLimits } from './process-messages.ts';
+import { getPoolThreads } from './process-messages.ts';
 import { SharedProcess, type SharedProcessDeps } from './shared-process.ts';
 
 /** A hung drive must not keep the others from starting. */
@@ -47,14 +46,13 @@ export const DRIVE_PLATFORM = {
     const checking = checkConversionSpace(new NodeDisk(), volumes, reserveMib, onMeasure);
     await new Sleeper(new NodeClock()).withTimeout(checking, SPACE_CHECK_TIMEOUT_MS);
   },
-  // The cores respect the CPU affinity and a container's CPU limit.
-  getProcessLimits: (): ProcessLimits => ({ coreCount: availableParallelism(), openFilesMax: getOpenFileLimit() }),
+  getProcessLimits,
   openProcess: (directories: readonly string[]): Pick<SharedProcess, 'start'> => {
     const env = { ...process.env, UV_THREADPOOL_SIZE: String(getPoolThreads(POOL_THREADS, directories.length)) };
     const execArgv = scaleYoungGeneration(process.execArgv, directories.length);
     const spawn: SharedProcessDeps['spawn'] = (onReport) =>
       new SupervisedProcess([DRIVE_NODE_COMMAND, ...directories], onReport, { env, execArgv });
-    return new SharedProcess({ clock: new NodeClock(), spawn, acceptConnections });
+    return new SharedProcess({ clock: new NodeClock(), spawn, acceptConnections, isKilled: isKilledProcess });
   },
 };
 export type DrivePlatform = typeof DRIVE_PLATFORM;

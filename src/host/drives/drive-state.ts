@@ -20,7 +20,7 @@ export const HEARTBEAT_MS = 1_000;
 /** The siblings of a node that has been silent for this long ping it. By then it would have missed two pings. */
 export const HEARTBEAT_LATE_MS = 1_500;
 /** A node that has been silent for this long gets no new connections. */
-const UNRESPONSIVE_MS = 3_000;
+export const UNRESPONSIVE_MS = 3_000;
 const MIN_RESTART_DELAY_MS = 1_000;
 const MAX_RESTART_DELAY_MS = 60_000;
 

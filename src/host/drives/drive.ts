@@ -23,6 +23,7 @@ import {
   HEARTBEAT_LATE_MS,
   listDriveFaults,
   listDriveWarnings,
+  UNRESPONSIVE_MS,
   type DriveOutcome,
   type DriveStatus,
   type NodeCommand,
@@ -342,6 +343,7 @@ export class Drive {
     // The supervisor was paused too, as when a laptop sleeps.
     if (nowMs - this.#checkedAtMs > HANDOFF_TIMEOUT_MS) this.#heardAtMs = nowMs;
     this.#checkedAtMs = nowMs;
+    if (this.#getSilentMs() > UNRESPONSIVE_MS) this.#run?.checkIfKilled();
     if (this.#getSilentMs() > HANDOFF_TIMEOUT_MS) this.#run?.dropQueuedConnections();
     const limitMs = this.#report === null ? STARTUP_TIMEOUT_FACTOR * timeoutMs : timeoutMs;
     if (this.#getSilentMs() > limitMs || nowMs > this.#killAtMs) this.kill();

@@ -1,4 +1,5 @@
 /** The messages between the supervisor and a node process. A *run* is one node, from its start to its exit. */
+import type { ProcessLimits } from '../../platform/runtime/process/process-limits.ts';
 import type { NodeCommand, NodeReport } from './drive-state.ts';
 
 export type RunCommand =
@@ -27,12 +28,6 @@ const MAX_POOL_THREADS = 1024;
 const POOL_THREADS_PER_DRIVE_THREAD = 1.25;
 /** A node can run with this many descriptors, which is also the lowest common limit of a process. */
 const MIN_FILES_PER_DRIVE = 1024;
-
-export interface ProcessLimits {
-  readonly coreCount: number;
-  /** For each process. */
-  readonly openFilesMax: number;
-}
 
 /** Returns the number of node processes. Each has one event loop, which keeps about two cores busy. */
 export function getProcessCount(configured: number | null, driveCount: number, limits: ProcessLimits): number {

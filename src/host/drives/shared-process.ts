@@ -39,6 +39,8 @@ export interface NodeRun {
   send(command: NodeCommand, connection?: Connection): void;
   /** Spares the other nodes of the process, unless it is unresponsive. */
   kill(): void;
+  /** Call it while the node is unresponsive. Another program may have killed its process, which then cannot exit. */
+  checkIfKilled(): void;
   /** Closes the connections that an unresponsive process has not received yet. */
   dropQueuedConnections(): void;
 }
@@ -48,6 +50,8 @@ export interface SharedProcessDeps {
   /** @throws Error for some failures, such as ENOMEM. */
   readonly spawn: (onReport: (report: ProcessReport) => void) => ChildProcess;
   readonly acceptConnections: typeof acceptConnections;
+  /** Whether the process has been killed, but is blocked in the kernel. Never rejects. */
+  readonly isKilled: (pid: number) => Promise<boolean>;
 }
 
 interface Run {
@@ -84,6 +88,7 @@ export class SharedProcess {
       exited,
       send: (command, connection) => child.process.send({ ...command, run: id }, connection),
       kill: () => this.#kill(child, id),
+      checkIfKilled: () => void this.#checkIfKilled(child),
       dropQueuedConnections: () => void (this.#isSilent(child) && child.process.dropQueuedConnections()),
     };
   }
@@ -147,17 +152,26 @@ export class SharedProcess {
       return child.process.send({ kind: 'abort', run: id });
     if (this.#child === child) this.#child = null;
     child.process.kill();
-    // A lone node's drive is the one that hangs. Several nodes must start again, and take over their locks.
+    void this.#waitForExit(child).then(() => this.#abandon(child));
+  }
+
+  async #checkIfKilled(child: Child): Promise<void> {
+    const { pid } = child.process;
+    if (pid !== null && (await this.#deps.isKilled(pid))) this.#abandon(child);
+  }
+
+  /** Lets the nodes of a killed process start again, and take over their locks. A lone node's drive is the hung one. */
+  #abandon(child: Child): void {
+    // The other drives of the process must not be started in it.
+    if (this.#child === child) this.#child = null;
     if (child.runs.size === 1) return;
-    void this.#waitForExit(child).then(() => {
-      const description = 'SIGKILL, but its process is blocked in the kernel';
-      this.#endRuns(child, { code: null, description, whenReleased: child.process.exited });
-    });
+    child.process.dropQueuedConnections();
+    const description = 'SIGKILL, but its process is blocked in the kernel';
+    this.#endRuns(child, { code: null, description, whenReleased: child.process.exited });
   }
 
   async #waitForExit({ process }: Child): Promise<void> {
     await new Sleeper(this.#deps.clock).withTimeout(process.exited, EXIT_TIMEOUT_MS);
-    process.dropQueuedConnections();
   }
 
   #isSilent({ heardAtMs }: Child): boolean {

@@ -147,6 +147,9 @@ describeWithVolumes('with one of four drives', () => {
           await host.whileFrozen(async () => {
             await host.waitForWrites();
             const [pid] = host.pids;
+            process.kill(pid as number, 'SIGKILL');
+            await host.waitUntil('the supervisor replaces the process', () => host.pids.at(-1) !== pid, 20_000);
+            await host.waitForDrives(3, 60_000);
             await host.restart('SIGKILL');
             await host.waitForDrives(3, 60_000);
             await host.waitForWrites();

@@ -242,7 +242,14 @@ export class ServerMachine {
       });
     };
     const ignore = (): void => undefined;
-    return { pid: 0, exited: new Promise(ignore), send, kill: ignore, dropQueuedConnections: ignore };
+    return {
+      pid: 0,
+      exited: new Promise(ignore),
+      send,
+      kill: ignore,
+      checkIfKilled: ignore,
+      dropQueuedConnections: ignore,
+    };
   }
 
   async #runNode(

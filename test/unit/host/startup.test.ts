@@ -65,7 +65,14 @@ class Host {
       openProcess: () => ({
         start: (onReport) => {
           nodes.push(onReport);
-          return { pid: 1, exited: new Promise(ignore), send: ignore, kill: ignore, dropQueuedConnections: ignore };
+          return {
+            pid: 1,
+            exited: new Promise(ignore),
+            send: ignore,
+            kill: ignore,
+            checkIfKilled: ignore,
+            dropQueuedConnections: ignore,
+          };
         },
       }),
       ...overrides,

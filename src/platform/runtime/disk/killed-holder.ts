@@ -18,27 +18,31 @@ export async function isLockedByKilledProcess(directory: string): Promise<boolea
   const inode = (await fs.stat(lockFile, { bigint: true }).catch(() => null))?.ino;
   if (inode === undefined) return false;
   const heldLock = new RegExp(`^lock:.* WRITE .*:${inode} `, 'm');
-  for await (const thread of listKilledThreads())
-    for (const fd of await listNumbers(`${thread}/fd`)) {
+  for (const pid of await listNumbers('/proc')) {
+    const thread = await findKilledThread(pid);
+    for (const fd of thread === null ? [] : await listNumbers(`${thread}/fd`)) {
       const target = await fs.readlink(`${thread}/fd/${fd}`).catch(() => '');
       if (target.endsWith(suffix) && heldLock.test(await readText(`${thread}/fdinfo/${fd}`))) return true;
     }
+  }
   return false;
 }
 
-/** Yields the directory in /proc of one such thread for each process. */
-async function* listKilledThreads(): AsyncGenerator<string> {
-  for (const pid of await listNumbers('/proc')) {
-    // The main thread has exited, or is blocked too.
-    if (!/^State:\s+[ZD]/m.test(await readText(`/proc/${pid}/status`))) continue;
-    for (const tid of await listNumbers(`/proc/${pid}/task`)) {
-      const status = await readText(`/proc/${pid}/task/${tid}/status`);
-      const pending = BigInt(`0x${/^SigPnd:\s+(\w+)/m.exec(status)?.[1] ?? '0'}`);
-      if ((pending & SIGKILL_BIT) === 0n || !/^State:\s+D/m.test(status)) continue;
-      yield `/proc/${pid}/task/${tid}`;
-      break;
-    }
+/** Whether this is such a process. Its parent learns nothing of the kill. Never rejects. */
+export async function isKilledProcess(pid: number): Promise<boolean> {
+  return (await findKilledThread(String(pid))) !== null;
+}
+
+/** Returns the directory in /proc of a thread that would exit if it were not blocked. */
+async function findKilledThread(pid: string): Promise<string | null> {
+  // The main thread has exited, or is blocked too.
+  if (!/^State:\s+[ZD]/m.test(await readText(`/proc/${pid}/status`))) return null;
+  for (const tid of await listNumbers(`/proc/${pid}/task`)) {
+    const status = await readText(`/proc/${pid}/task/${tid}/status`);
+    const pending = BigInt(`0x${/^SigPnd:\s+(\w+)/m.exec(status)?.[1] ?? '0'}`);
+    if ((pending & SIGKILL_BIT) !== 0n && /^State:\s+D/m.test(status)) return `/proc/${pid}/task/${tid}`;
   }
+  return null;
 }
 
 async function listNumbers(directory: string): Promise<readonly string[]> {

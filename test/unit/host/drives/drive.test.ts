@@ -29,6 +29,7 @@ class Host {
   readonly closePort = jest.fn();
   readonly exit = Promise.withResolvers<ProcessExit>();
   spawnCount = 0;
+  isKilled = false;
   #onReport: (report: ProcessReport) => void = ignore;
 
   constructor(driveCount: number) {
@@ -39,7 +40,12 @@ class Host {
       return { pid: ++this.spawnCount, exited: this.exit.promise, send, kill, dropQueuedConnections: ignore };
     };
     const acceptConnections = () => Promise.resolve({ port: 1, close: this.closePort });
-    const process = new SharedProcess({ clock, spawn, acceptConnections });
+    const process = new SharedProcess({
+      clock,
+      spawn,
+      acceptConnections,
+      isKilled: () => Promise.resolve(this.isKilled),
+    });
     const create = (): Drive => new Drive('a', { ...DEPS, clock, process });
     this.drives = [create(), ...Array.from({ length: driveCount - 1 }, create)];
     for (const drive of this.drives) drive.start(DEFAULT_SETTINGS, '', PORTS);
@@ -135,6 +141,16 @@ test('the nodes of a killed process that cannot exit start again, but its drives
   host.exit.resolve({ code: null, description: 'SIGKILL' });
   await host.advance(0);
   expect(first.serviceState).toBe('offline');
+});
+
+test.each([true, false])('the nodes of a silent process start again at once if it was killed: %s', async (isKilled) => {
+  const host = new Host(2);
+  for (const run of [0, 1]) await host.report(run, READY);
+  host.isKilled = isKilled;
+  await host.advance(4000);
+  host.drives[0].checkHeartbeat(60_000);
+  await host.advance(0);
+  expect(host.drives.map(({ isRunning }) => isRunning)).toEqual([!isKilled, !isKilled]);
 });
 
 test('the time that the whole machine has slept does not count against a heartbeat', () => {
