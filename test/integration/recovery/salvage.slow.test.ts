@@ -9,7 +9,7 @@ import { SingleNode } from '../../e2e/bit-flips/single-node.ts';
 import { MAIN } from '../../support/main-module.ts';
 
 const Bucket = 'photos';
-const Body = randomBytes(200_000);
+const Body = randomBytes(300_000);
 
 async function damage(file: string, change: (bytes: Buffer) => unknown): Promise<void> {
   const bytes = await fs.readFile(file);

@@ -17,6 +17,7 @@ test('a coordinator reads the files of its siblings, and leaves bad files to the
   for (const drive of drives) fs.mkdirSync(drive);
   const ports = ['--port', String(await reservePortRange(drives.length)), '--http-port', '0', '--admin-port', '0'];
   const host = new Program(['node', ...ports, '--code', '2+2', '--data-dir', drives.join()], {
+    DHT_DRIVE_PROCESSES: String(drives.length),
     UV_THREADPOOL_SIZE: '16',
   });
   const { httpPort, adminPort } = await host.waitForLog('Supervisor listening');

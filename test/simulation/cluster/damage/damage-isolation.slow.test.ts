@@ -27,7 +27,7 @@ const getBody = (name: string): Buffer => Buffer.alloc(2048, `${name.toUpperCase
 /** Stores every body in a file, and repairs one record at a time. */
 function createScenario(): Scenario {
   return new Scenario(ALL_RULES, {
-    bodies: { ...BODY_LIMITS, inlineBytesMax: 1024, lingerMs: 50 },
+    bodies: { ...BODY_LIMITS, inlineBytesMax: 1024, loggedBodies: 'small', lingerMs: 50 },
     recordKeysMax: 1,
     antiEntropy: { ...NODE_TUNING.antiEntropy, intervalMs: 5_000 },
   });

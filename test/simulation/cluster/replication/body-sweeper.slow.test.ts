@@ -12,7 +12,7 @@ import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
 import { peek } from '../../../support/peek.ts';
 
 const NAME = 'file';
-const BYTES = Buffer.alloc(140_000, 'x');
+const BYTES = Buffer.alloc(300_000, 'x');
 /** The documented bound for a body whose write lost its race. */
 const SWEEP_MS = 30_000;
 const WRITE: RegisterChange = {

@@ -3,6 +3,7 @@ import { expect, test } from '@jest/globals';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../../support/coded-scenario.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
+import { SIM_BODIES } from '../../harness/sim-tuning.ts';
 
 type Nodes = readonly [SimNode, SimNode, SimNode, SimNode, SimNode, SimNode];
 
@@ -27,7 +28,8 @@ async function run<T>(
 /** One replica misses a write, and its hint dies with the coordinator and another replica. */
 async function loseHint(scenario: CodedScenario, [a, b, c, d]: Nodes): Promise<void> {
   const hold = scenario.hold(({ kind }, _from, to) => to === b.name && ['stage', 'accept', 'missed'].includes(kind));
-  await scenario.put(c, 'two', generateText('two'));
+  // A body of two stripes is streamed, so that the replica does not get its shard with PREPARE.
+  await scenario.put(c, 'two', generateText('two', 5 * SIM_BODIES.chunkBytes));
   c.crash();
   d.crash();
   hold.drop();
