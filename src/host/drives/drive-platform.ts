@@ -14,7 +14,6 @@ import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { getProcessLimits } from '../../platform/runtime/process/process-limits.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { acceptConnections, SupervisedProcess } from '../../platform/runtime/process/supervised-process.ts';
-import { scaleYoungGeneration } from '../../platform/runtime/process/v8-flags.ts';
 import { readIdentity } from '../../storage/directory/identity-file.ts';
 import { checkConversionSpace } from '../../upgrade/directory/conversion-space.ts';
 import { lockStartupDirectory } from '../startup-lock.ts';
@@ -48,10 +47,9 @@ export const DRIVE_PLATFORM = {
   },
   getProcessLimits,
   openProcess: (directories: readonly string[]): Pick<SharedProcess, 'start'> => {
-    const env = { ...process.env, UV_THREADPOOL_SIZE: String(getPoolThreads(POOL_THREADS, directories.length)) };
-    const execArgv = scaleYoungGeneration(process.execArgv, directories.length);
+    const env = { UV_THREADPOOL_SIZE: String(getPoolThreads(POOL_THREADS, directories.length)) };
     const spawn: SharedProcessDeps['spawn'] = (onReport) =>
-      new SupervisedProcess([DRIVE_NODE_COMMAND, ...directories], onReport, { env, execArgv });
+      new SupervisedProcess([DRIVE_NODE_COMMAND, ...directories], onReport, { env, nodeCount: directories.length });
     return new SharedProcess({ clock: new NodeClock(), spawn, acceptConnections, isKilled: isKilledProcess });
   },
 };

@@ -7,7 +7,9 @@ import type { ExternalKeyId } from '../../model/encryption/object-cipher.ts';
 import { MAX_FAULT_TEXT_BYTES, MAX_FAULTS, type DriveFault } from '../../rpc/protocol/health-messages.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 
-/** The first argument of a node process, before its drives. The settings may contain secrets, and arrive as a message. */
+/**
+ * The first argument of a node process, before its drives. The settings may contain secrets, and arrive as a message.
+ */
 export const DRIVE_NODE_COMMAND = 'drive-node';
 
 /**

@@ -9,8 +9,8 @@
  * If a replica is still downloading a large body, the coordinator polls it and extends the deadline as long as it makes
  * progress. The write aborts if no replica has the body, or if the client disconnects before anything is proposed.
  *
- * If the rounds find too few shards of a coded body (C1), or a large fragment is late, the body is restaged, and the same
- * operation continues.
+ * If the rounds find too few shards of a coded body (C1), or a large fragment is late, the body is restaged, and the
+ * same operation continues.
  *
  * If a replica that may lack space misses the chosen record, the others get a second ACCEPT that marks it as chosen.
  * The client does not wait for that. Source: protocol#writes, R2, R3, R9, R19.

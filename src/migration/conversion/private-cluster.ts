@@ -49,7 +49,7 @@ export async function withPrivateCluster(
 ): Promise<void> {
   const { promise: listening, resolve } = Promise.withResolvers<{ readonly httpPort: number }>();
   const child = new SupervisedProcess<ServerSetup, Awaited<typeof listening>>([CONVERSION_COMMAND], resolve, {
-    env: { ...MALLOC_TUNING, ...process.env },
+    defaultEnv: MALLOC_TUNING,
   });
   const http = new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES });
   const sleeper = new Sleeper(clock);

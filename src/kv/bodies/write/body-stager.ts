@@ -122,7 +122,10 @@ export class BodyStager {
         new Promise((onSettled) => {
           const plan = planWrite(body.name, bytes.length, this.#getInputs(body.name));
           const isLate = getRemainingMs(this.#context, deadline) === 0;
-          if (plan.kind === 'log' && !isLate) return resolve(this.#log(body, bytes, plan.dataShards, onSettled));
+          if (plan.kind === 'log' && !isLate) {
+            resolve(this.#log(body, bytes, plan.dataShards, onSettled));
+            return;
+          }
           const outcome = isLate ? Promise.resolve(QUEUE_TOO_LONG) : this.#stream(body, bytes);
           void outcome.then(resolve, reject).then(onSettled);
         });

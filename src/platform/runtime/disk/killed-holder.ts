@@ -1,6 +1,7 @@
 /**
  * Recognizes a lock whose process has been killed, but cannot exit because one thread waits for a hung drive. Its
- * threads share their descriptors, so it also keeps the locks of its healthy drives. Only Linux can tell, through /proc.
+ * threads share their descriptors, so it also keeps the locks of its healthy drives. Only Linux can tell, through
+ * /proc.
  *
  * Source: protocol#directory-lock.
  */

@@ -87,7 +87,7 @@ export class NodeNetwork implements ByteNetwork {
     );
   }
 
-  /** Nodes with different secrets must meet in a TLS handshake, so it is part of the names of pipes and Unix sockets. */
+  /** Part of the names of pipes and Unix sockets, because nodes with different secrets must meet in a handshake. */
   get #keyIdentity(): string {
     return this.#activeKey?.identity ?? 'plain';
   }

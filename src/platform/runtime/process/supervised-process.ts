@@ -4,10 +4,11 @@
  * Connections are passed as file descriptors, as node:cluster does, so no request data flows through the parent and
  * SO_REUSEPORT is not needed. node:cluster itself cannot skip a worker that is listening but unable to serve.
  */
-import { fork, type ChildProcess, type ForkOptions } from 'node:child_process';
+import { fork, type ChildProcess } from 'node:child_process';
 import { createServer, type Socket } from 'node:net';
 import { bindServer } from '../network/bind-server.ts';
 import { exitProcess } from './exit-process.ts';
+import { scaleYoungGeneration } from './v8-flags.ts';
 
 /** Limits the connections that wait for a busy child. */
 const MAX_QUEUED_CONNECTIONS = 1024;
@@ -15,8 +16,15 @@ const TCP_KEEPALIVE_DELAY_MS = 60_000;
 
 export type Connection = Socket;
 
-/** By default, the parent's. */
-export type ChildRuntime = Pick<ForkOptions, 'env' | 'execArgv'>;
+/** How the child differs from its parent. */
+export interface ChildRuntime {
+  /** Variables that the parent's environment overrides. */
+  readonly defaultEnv?: Readonly<Record<string, string>>;
+  /** Variables that override the parent's environment. */
+  readonly env?: Readonly<Record<string, string>>;
+  /** Sizes the young generation. Defaults to 1. */
+  readonly nodeCount?: number;
+}
 
 export interface ProcessExit {
   readonly code: number | null;
@@ -34,7 +42,8 @@ export class SupervisedProcess<Command extends object, Report> {
     // Detached, so that Ctrl-C reaches only the parent, which orders the shutdown.
     const child = fork(process.argv[1] ?? '', args, {
       detached: true,
-      ...runtime,
+      env: { ...runtime.defaultEnv, ...process.env, ...runtime.env },
+      execArgv: scaleYoungGeneration(process.execArgv, runtime.nodeCount ?? 1),
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
     this.#child = child;

@@ -44,7 +44,7 @@ test('constant writes do not starve a read', () => {
 
 test('an operation that throws gives its thread back', async () => {
   const io = new DriveIo(1);
-  await expect(io.call('other', () => JSON.parse(''))).rejects.toThrow(SyntaxError);
+  await expect(io.call('other', () => BigInt('x'))).rejects.toThrow(SyntaxError);
   expect(await io.run('other', () => Promise.resolve(1))).toBe(1);
 });
 
