@@ -26,6 +26,8 @@ const TINY_BALLAST = { divisor: 16, maxBytes: 16 * 2 ** 20 };
 /** A release frees this fraction of the ballast, and at least one chunk. */
 const RELEASE_FRACTION = 1 / 16;
 const MIB = 2 ** 20;
+/** An fsync of the log may have to wait for the unsynced part. */
+const MAX_UNSYNCED_BYTES = 4 * MIB;
 /** Smallest block size that file systems deduplicate. */
 const PAGE_BYTES = 4096;
 
@@ -112,8 +114,14 @@ export class Ballast {
     const { disk } = this.#deps;
     const file: DiskFile = (await openIfExists(disk, this.#path, 'update')) ?? (await disk.open(this.#path, 'create'));
     const random = Buffer.from(this.#deps.random.hex(Math.min(this.#chunkBytes, targetBytes - this.#bytes)), 'hex');
+    let syncedBytes = this.#bytes;
     try {
       while (mayContinue()) {
+        if (this.#bytes - syncedBytes >= MAX_UNSYNCED_BYTES) {
+          await file.sync();
+          syncedBytes = this.#bytes;
+          continue;
+        }
         const chunk = random.subarray(0, targetBytes - this.#bytes);
         // Reuse the random data to save CPU, but stamp each page with its offset to defeat deduplication.
         for (let offset = 0; offset + PAGE_BYTES <= chunk.length; offset += PAGE_BYTES)
