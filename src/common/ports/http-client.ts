@@ -1,7 +1,7 @@
 /** The HTTP client interface of the CLI and bucket replication. Streams apply backpressure. */
 import type { BodyReader, BodySource } from '../domain/registers/object-operation.ts';
 
-export interface HttpRequest {
+export interface HttpClientRequest {
   readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'PATCH' | 'DELETE';
   /** The path is sent verbatim, without normalization. */
   readonly url: string;
@@ -13,7 +13,7 @@ export interface HttpRequest {
 }
 
 /** A request with a streamed body. */
-export interface HttpUpload extends Omit<HttpRequest, 'body'> {
+export interface HttpUpload extends Omit<HttpClientRequest, 'body'> {
   readonly source: BodySource;
   /** Content length in bytes, or null for chunked transfer encoding. */
   readonly size: number | null;
@@ -25,7 +25,7 @@ interface HttpResponseHead {
   readonly headers: ReadonlyMap<string, string>;
 }
 
-export interface HttpResponse extends HttpResponseHead {
+export interface HttpClientResponse extends HttpResponseHead {
   readonly body: Buffer;
 }
 
@@ -61,9 +61,9 @@ export class NoResponseError extends Error {
 /** All methods throw NoResponseError on network errors and timeouts. Requests are never retried. */
 export interface HttpClient {
   /** Buffers the response. Throws if it exceeds the client's size limit. */
-  send(request: HttpRequest): Promise<HttpResponse>;
+  send(request: HttpClientRequest): Promise<HttpClientResponse>;
   /** Like `send`, but stops sending if the server responds early. Errors from the source are rethrown unchanged. */
-  upload(request: HttpUpload): Promise<HttpResponse>;
+  upload(request: HttpUpload): Promise<HttpClientResponse>;
   /** Resolves when the headers arrive. The caller must read or cancel the body. */
-  download(request: HttpRequest): Promise<HttpDownload>;
+  download(request: HttpClientRequest): Promise<HttpDownload>;
 }

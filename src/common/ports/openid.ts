@@ -1,6 +1,6 @@
 /** The cryptography and protocol messages of OpenID Connect. They need WebCrypto, which runs on the thread pool. */
 import type { JsonObject } from '../domain/http/json-values.ts';
-import type { HttpRequest, HttpResponse } from './http-client.ts';
+import type { HttpClientRequest, HttpClientResponse } from './http-client.ts';
 
 /** A client of a provider, and the secrets of one authorization code flow. */
 export interface CodeFlow {
@@ -17,7 +17,7 @@ export interface CodeRedemption extends CodeFlow {
   /** The query string with which the provider redirected the browser. */
   readonly query: string;
   /** Must add the client's credentials to a POST, which is the token request. */
-  readonly send: (request: Omit<HttpRequest, 'idleTimeoutMs'>) => Promise<HttpResponse>;
+  readonly send: (request: Omit<HttpClientRequest, 'idleTimeoutMs'>) => Promise<HttpClientResponse>;
 }
 
 export interface RedeemedCode {

@@ -5,7 +5,12 @@
  * @see S3 API Reference
  */
 import { hash } from 'node:crypto';
-import { NoResponseError, type HttpClient, type HttpRequest, type HttpResponse } from '../ports/http-client.ts';
+import {
+  NoResponseError,
+  type HttpClient,
+  type HttpClientRequest,
+  type HttpClientResponse,
+} from '../ports/http-client.ts';
 import { BRIEF_RETRY, retryTransient, type RetryDeps, type RetryPolicy } from './retry.ts';
 import { ignoreCode, NO_RESPONSE, parseErrorResponse, S3ClientError } from './s3-error.ts';
 import { encodeComponent, signWithAccessKey, type AccessKey, type SignableRequest } from './signing.ts';
@@ -70,12 +75,12 @@ export class S3Client {
   }
 
   /** Sends any request whose response is not object data. */
-  send(method: HttpRequest['method'], message: Message): Promise<HttpResponse> {
+  send(method: HttpClientRequest['method'], message: Message): Promise<HttpClientResponse> {
     return this.#retryIfRead(method, async () => this.checkResponse(await this.#transmit(method, message)));
   }
 
   /** Returns the root element of the response, which must be named `rootName`. */
-  sendForXml(rootName: string, method: HttpRequest['method'], message: Message): Promise<ResponseElement> {
+  sendForXml(rootName: string, method: HttpClientRequest['method'], message: Message): Promise<ResponseElement> {
     return this.#retryIfRead(method, async () => {
       const response = await this.#transmit(method, message);
       const root = response.status < 300 ? parseXmlResponse(response.body) : null;
@@ -85,7 +90,7 @@ export class S3Client {
   }
 
   /** Buffers the data, which may look like an error document. */
-  getObject(message: Message): Promise<HttpResponse> {
+  getObject(message: Message): Promise<HttpClientResponse> {
     return this.retry(async () => {
       const response = await this.#transmit('GET', message);
       if (response.status >= 300 || !response.headers.has('etag')) throw this.#toError(response);
@@ -94,7 +99,7 @@ export class S3Client {
   }
 
   /** Returns the response headers, which include an ETag. */
-  putObject(path: string, headers: Fields, body: Buffer): Promise<HttpResponse['headers']> {
+  putObject(path: string, headers: Fields, body: Buffer): Promise<HttpClientResponse['headers']> {
     return this.#putData({ path, headers, body });
   }
 
@@ -113,7 +118,7 @@ export class S3Client {
   }
 
   /** Returns the response headers, which include an ETag. */
-  uploadPart(path: string, uploadId: string, partNumber: number, body: Buffer): Promise<HttpResponse['headers']> {
+  uploadPart(path: string, uploadId: string, partNumber: number, body: Buffer): Promise<HttpClientResponse['headers']> {
     return this.#putData({ path, query: { uploadId, partNumber: String(partNumber) }, body });
   }
 
@@ -131,7 +136,7 @@ export class S3Client {
     await this.retry(() => this.send('DELETE', { path, query: { uploadId } })).catch(ignoreCode('NoSuchUpload'));
   }
 
-  protected prepareRequest(method: HttpRequest['method'], message: Message): HttpRequest {
+  protected prepareRequest(method: HttpClientRequest['method'], message: Message): HttpClientRequest {
     const { pickEndpoint, bucket = '', idleTimeoutMs, writeIdleTimeoutMs = idleTimeoutMs } = this.#options;
     const { query = {}, headers = {}, body = null } = message;
     const path = [bucket, message.path].filter((part) => part !== '').join('/');
@@ -146,14 +151,14 @@ export class S3Client {
     return { ...this.#authenticate(request), idleTimeoutMs: body === null ? idleTimeoutMs : writeIdleTimeoutMs };
   }
 
-  protected checkResponse(response: HttpResponse): HttpResponse {
+  protected checkResponse(response: HttpClientResponse): HttpClientResponse {
     const start = response.body.toString('latin1', 0, ERROR_DOCUMENT_SCAN_BYTES);
     if (response.status >= 300 || ERROR_DOCUMENT.test(start)) throw this.#toError(response);
     return response;
   }
 
   /** Returns a rejection handler for the HTTP client's methods. */
-  protected rethrowNoResponse(_request: HttpRequest): (error: unknown) => never {
+  protected rethrowNoResponse(_request: HttpClientRequest): (error: unknown) => never {
     return (error) => {
       if (!(error instanceof NoResponseError)) throw error;
       const message = `${this.#options.errorPrefix ?? ''}${error.message}`;
@@ -161,11 +166,11 @@ export class S3Client {
     };
   }
 
-  #retryIfRead<T>(method: HttpRequest['method'], step: () => Promise<T>): Promise<T> {
+  #retryIfRead<T>(method: HttpClientRequest['method'], step: () => Promise<T>): Promise<T> {
     return method === 'GET' || method === 'HEAD' ? this.retry(step) : step();
   }
 
-  #transmit(method: HttpRequest['method'], message: Message): Promise<HttpResponse> {
+  #transmit(method: HttpClientRequest['method'], message: Message): Promise<HttpClientResponse> {
     const request = this.prepareRequest(method, message);
     return this.#deps.http.send(request).catch(this.rethrowNoResponse(request));
   }
@@ -177,14 +182,14 @@ export class S3Client {
     return signWithAccessKey(request, credential.key, credential.region, nowMs);
   }
 
-  async #putData(message: Message): Promise<HttpResponse['headers']> {
+  async #putData(message: Message): Promise<HttpClientResponse['headers']> {
     const response = await this.send('PUT', message);
     // A proxy's page must not pass for a stored object.
     if (!response.headers.has('etag')) throw this.#toError(response);
     return response.headers;
   }
 
-  #toError(response: HttpResponse): S3ClientError {
+  #toError(response: HttpClientResponse): S3ClientError {
     const { errorPrefix, denialPrefix = errorPrefix } = this.#options;
     const error = parseErrorResponse(response, [401, 403].includes(response.status) ? denialPrefix : errorPrefix);
     const serverMs = Date.parse(response.headers.get('date') ?? '');

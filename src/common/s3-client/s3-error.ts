@@ -1,5 +1,5 @@
 /** The failures of outgoing S3 requests. */
-import type { HttpResponse } from '../ports/http-client.ts';
+import type { HttpClientResponse } from '../ports/http-client.ts';
 import { getChildText, parseXmlResponse } from './xml-response.ts';
 
 /** The code of an S3ClientError for a network error or a timeout. */
@@ -25,7 +25,7 @@ export class S3ClientError extends Error {
   readonly status: number | null;
   /** The S3 error code, NO_RESPONSE, or "". */
   readonly code: string;
-  readonly headers: HttpResponse['headers'];
+  readonly headers: HttpClientResponse['headers'];
 
   constructor(message: string, { status, code, headers }: ErrorDetails = {}) {
     super(message);
@@ -41,7 +41,7 @@ export class S3ClientError extends Error {
 }
 
 /** Describes an error response, or a 2xx response that lacks the expected result, such as a proxy's page. */
-export function parseErrorResponse({ status, headers, body }: HttpResponse, messagePrefix = ''): S3ClientError {
+export function parseErrorResponse({ status, headers, body }: HttpClientResponse, messagePrefix = ''): S3ClientError {
   const root = parseXmlResponse(body);
   const isTruncated = status === 200 && root === null && /^\s*<\?xml|^\s+$/.test(body.toString('latin1'));
   const code = root?.name === 'Error' ? getChildText(root, 'Code') : isTruncated ? 'IncompleteBody' : '';

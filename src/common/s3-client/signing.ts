@@ -1,7 +1,7 @@
 /** Signs outgoing S3 requests. Source: [S3] "Authenticating Requests (AWS Signature Version 4)". */
 import { hash } from 'node:crypto';
 import aws4 from 'aws4';
-import type { HttpRequest } from '../ports/http-client.ts';
+import type { HttpClientRequest } from '../ports/http-client.ts';
 
 export interface AccessKey {
   readonly id: string;
@@ -13,7 +13,7 @@ export interface AccessKey {
 /** dht accepts a signature for any region. */
 export const DEFAULT_REGION = 'us-east-1';
 
-export type SignableRequest = Omit<HttpRequest, 'idleTimeoutMs'>;
+export type SignableRequest = Omit<HttpClientRequest, 'idleTimeoutMs'>;
 
 /** Signs the bytes of header values, where aws4 would encode them as UTF-8 again and collapse Unicode spaces. */
 class ByteSigner extends aws4.RequestSigner {

@@ -4,10 +4,10 @@
  *
  * @see Google Cloud Storage, "Transcoding of gzip-compressed files"
  */
-import type { HttpResponse } from '../ports/http-client.ts';
+import type { HttpClientResponse } from '../ports/http-client.ts';
 import type { Fields, Message, S3Client } from './s3-client.ts';
 
-type Headers = HttpResponse['headers'];
+type Headers = HttpClientResponse['headers'];
 
 const ACCEPT_GZIP = { 'accept-encoding': 'gzip' };
 const GOOGLE_LENGTH = 'x-goog-stored-content-length';

@@ -3,7 +3,12 @@ import { decodePem, decodeText } from '../../common/domain/text/decode-text.ts';
 import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
 import type { JsonObject } from '../../common/domain/http/json-values.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { HttpClient, HttpDownload, HttpRequest, HttpResponse } from '../../common/ports/http-client.ts';
+import type {
+  HttpClient,
+  HttpDownload,
+  HttpClientRequest,
+  HttpClientResponse,
+} from '../../common/ports/http-client.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import { parseJsonObject, quote } from './jwt.ts';
 import { OutageError } from './oidc-error.ts';
@@ -55,7 +60,7 @@ export class ProviderClient {
     return json;
   }
 
-  async send(request: Omit<HttpRequest, 'idleTimeoutMs'>): Promise<HttpResponse> {
+  async send(request: Omit<HttpClientRequest, 'idleTimeoutMs'>): Promise<HttpClientResponse> {
     const { url } = request;
     if (!isAllowedUrl(url, this.#config)) throw new Error(`${quote(url)} is not an https URL`);
     const ca = await this.readFile(this.#config.caFile, decodePem);
@@ -78,7 +83,7 @@ export class ProviderClient {
   }
 }
 
-async function readResponse(url: string, { body, ...head }: HttpDownload): Promise<HttpResponse> {
+async function readResponse(url: string, { body, ...head }: HttpDownload): Promise<HttpClientResponse> {
   const chunks: Uint8Array[] = [];
   let size = 0;
   const next = () => body.next().catch(rethrowAsOutage);

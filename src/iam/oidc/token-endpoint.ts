@@ -4,7 +4,7 @@
  *
  * @see RFC 6749, sections 2.3.1 and 5.2
  */
-import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import type { CodeFlow, CodeRedemption } from '../../common/ports/openid.ts';
 import { parseJsonObject } from './jwt.ts';
 
@@ -23,7 +23,7 @@ export interface TokenClient extends Pick<CodeFlow, 'metadata' | 'clientId'> {
 
 interface Attempt {
   readonly method: Method;
-  readonly response: HttpResponse;
+  readonly response: HttpClientResponse;
   /** The OAuth error code, or else the status. Null on success. */
   readonly error: string | null;
 }
@@ -48,7 +48,7 @@ export class TokenEndpoint {
    *
    * @throws Error with the provider's reason, without the secret.
    */
-  async request(client: TokenClient, request: Request): Promise<HttpResponse> {
+  async request(client: TokenClient, request: Request): Promise<HttpClientResponse> {
     // A provider may invalidate the user's code on a failed attempt, so the first trial uses a made-up one.
     if (this.#methods === null && client.secret !== null) await this.probe(client).catch(() => undefined);
     // Some providers also report unexpected credentials as an invalid grant.
@@ -134,13 +134,13 @@ function buildProbe({ metadata, redirectUri }: TokenClient): Request {
   };
 }
 
-function readError({ status, body }: HttpResponse): string | null {
+function readError({ status, body }: HttpClientResponse): string | null {
   const error = parseJsonObject(body)?.['error'];
   if (typeof error === 'string' && error !== '') return error;
   return status === 200 ? null : `status ${status}`;
 }
 
-function isBusy({ status }: HttpResponse): boolean {
+function isBusy({ status }: HttpClientResponse): boolean {
   return status === 429 || status > 500;
 }
 

@@ -5,8 +5,8 @@ import {
   NoResponseError,
   type HttpClient,
   type HttpDownload,
-  type HttpRequest,
-  type HttpResponse,
+  type HttpClientRequest,
+  type HttpClientResponse,
 } from '../../common/ports/http-client.ts';
 import { S3Client, type Message, type S3Credential } from '../../common/s3-client/s3-client.ts';
 import { OPERATOR_KEY_ID } from '../../common/domain/identity/identity-names.ts';
@@ -41,7 +41,7 @@ export class Endpoint extends S3Client {
     this.#urls = urls;
   }
 
-  async upload(message: Message, source: BodySource, size: number): Promise<HttpResponse> {
+  async upload(message: Message, source: BodySource, size: number): Promise<HttpClientResponse> {
     const request = this.prepareRequest('PUT', { ...message, headers: { ...UNSIGNED_PAYLOAD, ...message.headers } });
     const response = await this.#deps.http.upload({ ...request, source, size }).catch(this.rethrowNoResponse(request));
     return this.checkResponse(response);
@@ -60,7 +60,7 @@ export class Endpoint extends S3Client {
     return { ...head, body: { next: () => body.next().catch(rethrow), cancel: () => body.cancel() } };
   }
 
-  protected override rethrowNoResponse(request: HttpRequest): (error: unknown) => never {
+  protected override rethrowNoResponse(request: HttpClientRequest): (error: unknown) => never {
     const url = this.#urls.find((candidate) => request.url.startsWith(`${candidate}/`)) ?? '';
     return (error) => {
       if (error instanceof NoResponseError) this.#failedAt.set(url, this.#deps.clock.monotonicNow());

@@ -1,6 +1,6 @@
 /** Brings one key up to date. It keeps no state: each step starts from what dht has, and so can be repeated. */
 import type { ImportStateJson, StoredVersionJson } from '../../common/domain/http/import-state.ts';
-import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import type { ListedVersion } from '../../common/s3-client/listing.ts';
 import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../common/s3-client/s3-error.ts';
@@ -305,7 +305,7 @@ class VersionImport {
   }
 
   /** Names what differs between a version and the response headers of its copy. */
-  #findDifferences(object: SourceObject, headers: HttpResponse['headers']): string[] {
+  #findDifferences(object: SourceObject, headers: HttpClientResponse['headers']): string[] {
     const isStrict = !this.#hasWritten && (this.#isMetadataChanged || this.#run.options.hasExactHeaders === true);
     const differences = findMetadataDifferences(object.headers, headers, isStrict);
     if (headers.get('etag') !== `"${object.etag}"`) differences.push('ETag');

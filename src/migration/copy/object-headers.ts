@@ -1,6 +1,6 @@
 /** Converts between the attributes of a version and HTTP headers. */
 import { normalizeHeaderValue } from '../../common/domain/http/import-state.ts';
-import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { encodeComponent } from '../../common/s3-client/signing.ts';
 import type { Protection } from './source.ts';
@@ -8,12 +8,12 @@ import type { Protection } from './source.ts';
 const METADATA_HEADER =
   /^(?:x-amz-(?:meta|website)-|(?:content-(?:type|encoding|disposition|language)|cache-control|expires)$)/;
 
-export function isEncrypted(headers: HttpResponse['headers']): boolean {
+export function isEncrypted(headers: HttpClientResponse['headers']): boolean {
   return headers.has(SSE_HEADER) || headers.has(`${SSE_HEADER}-customer-algorithm`);
 }
 
 /** Returns the user metadata and content headers, sorted by name. */
-export function pickMetadata(headers: HttpResponse['headers']): Fields {
+export function pickMetadata(headers: HttpClientResponse['headers']): Fields {
   const entries = [...headers].filter(([name]) => METADATA_HEADER.test(name));
   return Object.fromEntries(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }
@@ -24,8 +24,8 @@ export function pickMetadata(headers: HttpResponse['headers']): Fields {
  * @param isStrict - Includes the content headers that only the copy has, although a proxy may have added them.
  */
 export function findMetadataDifferences(
-  source: HttpResponse['headers'],
-  copy: HttpResponse['headers'],
+  source: HttpClientResponse['headers'],
+  copy: HttpClientResponse['headers'],
   isStrict: boolean,
 ): string[] {
   const [expected, actual] = [pickMetadata(source), pickMetadata(copy)];

@@ -1,6 +1,6 @@
 /** Refuses dht servers before release 0.7.0, whose policies and listings the import would misread. */
 import { describeOldRelease } from '../../common/domain/http/old-release.ts';
-import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import { BRIEF_RETRY, retryTransient } from '../../common/s3-client/retry.ts';
 import { ignoreStatus, isTransient } from '../../common/s3-client/s3-error.ts';
 import { Endpoint, type EndpointDeps } from './endpoint.ts';
@@ -20,7 +20,7 @@ export async function checkRelease(deps: EndpointDeps, name: string, urls: reado
   const outages: string[] = [];
   for (const url of urls) {
     const endpoint = new Endpoint(deps, name, [url], null);
-    const fetchDocument = (): Promise<HttpResponse | null> =>
+    const fetchDocument = (): Promise<HttpClientResponse | null> =>
       endpoint.send('GET', { path: 'v1/openapi.json' }).catch(ignoreStatus(500));
     try {
       const response = await retryTransient(deps, { ...BRIEF_RETRY, deadlineMs: RETRY_DEADLINE_MS }, fetchDocument);

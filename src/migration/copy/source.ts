@@ -1,7 +1,7 @@
 /** What an import reads from its source, which is an S3 server or the drives of a stopped MinIO. */
 import type { Protection } from '../../common/domain/http/import-state.ts';
 import type { BodyReader } from '../../common/domain/registers/object-operation.ts';
-import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import type { ListedVersion } from '../../common/s3-client/listing.ts';
 import type { Fields } from '../../common/s3-client/s3-client.ts';
 
@@ -74,7 +74,7 @@ export type { Protection };
 
 export interface SourceObject extends ListedVersion {
   /** As in a response to HeadObject, in lowercase: user metadata, content headers, checksum, encryption and class. */
-  readonly headers: HttpResponse['headers'];
+  readonly headers: HttpClientResponse['headers'];
   readonly protection: Protection;
   /** The request headers with its SSE-C key, if it has one. */
   readonly customerKey?: Fields;

@@ -2,7 +2,7 @@
 import { createHash, hash } from 'node:crypto';
 import pMap from 'p-map';
 import { DIGEST_ALGORITHMS, EMPTY_SHA256 } from '../../common/domain/bodies/digests.ts';
-import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import { unquote } from '../../common/s3-client/listing.ts';
 import { MAX_PART_COUNT, splitIntoParts, uploadMultipart } from '../../common/s3-client/multipart.ts';
 import { formatCompletion, SSE_HEADER, type Fields, type Message } from '../../common/s3-client/s3-client.ts';
@@ -21,7 +21,7 @@ interface SentPart {
   readonly offset: number;
   readonly size: number;
   /** The response headers of dht. */
-  readonly headers: HttpResponse['headers'];
+  readonly headers: HttpClientResponse['headers'];
 }
 
 /** Also the limit of a part. */
@@ -147,7 +147,7 @@ function pickDigests(object: SourceObject): Fields {
 }
 
 function findChecksum(
-  headers: HttpResponse['headers'],
+  headers: HttpClientResponse['headers'],
 ): Record<'algorithm' | 'header' | 'value' | 'type', string> | null {
   for (const algorithm of DIGEST_ALGORITHMS) {
     const header = `x-amz-checksum-${algorithm.toLowerCase()}`;

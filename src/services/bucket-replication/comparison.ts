@@ -5,7 +5,7 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
-import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import { findReplicationRule } from '../../model/buckets/replication-rules.ts';
 import { isItemFailure } from '../../model/jobs/item-error.ts';
@@ -204,7 +204,7 @@ function createListingCheck(client: TargetClient, afterKey: string): (key: strin
 async function compareBytes(
   { replicator, client, bucket }: Comparison,
   { key, version }: ListedKey,
-  copy: HttpResponse['headers'],
+  copy: HttpClientResponse['headers'],
   { offset: start, length }: ByteRange,
 ): Promise<Finding> {
   const source = await replicator.open(bucket, key, version);

@@ -2,7 +2,7 @@
 import { getBallotWallMs, parseBallot } from '../../common/domain/registers/ballot.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 import { hasDotSegment } from '../../common/domain/http/url-path.ts';
-import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { wasRestored, type Bucket } from '../../model/buckets/bucket.ts';
 import type { ManagedKey } from '../../model/encryption/object-cipher.ts';
@@ -27,7 +27,7 @@ import { isGapReportKey } from './gap-report.ts';
 export const PROBE_NAME = '.dht-probe-';
 const PROBE_KEY = /\.dht-probe-[\da-f]{8,}\//;
 
-type TargetHeaders = HttpResponse['headers'];
+type TargetHeaders = HttpClientResponse['headers'];
 
 /** Changes whenever anything that is replicated changes. Of all that, only tags can change within a version. */
 export function formatSourceId(bucket: Bucket, { seq, protection }: ObjectVersion): string {

@@ -3,7 +3,7 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
-import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import { listVersionPages, MAX_EMPTY_PAGES } from '../../common/s3-client/listing.ts';
 import { S3Client, type S3ClientDeps } from '../../common/s3-client/s3-client.ts';
 import { ignoreCode, ignoreStatus, isResponse, isTransient, S3ClientError } from '../../common/s3-client/s3-error.ts';
@@ -22,7 +22,7 @@ export interface TargetConnection {
 
 export interface KeyState {
   /** The headers of the current object, or null if there is none. */
-  readonly object: HttpResponse['headers'] | null;
+  readonly object: HttpClientResponse['headers'] | null;
   readonly hasDeleteMarker: boolean;
 }
 
@@ -96,7 +96,7 @@ export class TargetClient extends S3Client {
   }
 
   /** Returns the object's headers, or null if it does not exist or if the target rejects its key as invalid. */
-  async headObject(key: string): Promise<HttpResponse['headers'] | null> {
+  async headObject(key: string): Promise<HttpClientResponse['headers'] | null> {
     return (await this.inspectKey(key)).object;
   }
 
@@ -157,7 +157,7 @@ export class TargetClient extends S3Client {
   }
 
   /** Reads a nonempty range of the object that has these headers. Fails with status 412 if its ETag has changed. */
-  async getRange(key: string, copy: HttpResponse['headers'], { offset, length }: ByteRange): Promise<Buffer> {
+  async getRange(key: string, copy: HttpClientResponse['headers'], { offset, length }: ByteRange): Promise<Buffer> {
     const etag = copy.get('etag') ?? '';
     const headers = {
       range: `bytes=${offset}-${offset + length - 1}`,
@@ -179,7 +179,7 @@ export class TargetClient extends S3Client {
    *
    * @param requiresPermission - Fails if the key may not read tags, instead of taking them for lost.
    */
-  async readFields(key: string, copy: HttpResponse['headers'], requiresPermission = false): Promise<DecodedCopy> {
+  async readFields(key: string, copy: HttpClientResponse['headers'], requiresPermission = false): Promise<DecodedCopy> {
     const decoded = decodeFields(copy);
     if (!mayHaveTags(copy) || decoded.carried.includes(TAGS)) return decoded;
     const request = this.getTags(key).catch(ignoreUnsupported);
@@ -230,7 +230,7 @@ export function isRejection(error: unknown): error is S3ClientError {
 }
 
 /** In a versioned bucket, SeaweedFS describes the directory "a/" in response to a request for "a". */
-function isDirectory(key: string, headers: HttpResponse['headers']): boolean {
+function isDirectory(key: string, headers: HttpClientResponse['headers']): boolean {
   return !key.endsWith('/') && headers.get('etag') === '""' && headers.get('content-length') === '0';
 }
 

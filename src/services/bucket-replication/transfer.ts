@@ -5,7 +5,7 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
-import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import { splitIntoParts, uploadMultipart } from '../../common/s3-client/multipart.ts';
 import { BRIEF_RETRY, type RetryPolicy } from '../../common/s3-client/retry.ts';
 import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
@@ -91,7 +91,7 @@ export class TargetTransfers {
     const { client, key, source, headers, targetName } = transfer;
     const { clock, scope } = this.#deps;
     const startedAt = clock.monotonicNow();
-    const send = async (body: Buffer, isRetry: boolean): Promise<HttpResponse['headers']> => {
+    const send = async (body: Buffer, isRetry: boolean): Promise<HttpClientResponse['headers']> => {
       const now = clock.monotonicNow();
       const slowAt = this.#slowAt.get(targetName);
       const isSlow = slowAt !== undefined && elapsedMs(slowAt, now) < SLOW_LINK_MEMORY_MS;
@@ -132,7 +132,7 @@ export class TargetTransfers {
   }
 
   /** Returns false, and discards the probe's result, if the target has ignored a request for encryption. */
-  #confirmEncryption({ client, headers }: Transfer, response: HttpResponse['headers']): boolean {
+  #confirmEncryption({ client, headers }: Transfer, response: HttpClientResponse['headers']): boolean {
     if (!(SSE_HEADER in headers) || response.has(SSE_HEADER)) return true;
     this.#probedAt.delete(client.bucketUrl);
     return false;

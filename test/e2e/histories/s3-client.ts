@@ -4,7 +4,7 @@
  *
  * @see S3 API Reference; "Authenticating Requests (AWS Signature Version 4)"
  */
-import { NoResponseError, type HttpResponse } from '../../../src/common/ports/http-client.ts';
+import { NoResponseError, type HttpClientResponse } from '../../../src/common/ports/http-client.ts';
 import { signWithAccessKey, type AccessKey, type SignableRequest } from '../../../src/common/s3-client/signing.ts';
 import { getChildText, parseXmlResponse, type ResponseElement } from '../../../src/common/s3-client/xml-response.ts';
 
@@ -19,7 +19,7 @@ export interface S3ClientOptions {
   /** Returns the gateway for the next request as `http://host:port`. */
   readonly endpoint: () => string;
   /** Throws NoResponseError on network errors and timeouts. */
-  readonly send: (request: SignableRequest) => Promise<HttpResponse>;
+  readonly send: (request: SignableRequest) => Promise<HttpClientResponse>;
   /** Unix time in milliseconds. */
   readonly wallNow: () => number;
 }
@@ -204,7 +204,7 @@ export class S3Client {
     query: Fields,
     headers: Fields = {},
     body: Buffer | null = null,
-  ): Promise<S3Result<{ readonly response: HttpResponse; readonly root: ResponseElement }>> {
+  ): Promise<S3Result<{ readonly response: HttpClientResponse; readonly root: ResponseElement }>> {
     const result = await this.#send(method, key, query, headers, body);
     if (result.kind !== 'ok') return result;
     // CompleteMultipartUpload can report an error in the body of a 200 response.
@@ -219,14 +219,15 @@ export class S3Client {
     headers: Fields = {},
     body: Buffer | null = null,
   ): Promise<
-    { readonly kind: 'ok'; readonly response: HttpResponse } | (S3Failure & { readonly response?: HttpResponse })
+    | { readonly kind: 'ok'; readonly response: HttpClientResponse }
+    | (S3Failure & { readonly response?: HttpClientResponse })
   > {
     const { bucket, credential, endpoint, send, wallNow } = this.#options;
     const path = key === '' ? '' : `/${encodeURIComponent(key).replaceAll('%2F', '/')}`;
     const parameters = Object.entries(query).map(([name, value]) => `${name}=${encodeURIComponent(value)}`);
     const url = `${endpoint()}/${bucket}${path}${parameters.length === 0 ? '' : '?'}${parameters.join('&')}`;
     const request = signRequest({ method, url, headers, body }, credential, wallNow() + this.#clockOffsetMs);
-    let response: HttpResponse;
+    let response: HttpClientResponse;
     try {
       response = await send(request);
     } catch (error) {
@@ -252,7 +253,7 @@ export function signRequest(request: SignableRequest, credential: AccessKey, now
   return signWithAccessKey({ ...request, headers }, credential, 'us-east-1', nowMs);
 }
 
-function toWriteSuccess({ headers }: HttpResponse, etag: string | null): S3WriteResult {
+function toWriteSuccess({ headers }: HttpClientResponse, etag: string | null): S3WriteResult {
   return { kind: 'ok', etag, versionId: headers.get('x-amz-version-id') ?? null };
 }
 
@@ -262,6 +263,6 @@ function toWriteFailure(failure: S3Failure): S3WriteResult {
 }
 
 /** A 2xx response without the expected result, such as a proxy's page, leaves the outcome unknown. */
-function toUnexpectedResponse({ status }: HttpResponse): S3Failure {
+function toUnexpectedResponse({ status }: HttpClientResponse): S3Failure {
   return { kind: 'unknown', code: null, reason: `${status} without the expected S3 result` };
 }

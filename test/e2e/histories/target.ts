@@ -1,7 +1,7 @@
 /** The API, bucket and credentials that a workload uses, and their setup on a running cluster. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { HttpResponse } from '../../../src/common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../../src/common/ports/http-client.ts';
 import { NodeHttpClient } from '../../../src/platform/runtime/http/node-http-client.ts';
 import { S3Client, type AccessKey, type SignableRequest } from './s3-client.ts';
 
@@ -31,14 +31,14 @@ const SETUP_TIMEOUT_MS = 120_000;
 const http = new NodeHttpClient({ bytesMax: 2 ** 26 });
 
 /** Sends one request. Rejects if no response arrives. */
-export function sendRequest(request: SignableRequest, idleTimeoutMs = REQUEST_TIMEOUT_MS): Promise<HttpResponse> {
+export function sendRequest(request: SignableRequest, idleTimeoutMs = REQUEST_TIMEOUT_MS): Promise<HttpClientResponse> {
   return http.send({ ...request, idleTimeoutMs });
 }
 
 export function createS3Client(
   { bucket, accessKey }: S3Target,
   endpoint: () => string,
-  send: (request: SignableRequest) => Promise<HttpResponse> = sendRequest,
+  send: (request: SignableRequest) => Promise<HttpClientResponse> = sendRequest,
 ): S3Client {
   return new S3Client({ bucket, credential: accessKey, endpoint, send, wallNow: Date.now });
 }

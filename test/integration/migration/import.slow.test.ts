@@ -8,7 +8,7 @@ import { runCommandLine } from '../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../src/common/domain/errors/exit-codes.ts';
 import { CommandFailure } from '../../../src/cli/commands/command-failure.ts';
 import { WINDOW_VERSIONS } from '../../../src/migration/copy/listing.ts';
-import { NoResponseError, type HttpClient, type HttpRequest } from '../../../src/common/ports/http-client.ts';
+import { NoResponseError, type HttpClient, type HttpClientRequest } from '../../../src/common/ports/http-client.ts';
 import { encodeComponent } from '../../../src/common/s3-client/signing.ts';
 import { USER_PERMISSIONS } from '../../../src/common/domain/identity/permissions.ts';
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
@@ -831,7 +831,7 @@ describe('dht import', () => {
 
     test('copies from a server that ignores subresources, as rclone does', async () => {
       await write(source, 'PUT', '/a', '<Error><Code>Stored</Code></Error>');
-      const strip = (request: HttpRequest): HttpRequest =>
+      const strip = (request: HttpClientRequest): HttpClientRequest =>
         !request.url.includes(source.host) || request.url.includes('?versions')
           ? request
           : { ...request, url: request.url.replace(/\?.*/, ''), headers: { authorization: `Bearer ${ROOT}` } };

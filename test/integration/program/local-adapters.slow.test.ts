@@ -10,7 +10,7 @@ import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import type { BodySource } from '../../../src/common/domain/registers/object-operation.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import { FileChangedError, type FileTarget } from '../../../src/common/ports/local-files.ts';
-import type { HttpResponse } from '../../../src/common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../../src/common/ports/http-client.ts';
 import { HttpServer } from '../../../src/platform/runtime/http/http-server.ts';
 import { NodeHttpClient } from '../../../src/platform/runtime/http/node-http-client.ts';
 import { NodeLocalFiles } from '../../../src/platform/runtime/cli-files/node-local-files.ts';
@@ -668,7 +668,7 @@ describe('NodeHttpClient', () => {
     await expect(get('ftp://x')).rejects.toThrow('invalid HTTP URL');
   });
 
-  const upload = (bytes: number, source: BodySource['next']): Promise<HttpResponse> =>
+  const upload = (bytes: number, source: BodySource['next']): Promise<HttpClientResponse> =>
     client.upload({ method: 'PUT', url, headers: {}, source: { next: source }, size: bytes, idleTimeoutMs: 5000 });
   const chunks =
     (count: number, bytes: number): BodySource['next'] =>

@@ -10,7 +10,7 @@ import type {
   RestoreStepJson,
 } from '../../../src/common/domain/http/replication-types.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
-import type { HttpRequest, HttpResponse } from '../../../src/common/ports/http-client.ts';
+import type { HttpClientRequest, HttpClientResponse } from '../../../src/common/ports/http-client.ts';
 import { ReplicationMetrics } from '../../../src/services/bucket-replication/replication-metrics.ts';
 import { MAX_RANGE_BYTES } from '../../../src/services/bucket-replication/target-client.ts';
 import { exportedConfigSchema, type PortableSettings } from '../../../src/maintenance/config-backup/exported-config.ts';
@@ -55,7 +55,7 @@ let old: S3Gateway;
 let fresh: S3Gateway;
 let target: S3Gateway;
 let auditLines: string[];
-let intercept: (request: HttpRequest) => Promise<HttpResponse>;
+let intercept: (request: HttpClientRequest) => Promise<HttpClientResponse>;
 
 function post(gateway: S3Gateway, path: string, body: object = {}, { id, secret } = ROOT_KEY): Promise<Response> {
   return gateway.sendWithToken('POST', `/v1/${path}`, { key: `${id}:${secret}`, body: JSON.stringify(body) });
@@ -116,7 +116,7 @@ async function replicateAndImport(): Promise<void> {
 }
 
 /** Writes the key "new", and tries to deliver it until it counts as a gap. */
-async function deliverToFullTarget(isRejected: (request: HttpRequest) => boolean): Promise<void> {
+async function deliverToFullTarget(isRejected: (request: HttpClientRequest) => boolean): Promise<void> {
   const forward = intercept;
   const rejection = { status: 507, headers: new Map(), body: Buffer.alloc(0) };
   intercept = (request) =>
@@ -133,7 +133,7 @@ async function readBytes(gateway: S3Gateway, path: string): Promise<Buffer> {
 
 beforeEach(async () => {
   intercept = (request) => http.send(request);
-  const client = { send: (request: HttpRequest) => intercept(request) };
+  const client = { send: (request: HttpClientRequest) => intercept(request) };
   auditLines = [];
   [old, fresh, target] = await Promise.all([
     S3Gateway.start(client, OLD_SECRET, (line) => auditLines.push(line)),
@@ -492,8 +492,8 @@ describe('restore', () => {
   });
 
   test.each([
-    ['changes', (response: HttpResponse) => ({ ...response, headers: new Map([['etag', '"other"']]) })],
-    ['is truncated', (response: HttpResponse) => ({ ...response, body: response.body.subarray(1) })],
+    ['changes', (response: HttpClientResponse) => ({ ...response, headers: new Map([['etag', '"other"']]) })],
+    ['is truncated', (response: HttpClientResponse) => ({ ...response, body: response.body.subarray(1) })],
   ])('nothing is stored if the copy %s during the download', async (_case, change) => {
     await put(old, '/data/a', 'text');
     await replicateAndImport();

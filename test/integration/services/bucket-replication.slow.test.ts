@@ -3,7 +3,11 @@ import { hash, randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import type { ReplicationPageJson } from '../../../src/common/domain/http/replication-types.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
-import { NoResponseError, type HttpRequest, type HttpResponse } from '../../../src/common/ports/http-client.ts';
+import {
+  NoResponseError,
+  type HttpClientRequest,
+  type HttpClientResponse,
+} from '../../../src/common/ports/http-client.ts';
 import { REPLICATION_SUBSCRIPTION } from '../../../src/model/buckets/replication-rules.ts';
 import { createKeyUnavailableError } from '../../../src/model/encryption/key-service-client.ts';
 import { ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
@@ -19,7 +23,10 @@ import { putWithoutBucket } from '../../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../../support/s3-gateway.ts';
 import { importBuiltVolume } from '../../support/volume-importer.ts';
 
-type Interceptor = (request: HttpRequest, forward: () => Promise<HttpResponse>) => Promise<HttpResponse>;
+type Interceptor = (
+  request: HttpClientRequest,
+  forward: () => Promise<HttpClientResponse>,
+) => Promise<HttpClientResponse>;
 
 const http = new NodeHttpClient({ bytesMax: 2 ** 20 });
 const PASS: Interceptor = (_request, forward) => forward();
@@ -733,7 +740,7 @@ describe('comparison', () => {
   test('the daily comparison repairs writes that arrive at the target after their delivery has ended', async () => {
     await enableVersioning();
     await configure();
-    const writes: HttpRequest[] = [];
+    const writes: HttpClientRequest[] = [];
     intercept = (request, forward) => (request.method === 'PUT' && writes.push(request), forward());
     for (const key of ['a', 'b']) await put(key, 'old');
     await deliver();

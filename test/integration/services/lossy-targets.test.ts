@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
-import type { HttpRequest, HttpResponse } from '../../../src/common/ports/http-client.ts';
+import type { HttpClientRequest, HttpClientResponse } from '../../../src/common/ports/http-client.ts';
 import { encodeComponent } from '../../../src/common/s3-client/signing.ts';
 import { REPLICATION_PROBE_PREFIX } from '../../../src/documents/reserved-names.ts';
 import { NO_PROTECTION, type ObjectMetadata, type Tags } from '../../../src/model/records/object-version.ts';
@@ -20,7 +20,7 @@ interface Quirks {
   readonly hasDirectories?: boolean;
   readonly forbidsDeletes?: boolean;
   /** Returns a status with which the request fails. */
-  readonly fail?: (request: HttpRequest) => number | null;
+  readonly fail?: (request: HttpClientRequest) => number | null;
   readonly failureCode?: string;
 }
 
@@ -83,7 +83,7 @@ class LossyTarget {
   readonly writes: string[] = [];
   quirks: Quirks = {};
 
-  handle(request: HttpRequest): HttpResponse {
+  handle(request: HttpClientRequest): HttpClientResponse {
     const { pathname, searchParams: query } = new URL(request.url);
     const sentKey = decodeURIComponent(pathname.slice('/copy/'.length));
     const key = this.quirks.normalize?.(sentKey) ?? sentKey;
@@ -101,13 +101,13 @@ class LossyTarget {
     return respond(204);
   }
 
-  #list(prefix: string): HttpResponse {
+  #list(prefix: string): HttpClientResponse {
     const keys = [...this.objects.keys()].filter((key) => key.startsWith(prefix)).sort();
     const contents = keys.map((key) => `<Contents><Key>${key}</Key></Contents>`);
     return respond(200, `<ListBucketResult>${contents.join('')}</ListBucketResult>`);
   }
 
-  #put(key: string, { headers, body }: HttpRequest): HttpResponse {
+  #put(key: string, { headers, body }: HttpClientRequest): HttpClientResponse {
     this.writes.push(key);
     const sent = Object.fromEntries(
       Object.entries(headers).filter(([name]) => !/^(host|auth|content-(md5|length)|x-amz-(date|content))/.test(name)),
@@ -120,7 +120,7 @@ class LossyTarget {
     return respond(200, '', { etag: 'new' });
   }
 
-  #get(key: string, isTagging: boolean, request: HttpRequest): HttpResponse {
+  #get(key: string, isTagging: boolean, request: HttpClientRequest): HttpClientResponse {
     const { hasDirectories = false, decompresses = false, taggingStatus = 200 } = this.quirks;
     const object = this.objects.get(key);
     const isDirectory =
@@ -151,7 +151,7 @@ function generateNoise(length: number, seed = 0): string {
   return hash('shake128', `${seed}`, { outputLength: length, outputEncoding: 'base64' }).slice(0, length);
 }
 
-function respond(status: number, body: string | Buffer = '', headers: Headers = {}): HttpResponse {
+function respond(status: number, body: string | Buffer = '', headers: Headers = {}): HttpClientResponse {
   return { status, headers: new Map(Object.entries(headers)), body: Buffer.from(body) };
 }
 

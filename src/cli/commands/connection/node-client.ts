@@ -17,8 +17,8 @@ import { GetGatewayOpenApi } from '../../../common/operations/process.ts';
 import {
   NoResponseError,
   type HttpDownload,
-  type HttpRequest,
-  type HttpResponse,
+  type HttpClientRequest,
+  type HttpClientResponse,
 } from '../../../common/ports/http-client.ts';
 import { FileChangedError, type OpenFile } from '../../../common/ports/local-files.ts';
 import { OPERATOR_KEY_ID } from '../../../common/domain/identity/identity-names.ts';
@@ -67,11 +67,11 @@ const putResultSchema = receiptSchema.pick({
 });
 export type PutResultJson = z.infer<typeof putResultSchema>;
 
-type Headers = HttpRequest['headers'];
+type Headers = HttpClientRequest['headers'];
 /** Null for an anonymous request. */
 type Auth = GatewayCredentials | null;
-type Method = HttpRequest['method'];
-type RequestHead = Pick<HttpRequest, 'method' | 'url' | 'headers'>;
+type Method = HttpClientRequest['method'];
+type RequestHead = Pick<HttpClientRequest, 'method' | 'url' | 'headers'>;
 
 export interface FileUpload {
   readonly contentType: string;
@@ -157,7 +157,7 @@ export class NodeClient extends ApiClient {
   /** Deletes an object and returns whether it existed. */
   async remove(name: string): Promise<boolean> {
     const url = this.#toObjectUrl(name);
-    let response: HttpResponse;
+    let response: HttpClientResponse;
     try {
       response = await this.#write((auth, headers) =>
         this.#send(auth, createRequest('DELETE', url, { ...headers, 'if-match': '*' })),
@@ -199,7 +199,7 @@ export class NodeClient extends ApiClient {
   }
 
   /** Sends an S3 request without a body. Does not retry. */
-  async callS3(method: Method, path: string): Promise<HttpResponse> {
+  async callS3(method: Method, path: string): Promise<HttpClientResponse> {
     return await this.#send(await this.#getUserAuth(), createRequest(method, this.#gatewayUrl + path, {}));
   }
 
@@ -228,10 +228,10 @@ export class NodeClient extends ApiClient {
       ...(body !== undefined && { 'content-type': 'application/json' }),
       ...(isSlow && { [KEEP_ALIVE_HEADER]: 'true' }),
     };
-    const send = (auth: Auth): Promise<HttpResponse> =>
+    const send = (auth: Auth): Promise<HttpClientResponse> =>
       this.#send(auth, createRequest(method, origin + target, headers, body));
     try {
-      let response: HttpResponse;
+      let response: HttpClientResponse;
       if (port !== 'admin') response = await send(await this.#getUserAuth());
       else if (permission === 'operator' && method !== 'GET')
         response = await send((await this.#getAdminAuth()) ?? (await this.#getUserAuth('admin')));
@@ -261,7 +261,7 @@ export class NodeClient extends ApiClient {
    * Retries. The privileged operator token is used only if the environment's token is unusable, or if the node rejects
    * the user's token or responds with 503, as it does if it needs a quorum to verify that token.
    */
-  async #sendIdempotentToAdmin(send: (auth: Auth) => Promise<HttpResponse>): Promise<HttpResponse> {
+  async #sendIdempotentToAdmin(send: (auth: Auth) => Promise<HttpClientResponse>): Promise<HttpClientResponse> {
     const userAuth = await this.#getUserAuth('admin').catch(async (error: unknown) => {
       // A pod's DHT_TOKEN_FILE is missing until the root key is in the Secret, which may take a recovery.
       const { token, tokenFile } = this.#context.flags;
@@ -306,7 +306,7 @@ export class NodeClient extends ApiClient {
   }
 
   /** A secret key is never sent, because any local user may listen on a free port, and the admin port has no TLS. */
-  #sign(auth: Auth, request: HttpRequest, service?: 'sts'): HttpRequest {
+  #sign(auth: Auth, request: HttpClientRequest, service?: 'sts'): HttpClientRequest {
     if (auth === null) return request;
     const unsigned = { ...request, headers: { ...request.headers, ...toSessionHeader(auth) } };
     const nowMs = this.#context.deps.clock.wallNow();
@@ -318,7 +318,7 @@ export class NodeClient extends ApiClient {
     return this.#gatewayUrl + encodeRequest(GetObject, { name }).target;
   }
 
-  async #write(send: (auth: Auth, headers: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
+  async #write(send: (auth: Auth, headers: Headers) => Promise<HttpClientResponse>): Promise<HttpClientResponse> {
     const auth = await this.#getUserAuth();
     return await writeWithRetries({ clock: this.#context.deps.clock, keys: this.#idempotencyKeys }, (key) =>
       send(auth, key === null ? {} : { 'idempotency-key': key }),
@@ -330,7 +330,7 @@ export class NodeClient extends ApiClient {
     url: string,
     headers: Headers,
     { contentType, open, onBytes }: FileUpload,
-  ): Promise<HttpResponse> {
+  ): Promise<HttpClientResponse> {
     // Without TLS, a request can be captured and replayed with another body.
     const file = await open(auth !== null && url.startsWith('http:'));
     let sentBytes = 0;
@@ -367,7 +367,7 @@ export class NodeClient extends ApiClient {
     }
   }
 
-  #send(auth: Auth, unsigned: HttpRequest, service?: 'sts'): Promise<HttpResponse> {
+  #send(auth: Auth, unsigned: HttpClientRequest, service?: 'sts'): Promise<HttpClientResponse> {
     const request = this.#sign(auth, unsigned, service);
     return this.#execute(request, () => this.#context.deps.http.send(request));
   }
@@ -378,7 +378,7 @@ export class NodeClient extends ApiClient {
    * @param send - Calls `onActivity` whenever it sends data, which postpones the slow-response warning.
    * @param isFullySent - A write whose body was not sent completely cannot have been applied.
    */
-  async #execute<T extends HttpResponse | HttpDownload>(
+  async #execute<T extends HttpClientResponse | HttpDownload>(
     request: RequestHead,
     send: (onActivity: () => void) => Promise<T>,
     isFullySent = () => true,
@@ -454,7 +454,7 @@ function isAuthenticationFailure(error: unknown): boolean {
   return error.code === 'DHT_ERR_UNAUTHORIZED' || error.response.status === 503;
 }
 
-function createRequest(method: Method, url: string, headers: Headers, json?: unknown): HttpRequest {
+function createRequest(method: Method, url: string, headers: Headers, json?: unknown): HttpClientRequest {
   const body = json === undefined ? null : Buffer.from(JSON.stringify(json));
   return { method, url, headers, body, idleTimeoutMs: IDLE_TIMEOUT_MS };
 }

@@ -1,7 +1,7 @@
 /** Converts HTTP responses to validated values or to errors with an exit code. */
 import type * as z from 'zod';
 import { parseProblem, type ProblemDocument } from './problem-document.ts';
-import type { HttpResponse } from '../../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../../common/ports/http-client.ts';
 import { EXIT, type ExitCode } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure } from '../command-failure.ts';
 
@@ -22,14 +22,14 @@ export type Signer = 'anonymous' | 'user' | 'operator';
 export class HttpStatusError extends CommandFailure {
   /** The parsed application/problem+json body, or null if the body has another format. */
   readonly problem: ProblemDocument | null;
-  readonly response: HttpResponse;
+  readonly response: HttpClientResponse;
 
   constructor(
     exitCode: ExitCode,
     message: string,
     isRetryable: boolean,
     problem: ProblemDocument | null,
-    response: HttpResponse,
+    response: HttpClientResponse,
   ) {
     super(exitCode, message, problem?.code ?? null, isRetryable);
     this.problem = problem;
@@ -50,7 +50,7 @@ export class UnexpectedResponseError extends CommandFailure {
 
 /** @param mayHaveApplied - Whether the request was a write and was sent completely. */
 export function toStatusError(
-  response: HttpResponse,
+  response: HttpClientResponse,
   origin: string,
   mayHaveApplied: boolean,
   signer: Signer = 'user',
@@ -89,7 +89,7 @@ function toExitCode(status: number, { code, outcome }: ProblemDocument): ExitCod
 }
 
 /** Bucket and session commands use the S3 and STS APIs, whose errors are XML. Returns null for any other body. */
-function parseS3Error(response: HttpResponse, signer: Signer): HttpStatusError | null {
+function parseS3Error(response: HttpClientResponse, signer: Signer): HttpStatusError | null {
   const [, code, message = ''] =
     /<Error\b[^>]*>(?:<Type>\w+<\/Type>)?<Code>(\w+)<\/Code><Message>([^<]*)/.exec(response.body.toString('utf8')) ??
     [];
@@ -106,7 +106,7 @@ function parseS3Error(response: HttpResponse, signer: Signer): HttpStatusError |
 }
 
 /** Handles a response from a proxy or an unrelated server. After a 5xx, a forwarded write may have been applied. */
-function toProxyError(response: HttpResponse, origin: string, mayHaveApplied: boolean): HttpStatusError {
+function toProxyError(response: HttpClientResponse, origin: string, mayHaveApplied: boolean): HttpStatusError {
   const { status } = response;
   const message = `HTTP status ${status} from ${origin} did not come from a dht node; check the URL and any proxy`;
   if (status >= 500 && mayHaveApplied)
@@ -126,7 +126,7 @@ function toProxyError(response: HttpResponse, origin: string, mayHaveApplied: bo
  *
  * @throws UnexpectedResponseError if the body is not JSON or does not match the schema.
  */
-export function parseJsonResponse<T>(schema: z.ZodType<T>, { body }: HttpResponse, origin: string): T {
+export function parseJsonResponse<T>(schema: z.ZodType<T>, { body }: HttpClientResponse, origin: string): T {
   try {
     const value: unknown = JSON.parse(body.toString('utf8'));
     schema.parse(value);

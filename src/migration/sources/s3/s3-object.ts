@@ -1,6 +1,6 @@
 /** Reads a version from an S3 server. */
 import { hash } from 'node:crypto';
-import type { HttpResponse } from '../../../common/ports/http-client.ts';
+import type { HttpClientResponse } from '../../../common/ports/http-client.ts';
 import { unquote, type ListedVersion } from '../../../common/s3-client/listing.ts';
 import { SSE_HEADER, type Fields, type Message } from '../../../common/s3-client/s3-client.ts';
 import { isResponse, isTransient, S3ClientError } from '../../../common/s3-client/s3-error.ts';
@@ -28,7 +28,7 @@ type Address = Required<Omit<Message, 'body'>>;
 interface Head {
   readonly request: Address;
   /** The response to HeadObject. */
-  readonly headers: HttpResponse['headers'];
+  readonly headers: HttpClientResponse['headers'];
 }
 
 const CHECKSUM_MODE = { 'x-amz-checksum-mode': 'ENABLED' };
@@ -130,7 +130,7 @@ async function openData(endpoint: Endpoint, head: Head, selector?: DataSelector)
 }
 
 /** Returns whether HeadObject reveals tags or a lock that their own requests reported as unset or unsupported. */
-function isIncomplete({ tags, retention, legalHold }: Protection, headers: HttpResponse['headers']): boolean {
+function isIncomplete({ tags, retention, legalHold }: Protection, headers: HttpClientResponse['headers']): boolean {
   return (
     (tags.length === 0 && Number(headers.get('x-amz-tagging-count')) > 0) ||
     (retention === null && (headers.get('x-amz-object-lock-mode') ?? '') !== '') ||

@@ -1,5 +1,5 @@
 /** A source with temporary credentials. Once they expire, every request fails, so the import ends. */
-import type { HttpDownload, HttpResponse } from '../../../common/ports/http-client.ts';
+import type { HttpDownload, HttpClientResponse } from '../../../common/ports/http-client.ts';
 import type { Message } from '../../../common/s3-client/s3-client.ts';
 import { isResponse, isTransient } from '../../../common/s3-client/s3-error.ts';
 import type { ResponseElement } from '../../../common/s3-client/xml-response.ts';
@@ -12,7 +12,7 @@ const ADVICE = 'the temporary credentials are expired or invalid; get new ones, 
 
 /** Every read also throws ImportAbortedError, which no caller takes for a missing setting or SSE-C key. */
 export class SessionEndpoint extends Endpoint {
-  override send(...request: Parameters<Endpoint['send']>): Promise<HttpResponse> {
+  override send(...request: Parameters<Endpoint['send']>): Promise<HttpClientResponse> {
     return super.send(...request).catch((error: unknown) => this.#abortIfExpired(error));
   }
 

@@ -7,8 +7,8 @@ import {
   NoResponseError,
   type HttpClient,
   type HttpDownload,
-  type HttpRequest,
-  type HttpResponse,
+  type HttpClientRequest,
+  type HttpClientResponse,
   type HttpUpload,
 } from '../../../common/ports/http-client.ts';
 import { lookupForSocket } from '../network/name-resolver.ts';
@@ -51,11 +51,11 @@ export class NodeHttpClient implements HttpClient {
     this.#options = options;
   }
 
-  async send(request: HttpRequest): Promise<HttpResponse> {
+  async send(request: HttpClientRequest): Promise<HttpClientResponse> {
     return await this.#bufferResponse(request.url, await this.download(request));
   }
 
-  async upload({ source, size, ...request }: HttpUpload): Promise<HttpResponse> {
+  async upload({ source, size, ...request }: HttpUpload): Promise<HttpClientResponse> {
     // undici sends the headers with the first chunk. Read that chunk before connecting, so that a slow source cannot
     // cause a header timeout.
     const firstChunk = await source.next();
@@ -81,12 +81,12 @@ export class NodeHttpClient implements HttpClient {
     }
   }
 
-  download(request: HttpRequest): Promise<HttpDownload> {
+  download(request: HttpClientRequest): Promise<HttpDownload> {
     return this.#request(request, request.body, request.body?.length ?? 0);
   }
 
   async #request(
-    { method, url, idleTimeoutMs, ...request }: Omit<HttpRequest, 'body'>,
+    { method, url, idleTimeoutMs, ...request }: Omit<HttpClientRequest, 'body'>,
     body: Uint8Array | AsyncIterable<Uint8Array> | null,
     size: number | null,
   ): Promise<HttpDownload> {
@@ -163,7 +163,7 @@ export class NodeHttpClient implements HttpClient {
     return new undici.Agent({ connect: openSocket });
   }
 
-  async #bufferResponse(url: string, { body, ...statusAndHeaders }: HttpDownload): Promise<HttpResponse> {
+  async #bufferResponse(url: string, { body, ...statusAndHeaders }: HttpDownload): Promise<HttpClientResponse> {
     const { bytesMax } = this.#options;
     const chunks: Buffer[] = [];
     let size = 0;

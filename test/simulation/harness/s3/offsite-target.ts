@@ -1,6 +1,6 @@
 /** An S3 bucket in memory, for replication. Like MinIO, it omits `a/b` from listings if `a` exists. */
 import { hash } from 'node:crypto';
-import type { HttpRequest, HttpResponse } from '../../../../src/common/ports/http-client.ts';
+import type { HttpClientRequest, HttpClientResponse } from '../../../../src/common/ports/http-client.ts';
 
 interface Copy {
   readonly body: Buffer;
@@ -12,7 +12,7 @@ export class OffsiteTarget {
   /** Returns the status with which to reject a write, or null. */
   rejectWrite: (key: string) => number | null = () => null;
 
-  handle({ method, url, headers, body }: HttpRequest): HttpResponse {
+  handle({ method, url, headers, body }: HttpClientRequest): HttpClientResponse {
     const { pathname, searchParams: query } = new URL(url);
     const key = decodeURIComponent(pathname.split('/').slice(2).join('/'));
     if (pathname === '/') return respond(200, '<ListAllMyBucketsResult/>');
@@ -34,7 +34,7 @@ export class OffsiteTarget {
     return { status: 200, headers: copy.headers, body: method === 'GET' ? copy.body : Buffer.alloc(0) };
   }
 
-  #list(query: URLSearchParams): HttpResponse {
+  #list(query: URLSearchParams): HttpClientResponse {
     if (query.get('prefix')?.includes('//') === true) return respond(400);
     const after = query.get('continuation-token') ?? query.get('start-after') ?? '';
     const all = [...this.copies.keys()].sort();
@@ -49,6 +49,6 @@ export class OffsiteTarget {
   }
 }
 
-function respond(status: number, text = ''): HttpResponse {
+function respond(status: number, text = ''): HttpClientResponse {
   return { status, headers: new Map(), body: Buffer.from(text) };
 }

@@ -1,6 +1,10 @@
 /** A failing target with multipart uploads, behind one uplink that all requests in flight share equally. */
 import { hash } from 'node:crypto';
-import { NoResponseError, type HttpRequest, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
+import {
+  NoResponseError,
+  type HttpClientRequest,
+  type HttpClientResponse,
+} from '../../../../src/common/ports/http-client.ts';
 import type { SimClock } from '../sim-clock.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import { OffsiteTarget } from './offsite-target.ts';
@@ -18,10 +22,13 @@ export class SlowLink {
   /** Includes the headers. */
   sentBytes = 0;
   /** Returns when the request fails, if it does. */
-  selectFault: (request: HttpRequest) => 'before' | 'after' | null = () =>
+  selectFault: (request: HttpClientRequest) => 'before' | 'after' | null = () =>
     chance(this.#random, this.failureRate) ? pick(this.#random, ['before', 'after'] as const) : null;
   /** The open multipart uploads, by ID. */
-  readonly uploads = new Map<string, { readonly headers: HttpRequest['headers']; readonly parts: Uint8Array[] }>();
+  readonly uploads = new Map<
+    string,
+    { readonly headers: HttpClientRequest['headers']; readonly parts: Uint8Array[] }
+  >();
   readonly #clock: SimClock;
   readonly #random: SimRandom;
   #inFlight = 0;
@@ -32,7 +39,7 @@ export class SlowLink {
   }
 
   /** A request that fails has used the link for its whole body. */
-  async send(request: HttpRequest): Promise<HttpResponse> {
+  async send(request: HttpClientRequest): Promise<HttpClientResponse> {
     await this.#transmit(HEADER_BYTES + (request.body?.length ?? 0));
     const fault = this.selectFault(request);
     if (fault === null) return this.#handle(request);
@@ -59,7 +66,7 @@ export class SlowLink {
     }
   }
 
-  #handle(request: HttpRequest): HttpResponse {
+  #handle(request: HttpClientRequest): HttpClientResponse {
     const { method, url, headers, body } = request;
     const { origin, pathname, searchParams: query } = new URL(url);
     if (query.has('uploads')) {
@@ -83,6 +90,6 @@ export class SlowLink {
   }
 }
 
-function respond(status: number, text = ''): HttpResponse {
+function respond(status: number, text = ''): HttpClientResponse {
   return { status, headers: new Map(), body: Buffer.from(text) };
 }

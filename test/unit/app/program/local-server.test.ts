@@ -10,7 +10,7 @@ import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { describeLocalServer } from '../../../../src/app/program/local-server.ts';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/common/domain/errors/exit-codes.ts';
-import { NoResponseError, type HttpRequest } from '../../../../src/common/ports/http-client.ts';
+import { NoResponseError, type HttpClientRequest } from '../../../../src/common/ports/http-client.ts';
 import { NodeHttpClient } from '../../../../src/platform/runtime/http/node-http-client.ts';
 import { detectProcessManager } from '../../../../src/platform/runtime/process/process-manager.ts';
 import {
@@ -32,7 +32,7 @@ interface Listener {
   readonly server: Server;
   readonly port: number;
   readonly url: string;
-  readonly received: Pick<HttpRequest, 'method' | 'url' | 'headers'>[];
+  readonly received: Pick<HttpClientRequest, 'method' | 'url' | 'headers'>[];
 }
 
 let directory: string;

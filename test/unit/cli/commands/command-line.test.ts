@@ -7,7 +7,7 @@ import { createProgram, runCommandLine } from '../../../../src/cli/commands/comm
 import { EXIT } from '../../../../src/common/domain/errors/exit-codes.ts';
 import { escapeControlCharacters } from '../../../../src/cli/commands/output.ts';
 import { formatBytes } from '../../../../src/common/domain/formatting/byte-text.ts';
-import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
+import { NoResponseError, type HttpClientResponse } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from './fake-adapters.ts';
 import { STATUS } from './fake-status.ts';
 import { isSignedWith } from './signed-with.ts';
@@ -819,7 +819,7 @@ describe('dht replication verify', () => {
 });
 
 describe.each(['target', 'webhook'])('dht %s remove --dry-run', (command) => {
-  const toProblem = (status: number, code: string): HttpResponse =>
+  const toProblem = (status: number, code: string): HttpClientResponse =>
     jsonResponse(status, { code, title: '', detail: '', retryable: false, requestId: 'r' });
 
   test.each([
@@ -893,7 +893,7 @@ describe('dht user', () => {
     ['<Status>Suspended</Status>', true],
     ['<Status>Enabled</Status>', false],
   ])('granting backup warns unless versioning is enabled (status "%s", warns: %s)', async (status, warns) => {
-    const xml = (text: string): HttpResponse => ({ status: 200, headers: new Map(), body: Buffer.from(text) });
+    const xml = (text: string): HttpClientResponse => ({ status: 200, headers: new Map(), body: Buffer.from(text) });
     adapters.handler = ({ url }) => {
       if (url.endsWith('/photos?versioning'))
         return xml(`<VersioningConfiguration>${status}</VersioningConfiguration>`);

@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/common/domain/errors/exit-codes.ts';
-import type { HttpResponse, HttpUpload } from '../../../../src/common/ports/http-client.ts';
+import type { HttpClientResponse, HttpUpload } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse, type FakeResponse } from './fake-adapters.ts';
 
 const OPTIONS = { ...PROGRAM_OPTIONS, version: '1.2.3' };
@@ -83,7 +83,7 @@ describe('retrying an upload from stdin', () => {
   };
   const rejection = { status: 503, headers: new Map(), body: Buffer.from(JSON.stringify(problem)) };
 
-  function putStdin(upload: (request: HttpUpload) => Promise<HttpResponse>): Promise<number> {
+  function putStdin(upload: (request: HttpUpload) => Promise<HttpClientResponse>): Promise<number> {
     const deps = adapters.createDeps();
     const http = Object.assign(deps.http, { upload });
     return runCommandLine(['put', '-', '--name', 'a'], { ...deps, http }, OPTIONS);

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { CommandDeps, CommandOptions } from '../../../../src/cli/commands/command-context.ts';
 import type { MonotonicMs, WallMs } from '../../../../src/common/domain/instant.ts';
 import type { ChildExitStatus, ChildProcessOptions } from '../../../../src/common/ports/child-processes.ts';
-import type { HttpClient, HttpRequest, HttpResponse } from '../../../../src/common/ports/http-client.ts';
+import type { HttpClient, HttpClientRequest, HttpClientResponse } from '../../../../src/common/ports/http-client.ts';
 import type {
   FileTarget,
   FoundFile,
@@ -23,7 +23,7 @@ export interface FakeChild {
 }
 
 /** If `failAfterBytes` is set, the download fails after that many bytes of the body. */
-export type FakeResponse = HttpResponse & { readonly failAfterBytes?: number };
+export type FakeResponse = HttpClientResponse & { readonly failAfterBytes?: number };
 
 const CHUNK_BYTES = 256 * 1024;
 
@@ -36,7 +36,7 @@ export class FakeAdapters {
   readonly partialFiles = new Map<string, Buffer>();
   /** Data written to pipes, by path. */
   readonly streams = new Map<string, Buffer>();
-  readonly requests: HttpRequest[] = [];
+  readonly requests: HttpClientRequest[] = [];
   readonly children: FakeChild[] = [];
   input: AsyncIterable<Uint8Array> = (async function* () {})();
   busyPorts: readonly BusyPort[] = [];
@@ -45,7 +45,7 @@ export class FakeAdapters {
   /** Queued responses. The last one repeats. An Error entry makes the request fail. */
   responses: (FakeResponse | Error)[] = [];
   /** Overrides `responses`. */
-  handler: ((request: HttpRequest) => FakeResponse | Error) | null = null;
+  handler: ((request: HttpClientRequest) => FakeResponse | Error) | null = null;
 
   readonly http: HttpClient = {
     send: async (request) => await this.#respond(request),
@@ -79,7 +79,7 @@ export class FakeAdapters {
     },
   };
 
-  #respond(request: HttpRequest): Promise<FakeResponse> {
+  #respond(request: HttpClientRequest): Promise<FakeResponse> {
     this.requests.push(request);
     const response =
       this.handler !== null
@@ -232,7 +232,7 @@ function openFile(bytes: Buffer): OpenFile {
   };
 }
 
-export function jsonResponse(status: number, value: unknown, headers: Record<string, string> = {}): HttpResponse {
+export function jsonResponse(status: number, value: unknown, headers: Record<string, string> = {}): HttpClientResponse {
   return { status, headers: new Map(Object.entries(headers)), body: Buffer.from(JSON.stringify(value)) };
 }
 

@@ -1,6 +1,6 @@
 import { parseSignature } from '../../../../src/api/http/auth/signature.ts';
 import { parseToken } from '../../../../src/cli/commands/connection/connection-settings.ts';
-import type { HttpRequest } from '../../../../src/common/ports/http-client.ts';
+import type { HttpClientRequest } from '../../../../src/common/ports/http-client.ts';
 
 /**
  * Whether a server would accept the request's signature for the token, and the request does not reveal its secret.
@@ -8,7 +8,7 @@ import type { HttpRequest } from '../../../../src/common/ports/http-client.ts';
  * @param token - ACCESS_KEY:SECRET_KEY, or the operator token.
  */
 export function isSignedWith(
-  request: Pick<HttpRequest, 'method' | 'url' | 'headers'> | undefined,
+  request: Pick<HttpClientRequest, 'method' | 'url' | 'headers'> | undefined,
   token: string,
 ): boolean {
   if (request === undefined) return false;

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../../src/common/ports/clock.ts';
-import type { HttpRequest } from '../../../../src/common/ports/http-client.ts';
+import type { HttpClientRequest } from '../../../../src/common/ports/http-client.ts';
 import { S3Client, type Fields } from '../../../../src/common/s3-client/s3-client.ts';
 import { acceptStoredEncoding, headStoredObject } from '../../../../src/common/s3-client/stored-object.ts';
 
@@ -10,8 +10,8 @@ const GOOGLE = { 'x-goog-stored-content-encoding': 'gzip', 'x-goog-stored-conten
 
 /** The server returns `encoded` to a request that accepts gzip, and `plain` to any other. */
 async function head(plain: Fields, encoded: Fields, size?: number) {
-  const requests: HttpRequest[] = [];
-  const send = (request: HttpRequest) => {
+  const requests: HttpClientRequest[] = [];
+  const send = (request: HttpClientRequest) => {
     requests.push(request);
     const headers = new Map(Object.entries(request.headers['accept-encoding'] === 'gzip' ? encoded : plain));
     return Promise.resolve({ status: 200, headers, body: Buffer.alloc(0) });

@@ -3,7 +3,7 @@ import { describe, expect, jest, test } from '@jest/globals';
 import type { JsonObject } from '../../../../src/common/domain/http/json-values.ts';
 import type { MonotonicMs, WallMs } from '../../../../src/common/domain/instant.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
-import type { HttpDownload, HttpRequest } from '../../../../src/common/ports/http-client.ts';
+import type { HttpDownload, HttpClientRequest } from '../../../../src/common/ports/http-client.ts';
 import { OidcError } from '../../../../src/iam/oidc/oidc-error.ts';
 import { parseProviders } from '../../../../src/iam/oidc/provider-config.ts';
 import { MAX_CONCURRENT_SIGN_INS } from '../../../../src/iam/oidc/provider.ts';
@@ -27,7 +27,7 @@ class Fixture {
   readonly warnings: string[] = [];
   readonly issuer = new TokenIssuer();
   readonly meter = new RecordingMeter();
-  readonly requests: HttpRequest[] = [];
+  readonly requests: HttpClientRequest[] = [];
   readonly files = new Map<string, string>();
   readonly timers: (() => void)[] = [];
   readonly providers: Providers;
@@ -69,7 +69,7 @@ class Fixture {
     };
   }
 
-  #download(request: HttpRequest): HttpDownload {
+  #download(request: HttpClientRequest): HttpDownload {
     this.requests.push(request);
     const json = this.respond(request.url);
     const chunks = [Buffer.from(JSON.stringify(json))];

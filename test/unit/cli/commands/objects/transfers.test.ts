@@ -4,7 +4,7 @@ import { computeBodyDigest, getDigestHex } from '../../../../../src/common/encod
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../../src/common/domain/errors/exit-codes.ts';
-import { NoResponseError, type HttpRequest } from '../../../../../src/common/ports/http-client.ts';
+import { NoResponseError, type HttpClientRequest } from '../../../../../src/common/ports/http-client.ts';
 import { PROGRAM_OPTIONS, FakeAdapters, jsonResponse, type FakeResponse } from '../fake-adapters.ts';
 
 let adapters: FakeAdapters;
@@ -16,11 +16,11 @@ beforeEach(() => {
 const run = (...args: string[]): Promise<number> => runCommandLine(args, adapters.createDeps(), PROGRAM_OPTIONS);
 const sha256 = (bytes: Uint8Array, encoding: 'hex' | 'base64'): string =>
   createHash('sha256').update(bytes).digest(encoding);
-const getObjectKey = (request: HttpRequest): string =>
+const getObjectKey = (request: HttpClientRequest): string =>
   decodeURIComponent(request.url.slice('http://localhost:8080/v1/objects/'.length));
 
 /** Accepts any upload and returns its correct SHA-256. */
-function acceptUpload(request: HttpRequest): FakeResponse {
+function acceptUpload(request: HttpClientRequest): FakeResponse {
   const body = request.body ?? new Uint8Array();
   return jsonResponse(201, {
     name: getObjectKey(request),
@@ -37,7 +37,7 @@ function serveObject(
   body: Buffer,
   quotedVersion: string,
   options: { readonly failAfterBytes?: number; readonly digestSource?: Buffer } = {},
-): (request: HttpRequest) => FakeResponse {
+): (request: HttpClientRequest) => FakeResponse {
   return ({ headers }) => {
     const isRange = headers['range'] !== undefined && headers['if-range'] === quotedVersion;
     const from = isRange ? Number(/^bytes=(\d+)-$/.exec(headers['range'] ?? '')?.[1]) : 0;

@@ -6,7 +6,7 @@ import type { AddressInfo, LookupFunction } from 'node:net';
 import * as path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { getUploadAllowanceMs, type HttpRequest } from '../../../../../src/common/ports/http-client.ts';
+import { getUploadAllowanceMs, type HttpClientRequest } from '../../../../../src/common/ports/http-client.ts';
 import { signWithAccessKey } from '../../../../../src/common/s3-client/signing.ts';
 import { NodeHttpClient } from '../../../../../src/platform/runtime/http/node-http-client.ts';
 import { readProgramVersion } from '../../../../../src/platform/runtime/program/program-version.ts';
@@ -20,7 +20,7 @@ const undiciTimers = createRequire(import.meta.url)('undici/lib/util/timers.js')
 
 let server: http.Server;
 let client: NodeHttpClient;
-let head: Omit<HttpRequest, 'body'>;
+let head: Omit<HttpClientRequest, 'body'>;
 
 beforeEach(async () => {
   server = http.createServer().listen(0, '127.0.0.1');
@@ -144,7 +144,7 @@ describe('connecting', () => {
 });
 
 describe('User-Agent', () => {
-  const echo = async (headers: HttpRequest['headers']): Promise<string> => {
+  const echo = async (headers: HttpClientRequest['headers']): Promise<string> => {
     server.on('request', (req: http.IncomingMessage, res: http.ServerResponse) => res.end(req.headers['user-agent']));
     return (await client.send({ ...head, headers, body: null })).body.toString();
   };
