@@ -343,6 +343,10 @@ export default defineConfig(
       }),
     },
   },
+  {
+    files: ['src/common/ports/http-exchange.ts'],
+    rules: { '@typescript-eslint/no-restricted-imports': restrictedImports({ allowedTypes: ['http'] }) },
+  },
   // Buffer reuse has no observable effect, so it may depend on garbage collection and on the thread.
   {
     files: ['src/common/domain/bodies/body-memory.ts'],

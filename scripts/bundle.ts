@@ -33,7 +33,7 @@ const keepOnlyExpressRouter: Plugin = {
 export const BUNDLE_OPTIONS = {
   entryPoints: [
     'src/app/main.ts',
-    'src/platform/runtime/sealing/hash-worker.ts',
+    'src/app/program/byte-worker-main.ts',
     'src/platform/runtime/brokers/broker-worker.ts',
     'src/platform/runtime/conversion/snapshot-worker.ts',
   ],

@@ -1,10 +1,9 @@
-/** Mutants for the two algorithms of a body's digest, for sealing and for the hash threads. */
+/** Mutants for the two algorithms of a body's digest and for sealing. */
 import { createMutants, type Mutant } from './mutant.ts';
 
 const SIMULATION = ['test/simulation/cluster/replication/body-digests.slow.test.ts'];
-const POOL_TESTS = ['test/unit/platform/runtime/sealing/hash-threads.test.ts'];
 const SEAL_TESTS = ['body-sealer', 'md5-lanes', 'sealed-source'].map((name) => `test/unit/common/seal/${name}.test.ts`);
-const UPLOAD_TESTS = ['test/integration/s3/s3-hash-threads.test.ts'];
+const UPLOAD_TESTS = ['test/unit/model/transaction/body-pipeline.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/bodies/write/pending-body.ts', SIMULATION, [
@@ -36,13 +35,5 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/model/transaction/body-pipeline.ts', UPLOAD_TESTS, [
     ['an aborted upload keeps its sealer', 'sealed.close();', ''],
-  ]),
-  ...createMutants('src/platform/runtime/sealing/thread-sealers.ts', POOL_TESTS, [
-    ['the input in flight is unlimited', 'this.#inputsInFlight < getLimit()', 'true'],
-    [
-      'the cells of an aborted upload stay allocated',
-      'if (sealer === undefined) stripes.flat().forEach(freeBody);',
-      'if (sealer === undefined) return;',
-    ],
   ]),
 ];

@@ -71,7 +71,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/common/encoding/shard-decoder.ts',
-    ['test/unit/platform/runtime/sealing/hash-threads.test.ts'],
+    ['test/integration/threads/byte-threads.test.ts'],
     [
       ['a decoder ignores the padding', 'return isPaddingZero &&', 'return'],
       ['a decoder ignores the digest', 'digest === UNKNOWN_DIGEST ||', 'true ||'],

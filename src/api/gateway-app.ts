@@ -2,7 +2,7 @@
  * The request listener of the gateway port. Bucket and object requests are routed by their raw target, and bypass
  * the router of the JSON operations for speed.
  */
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { HttpListener, HttpRequest, HttpResponse } from '../common/ports/http-exchange.ts';
 import { GetGatewayOpenApi } from '../common/operations/process.ts';
 import { Admission, type AdmissionDeps, type AdmissionOptions } from './http/admission/admission.ts';
 import { hasRequestBody } from './http/bodies/body-collector.ts';
@@ -30,20 +30,20 @@ import { handleWebsiteRequest, WEBSITE_OPERATION } from './website/website-route
 
 export interface RouteHandler {
   /** Returns false, without touching the response, for a request that belongs to another handler. */
-  tryHandle(req: IncomingMessage, res: ServerResponse): boolean;
+  tryHandle(req: HttpRequest, res: HttpResponse): boolean;
 }
 
 export interface GatewayDeps extends AdmissionDeps, OperationMetricsDeps, Omit<SandboxDeps, 'access' | 'pageHosts'> {
   readonly services: S3Service & StsService & BucketServices & ConfigurationServices & IdentityServices & TraceServices;
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
-  readonly hostBucket: (req: IncomingMessage) => string;
+  readonly hostBucket: (req: HttpRequest) => string;
   /** Creates the routes that imitate another server (src/compat). They take precedence over S3. */
   readonly createCompatRoutes?: (metrics: OperationMetrics) => RouteHandler;
 }
 
 export type GatewayOptions = AdmissionOptions & ObjectRoutesOptions & { readonly version: string };
 
-export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): RequestListener {
+export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): HttpListener {
   const metrics = new OperationMetrics(deps, [...OPERATION_NAMES, ...STS_ACTIONS.keys(), WEBSITE_OPERATION]);
   const admission = new Admission(deps, metrics, options);
   const sandbox = new Sandbox({ ...deps, pageHosts: new PageHosts(deps.services.store.documents) });
@@ -71,7 +71,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   };
 }
 
-function createJsonApp(deps: GatewayDeps, sandbox: Sandbox, version: string): RequestListener {
+function createJsonApp(deps: GatewayDeps, sandbox: Sandbox, version: string): HttpListener {
   const { access, services, bucketTraffic } = deps;
   const router = createRouter();
   const implementations = [

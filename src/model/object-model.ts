@@ -2,7 +2,6 @@
 import type { Registers } from '../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../common/pacing/task-scope.ts';
 import type { Clock } from '../common/ports/clock.ts';
-import type { Sealers } from '../common/ports/sealers.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { replaceWallTime, type ClusterTime } from '../common/ports/cluster-time.ts';
@@ -35,8 +34,6 @@ export interface ObjectModelDeps
   readonly clusterTime: ClusterTime;
   readonly random: Random;
   readonly log: Log;
-  /** If absent, all uploads are hashed, verified and encrypted in place. */
-  readonly sealers?: Sealers;
   /** Whether this is the only node in the cluster. Defaults to true. */
   readonly isSingleNode?: () => boolean;
   /** See `BucketsDeps`. Defaults to 0. */

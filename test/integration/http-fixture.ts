@@ -1,5 +1,5 @@
 /** Test fixture that serves the gateway, admin, console and website apps on real sockets, backed by a fake node. */
-import type { RequestListener } from 'node:http';
+import type { HttpListener } from '../../src/common/ports/http-exchange.ts';
 import * as net from 'node:net';
 import { MAX_OBJECT_BYTES } from '../../src/common/domain/limits.ts';
 import { AuditLog } from '../../src/api/http/telemetry/audit-log.ts';
@@ -262,7 +262,7 @@ export class HttpFixture {
     );
     const memoryBudget = new MemoryBudget(clock);
     const startup = { isStarted: () => fixture.isStarted, waitReason: () => 'waiting for node-2' };
-    const listen = async (app: RequestListener, identity: TlsIdentity | null): Promise<void> => {
+    const listen = async (app: HttpListener, identity: TlsIdentity | null): Promise<void> => {
       const listener = withRequestContext(
         { clock, log, requestIds, audit, memoryBudget, startup, operationsMax, trace: tracer.feed },
         (req, res) => {
@@ -400,11 +400,11 @@ export class HttpFixture {
   }
 
   /** Wraps an app to check each response status against the OpenAPI document. */
-  #withOpenApiCheck(port: Port, app: RequestListener): RequestListener {
+  #withOpenApiCheck(port: Port, app: HttpListener): HttpListener {
     return (req, res) => {
       const { path } = parseRequestTarget(req.url ?? '');
       const operation = findOperation(port, String(req.method), path);
-      res.on('finish', () => {
+      res.once('finish', () => {
         const { statusCode: status } = res;
         // Paths outside /v1 belong to the S3 API, which the document does not cover. Any route may return 500.
         if (port === 'gateway' && !isApiPath(path)) return;

@@ -34,7 +34,7 @@ import { NodeHttpClient } from '../../src/platform/runtime/http/node-http-client
 import { NodeRandom } from '../../src/platform/runtime/secrets/node-random.ts';
 import { ObjectModel } from '../../src/model/object-model.ts';
 import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
-import type { Sealers } from '../../src/common/ports/sealers.ts';
+import type { ByteThreads } from '../../src/platform/runtime/threads/byte-threads.ts';
 import type { HttpClient } from '../../src/common/ports/http-client.ts';
 import type { WallMs } from '../../src/common/domain/instant.ts';
 import type { Notifications } from '../../src/services/notifications/notifications.ts';
@@ -128,14 +128,14 @@ export class S3Gateway {
    * @param secret - The cluster secret. By default, the keyring is that of `createTestEncryption`.
    * @param onAudit - Receives each line of the audit log. By default, auditing is off.
    * @param isMinioServer - Treats keys and response overrides as `dht server` does.
-   * @param sealers - By default, uploads are hashed in place.
+   * @param threads - By default, the connections stay on the event loop.
    */
   static async start(
     http: Pick<HttpClient, 'send'> = new NodeHttpClient({ bytesMax: MAX_RANGE_BYTES }),
     secret?: string,
     onAudit?: (line: string) => void,
     isMinioServer = false,
-    sealers?: Sealers,
+    threads?: ByteThreads,
   ): Promise<S3Gateway> {
     const [registers, clock, random, log] = [new MemoryObjects(), new NodeClock(), new NodeRandom(), silentLog];
     const documents = new Documents(registers);
@@ -157,7 +157,6 @@ export class S3Gateway {
         meter: new RecordingMeter(),
         localReplica: new MemoryReplica(registers),
         ciphers,
-        ...(sealers && { sealers }),
         ...(isMinioServer && { getS3Defaults: () => MINIO_LIKE_DEFAULTS, migratesLeadingSlash: true }),
       },
       createJobsOptions(),
@@ -245,6 +244,7 @@ export class S3Gateway {
     const contextDeps = { clock, log, requestIds, audit, memoryBudget, trace: tracer.feed };
     const server = await HttpServer.start(withRequestContext(contextDeps, app), {
       ...HTTP_SERVER_OPTIONS,
+      threads,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
     return new S3Gateway({

@@ -3,11 +3,11 @@ import { createCipheriv, hash } from 'node:crypto';
 import { blake3 } from '@noble/hashes/blake3.js';
 import { freeBody } from '../../src/common/domain/bodies/body-memory.ts';
 import { DIGEST_ALGORITHMS, type DigestAlgorithm } from '../../src/common/domain/bodies/digests.ts';
-import type { SealPlan } from '../../src/common/domain/bodies/seal-plan.ts';
+import type { PlaintextSummary, SealedStripe, Sealing, SealPlan } from '../../src/common/domain/bodies/seal-plan.ts';
 import { CHUNK_BYTES } from '../../src/common/domain/limits.ts';
 import { checksum } from '../../src/common/encoding/checksum.ts';
 import { crc32 } from '../../src/common/encoding/crc32.ts';
-import type { Sealer } from '../../src/common/ports/sealers.ts';
+import type { BodySealer } from '../../src/common/seal/body-sealer.ts';
 import { fc } from './property-testing.ts';
 import { computeReferenceShard } from './reference-shards.ts';
 import { encodeSignedChunks } from './signed-chunks.ts';
@@ -103,44 +103,60 @@ export function computeExpectedOutcome({ plan, plaintext }: Upload): SealOutcome
   };
 }
 
-/**
- * Seals an upload, and yields after each step so that the caller can interleave or abandon uploads. Frees the cells at
- * once, and reuses the memory of its input.
- */
-export async function* sealInSteps(sealer: Sealer, upload: Upload): AsyncGenerator<void, SealOutcome> {
-  const { plan, input, pushLengths } = upload;
-  const shards = Array.from({ length: plan.dataShards + plan.parityIndexes.length }, (): Buffer[] => []);
-  const takeStripes = (): void => {
-    for (const [index, cell] of sealer.take().flatMap((stripe) => [...stripe.entries()])) {
+/** Collects the shards of an upload, and frees its cells at once. */
+class ShardCollector {
+  readonly #shards: Buffer[][];
+
+  constructor({ dataShards, parityIndexes }: SealPlan) {
+    this.#shards = Array.from({ length: dataShards + parityIndexes.length }, () => []);
+  }
+
+  add(stripes: readonly SealedStripe[]): void {
+    for (const [index, cell] of stripes.flatMap((stripe) => [...stripe.entries()])) {
       if (checksum(cell) !== crc32(cell)) throw new Error('A cell has a wrong cached checksum.');
-      shards[index]?.push(Buffer.from(cell));
+      this.#shards[index]?.push(Buffer.from(cell));
       freeBody(cell);
     }
-  };
-  for (let offset = 0, i = 0; offset < input.length; i++) {
-    const bytes = Buffer.from(input.subarray(offset, offset + (pushLengths[i % pushLengths.length] ?? 1)));
-    offset += await sealer.push(bytes);
-    bytes.fill(0);
-    takeStripes();
-    yield;
   }
-  const stored = await sealer.end();
-  takeStripes();
-  const { size, digests, trailers } = await sealer.finish();
-  return {
-    shards: shards.map((cells) => hash('sha1', Buffer.concat(cells))),
-    stored,
-    size,
-    digests,
-    trailers: [...trailers],
-  };
+
+  finish(stored: unknown, { size, digests, trailers }: PlaintextSummary): SealOutcome {
+    const shards = this.#shards.map((cells) => hash('sha1', Buffer.concat(cells)));
+    return { shards, stored, size, digests, trailers: [...trailers] };
+  }
 }
 
-export async function seal(sealer: Sealer, upload: Upload): Promise<SealOutcome> {
+/**
+ * Seals an upload, and yields after each step so that the caller can interleave or abandon uploads. Reuses the memory
+ * of its input.
+ */
+export function* sealInSteps(sealer: BodySealer, { plan, input, pushLengths }: Upload): Generator<void, SealOutcome> {
+  const collector = new ShardCollector(plan);
+  for (let offset = 0, i = 0; offset < input.length; i++) {
+    const bytes = Buffer.from(input.subarray(offset, offset + (pushLengths[i % pushLengths.length] ?? 1)));
+    offset += sealer.push(bytes);
+    bytes.fill(0);
+    collector.add(sealer.take());
+    yield;
+  }
+  const stored = sealer.end();
+  collector.add(sealer.take());
+  return collector.finish(stored, sealer.finish());
+}
+
+export function seal(sealer: BodySealer, upload: Upload): SealOutcome {
   const steps = sealInSteps(sealer, upload);
   for (;;) {
-    const step = await steps.next();
+    const step = steps.next();
     if (step.done === true) return step.value;
+  }
+}
+
+export async function finishSealing(sealing: Sealing, plan: SealPlan): Promise<SealOutcome> {
+  const collector = new ShardCollector(plan);
+  for (;;) {
+    const { stripes, end } = await sealing.advance();
+    collector.add(stripes);
+    if (end !== null) return collector.finish(end.stored, await end.plaintext);
   }
 }
 

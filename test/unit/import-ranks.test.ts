@@ -360,6 +360,8 @@ function checkImport({ file, specifier }: Import): string | null {
   }
   // eslint.config.js limits this import to BlockList and the address validators, which do no I/O.
   if (file === 'src/iam/access/ip-range.ts' && specifier === 'node:net') return null;
+  // eslint.config.js limits this import to types.
+  if (file === 'src/common/ports/http-exchange.ts' && specifier === 'node:http') return null;
   // It reads only `isMainThread`.
   if (file === 'src/common/domain/bodies/body-memory.ts' && specifier === 'node:worker_threads') return null;
   // Only `require` loads a module on first use without making every hash asynchronous.

@@ -1,5 +1,5 @@
 /** The request listener of the admin port: health checks, metrics, and node and cluster management. */
-import type { RequestListener } from 'node:http';
+import type { HttpListener } from '../../common/ports/http-exchange.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { SignInLinkJson } from '../../common/domain/http/identity-types.ts';
 import { CreateSignInLink, GetBucketActivity } from '../../common/operations/cluster.ts';
@@ -45,7 +45,7 @@ export interface AdminDeps
   readonly listDriveWarnings?: () => readonly string[];
 }
 
-export function createAdminApp(deps: AdminDeps, { version }: { readonly version: string }): RequestListener {
+export function createAdminApp(deps: AdminDeps, { version }: { readonly version: string }): HttpListener {
   const { access, metrics, clock } = deps;
   // The dispatcher does not call these handlers before the node has started.
   const services = { ...deps, node: () => assertDefined(deps.node(), 'node') };

@@ -61,7 +61,7 @@ export class EventStreams {
     // Closing a browser tab only half-closes the connection. Destroy it so that it stops counting toward MAX_CLIENTS.
     if (req.socket.readableEnded) res.destroy();
     else req.socket.once('end', () => res.destroy());
-    res.on('close', () => {
+    res.once('close', () => {
       unsubscribe();
       scope.stop();
       this.#clientCount -= 1;

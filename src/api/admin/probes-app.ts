@@ -2,11 +2,11 @@
  * Serves Kubernetes probes. Responses reveal only pass or fail, so no authentication is needed. Each connection is
  * closed after its response, so that idle connections cannot lock out the next probe.
  */
-import type { RequestListener, ServerResponse } from 'node:http';
+import type { HttpListener, HttpResponse } from '../../common/ports/http-exchange.ts';
 import type { HealthChecks } from './health.ts';
 import { parseRequestTarget } from '../http/request/request-target.ts';
 
-export function createProbesApp(checks: HealthChecks): RequestListener {
+export function createProbesApp(checks: HealthChecks): HttpListener {
   return (req, res) => {
     const { path } = parseRequestTarget(req.url ?? '');
     const check = checks.find(([operation]) => operation.path === path)?.[1];
@@ -18,7 +18,7 @@ export function createProbesApp(checks: HealthChecks): RequestListener {
   };
 }
 
-function respond(res: ServerResponse, status: number, text: string): void {
+function respond(res: HttpResponse, status: number, text: string): void {
   res.writeHead(status, {
     'content-type': 'text/plain',
     'content-length': text.length,

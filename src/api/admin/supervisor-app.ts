@@ -2,7 +2,7 @@
  * The admin port of a host with several drives. It serves the process health checks and the merged metrics, and
  * forwards every other request to a node, which authorizes it.
  */
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { HttpListener, HttpRequest, HttpResponse } from '../../common/ports/http-exchange.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { JoinCluster, LeaveCluster } from '../../common/operations/cluster.ts';
 import { GetMetrics } from '../../common/operations/process.ts';
@@ -25,7 +25,7 @@ export interface SupervisorAppDeps {
   readonly hosts: HostNames;
   readonly driveCount: number;
   /** @throws DhtError if no node is running. */
-  readonly forward: (req: IncomingMessage, res: ServerResponse) => void;
+  readonly forward: (req: HttpRequest, res: HttpResponse) => void;
 }
 
 /** These operations would act on an arbitrary drive. */
@@ -34,7 +34,7 @@ const SINGLE_NODE_OPERATIONS = [
   [JoinCluster, 'Use --join.'],
 ] as const;
 
-export function createSupervisorApp(deps: SupervisorAppDeps): RequestListener {
+export function createSupervisorApp(deps: SupervisorAppDeps): HttpListener {
   const router = createRouter();
   // The credentials are not verified yet, so the queue bounds the CPU time that any client can consume.
   const scrapes = new SerialQueue();

@@ -6,7 +6,7 @@
  * prevent CSRF, state-changing requests must carry a custom header. Source: [CSP 3] "Valid hashes for source list";
  * [Fetch] "CORS protocol".
  */
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { HttpListener, HttpRequest, HttpResponse } from '../../common/ports/http-exchange.ts';
 import { gzipSync } from 'node:zlib';
 import { hash } from 'node:crypto';
 import { encodeKeyPath } from '../../common/domain/http/url-path.ts';
@@ -25,8 +25,8 @@ import { implementShareLinks, type ShareLinkOptions } from './share-links.ts';
 
 export interface ConsoleDeps extends SessionHandlersDeps {
   /** The listeners to which API requests are relayed. */
-  readonly gateway: RequestListener;
-  readonly admin: RequestListener;
+  readonly gateway: HttpListener;
+  readonly admin: HttpListener;
 }
 
 export interface ConsoleOptions extends ShareLinkOptions {
@@ -45,10 +45,10 @@ const RELAY: AccessRule = {
 const CSRF_HEADER = 'x-console';
 const NOT_BUILT_PAGE = '<!doctype html><title>dht</title><p>The console is not built yet: run "npm run build".</p>\n';
 
-export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): RequestListener {
+export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): HttpListener {
   const { access } = deps;
   const sessions = new SessionHandlers(deps);
-  const relay = async (req: IncomingMessage, res: ServerResponse, target: RequestListener): Promise<void> => {
+  const relay = async (req: HttpRequest, res: HttpResponse, target: HttpListener): Promise<void> => {
     const context = getContext(req);
     const caller = await sessions.attachCaller(context);
     const { identity, isRecovery } = context;
@@ -84,7 +84,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   return createListener(router);
 }
 
-function createPageHandler(page: string): RequestListener {
+function createPageHandler(page: string): HttpListener {
   const pageHeaders = {
     'content-security-policy': buildContentSecurityPolicy(page),
     'referrer-policy': 'no-referrer',
@@ -129,7 +129,7 @@ function buildContentSecurityPolicy(page: string): string {
 }
 
 /** Returns why the request cannot have come from the console page, or null if it passes the checks. */
-function checkSameOrigin({ method = '', headers }: IncomingMessage): string | null {
+function checkSameOrigin({ method = '', headers }: HttpRequest): string | null {
   const { 'sec-fetch-site': site = 'same-origin' } = headers;
   if (site !== 'same-origin' && site !== 'none') return 'Cross-site requests are not allowed.';
   if (method === 'GET' || method === 'HEAD' || headers[CSRF_HEADER] !== undefined) return null;

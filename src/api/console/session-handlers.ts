@@ -1,5 +1,5 @@
 /** Signs users of the console in and out, with an access key, a sign-in link or single sign-on. */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import { identifySession, SESSION_HEADER, type SessionUser } from '../../common/domain/http/console-session.ts';
 import type { SessionJson } from '../../common/domain/http/identity-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
@@ -107,7 +107,7 @@ export class SessionHandlers {
     return 'parent' in caller ? await this.#sso.issueLinkCredentials(caller, seconds) : caller;
   }
 
-  #reload(req: IncomingMessage): Promise<Caller | null> {
+  #reload(req: HttpRequest): Promise<Caller | null> {
     return hasSsoCookie(req) ? this.#sso.authenticate(req) : this.#sessions.recheck(req);
   }
 
@@ -189,7 +189,7 @@ function identifyCaller(caller: Caller): SessionUser {
   return 'parent' in caller ? { name, id: caller.user.id, accessKey: null } : { name, accessKey: caller.id };
 }
 
-function checkExpectedSession({ headers }: IncomingMessage, caller: Caller | null): void {
+function checkExpectedSession({ headers }: HttpRequest, caller: Caller | null): void {
   const expected = headers[SESSION_HEADER];
   if (expected !== undefined && expected !== identifySession(caller && identifyCaller(caller)))
     throw new DhtError('DHT_ERR_UNAUTHORIZED', 'The session of this tab has been replaced by another sign-in.');

@@ -6,7 +6,7 @@
  * list of bounded size per access key. It is pruned on every write and deleted once all of its sessions have expired.
  */
 import { createHmac } from 'node:crypto';
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import type { Documents } from '../../documents/documents.ts';
 import { REVOKED_SESSIONS_PREFIX } from '../../documents/reserved-names.ts';
 import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
@@ -63,21 +63,18 @@ export class ConsoleSessions {
    *
    * @throws DhtError if the key or its revocation list cannot be read.
    */
-  async authenticate(req: IncomingMessage): Promise<ResolvedAccessKey | null> {
+  async authenticate(req: HttpRequest): Promise<ResolvedAccessKey | null> {
     const key = await this.#findSessionKey(req, (id) => this.#findAndAuditKey(req, id));
     if (key === null) this.#auditInvalidCookie(req);
     return key;
   }
 
   /** Like `authenticate`, but for a request that is already in flight. Does not change the request's audit entry. */
-  recheck(req: IncomingMessage): Promise<ResolvedAccessKey | null> {
+  recheck(req: HttpRequest): Promise<ResolvedAccessKey | null> {
     return this.#findSessionKey(req, this.#deps.findKey);
   }
 
-  async #findSessionKey(
-    req: IncomingMessage,
-    findKey: ConsoleSessionsDeps['findKey'],
-  ): Promise<ResolvedAccessKey | null> {
+  async #findSessionKey(req: HttpRequest, findKey: ConsoleSessionsDeps['findKey']): Promise<ResolvedAccessKey | null> {
     const cookie = await this.#verifyCookie(req, findKey);
     if (cookie === null) return null;
     const document = await this.#deps.documents.read(REVOKED_SESSIONS_PREFIX + cookie.key.id);
@@ -89,7 +86,7 @@ export class ConsoleSessions {
    *
    * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS
    */
-  async verifyCredentials(req: IncomingMessage, id: string, secret: string): Promise<ResolvedAccessKey | null> {
+  async verifyCredentials(req: HttpRequest, id: string, secret: string): Promise<ResolvedAccessKey | null> {
     const key = await findAndAuditKey(req, id, this.#deps.findKey);
     const isValid = key !== null && isSameToken(secret, key.secret);
     await this.#throttle(req, { mechanism: 'console', keyId: key?.id ?? '', isValid });
@@ -102,7 +99,7 @@ export class ConsoleSessions {
    * @returns The session's access key, or null if the request has no valid cookie.
    * @throws DhtError if the revocation may not have been stored.
    */
-  async revoke(req: IncomingMessage): Promise<ResolvedAccessKey | null> {
+  async revoke(req: HttpRequest): Promise<ResolvedAccessKey | null> {
     const cookie = await this.#verifyCookie(req, (id) => this.#findAndAuditKey(req, id));
     if (cookie === null) {
       this.#auditInvalidCookie(req);
@@ -135,7 +132,7 @@ export class ConsoleSessions {
   }
 
   /** Returns a Set-Cookie header that starts a session or, without a key, clears the cookie. */
-  createCookie(key: ResolvedAccessKey | null, req: IncomingMessage): string {
+  createCookie(key: ResolvedAccessKey | null, req: HttpRequest): string {
     if (key === null) return formatCookie(req, 'session');
     return formatCookie(req, 'session', this.#createCookieValue(key), SESSION_SECONDS);
   }
@@ -146,16 +143,16 @@ export class ConsoleSessions {
     return [Buffer.from(key.id).toString('base64url'), session.expiresMs, session.id, sign(key, session)].join('.');
   }
 
-  #findAndAuditKey(req: IncomingMessage, id: string): Promise<ResolvedAccessKey | null> {
+  #findAndAuditKey(req: HttpRequest, id: string): Promise<ResolvedAccessKey | null> {
     return this.#deps.isAuthDisabled() ? this.#deps.findKey(id) : findAndAuditKey(req, id, this.#deps.findKey);
   }
 
-  #auditInvalidCookie(req: IncomingMessage): void {
+  #auditInvalidCookie(req: HttpRequest): void {
     if (readCookie(req, 'session') !== '' && !this.#deps.isAuthDisabled()) getAudit(req)?.recordInvalidSession();
   }
 
   /** Applies the sign-in rate limit. A throttled attempt is audited as a denial. */
-  async #throttle(req: IncomingMessage, attempt: Parameters<SignInThrottle['check']>[1]): Promise<void> {
+  async #throttle(req: HttpRequest, attempt: Parameters<SignInThrottle['check']>[1]): Promise<void> {
     try {
       await this.#deps.throttle?.check(req, attempt);
     } catch (error) {
@@ -165,7 +162,7 @@ export class ConsoleSessions {
   }
 
   async #verifyCookie(
-    req: IncomingMessage,
+    req: HttpRequest,
     findKey: ConsoleSessionsDeps['findKey'],
   ): Promise<{ key: ResolvedAccessKey; session: Session } | null> {
     const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(readCookie(req, 'session')) ?? [];

@@ -1,4 +1,4 @@
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import { encodeKeyPath } from '../../common/domain/http/url-path.ts';
 import { CreateShareLink } from '../../common/operations/console.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
@@ -43,7 +43,7 @@ function parseSharedObject(path: string): { readonly bucket: string; readonly ke
   return object;
 }
 
-function resolveGatewayUrl(req: IncomingMessage, { publicUrl, httpPort, isTls, s3Domains }: ShareLinkOptions): string {
+function resolveGatewayUrl(req: HttpRequest, { publicUrl, httpPort, isTls, s3Domains }: ShareLinkOptions): string {
   if (publicUrl !== null) return publicUrl;
   const consoleHost = (req.headers.host ?? 'localhost').replace(/:\d+$/, '');
   // Under the S3 domain, the gateway would interpret the console's host name as a bucket.

@@ -5,7 +5,7 @@
  * The redirect URI serves the console page, which then posts the provider's response. Both steps are therefore
  * same-origin requests with the console's usual CSRF protection.
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import type { SessionJson } from '../../common/domain/http/identity-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -45,7 +45,7 @@ const SIGN_IN_SECONDS = 15 * 60;
 const SIGN_IN_COOKIE = /^([\w-]+)\.([\da-f]{64})(?:\.([\w-]+))?$/;
 const SECRET_BYTES = 32;
 
-export function hasSsoCookie(req: IncomingMessage): boolean {
+export function hasSsoCookie(req: HttpRequest): boolean {
   return readCookie(req, 'session').startsWith(COOKIE_PREFIX);
 }
 
@@ -67,7 +67,7 @@ export class SingleSignOn {
    *
    * @param origin - Of the console page. The cookie would be lost if the provider redirected to another one.
    */
-  async start(req: IncomingMessage, name: string, origin: string): Promise<{ url: string; cookie: string }> {
+  async start(req: HttpRequest, name: string, origin: string): Promise<{ url: string; cookie: string }> {
     const { provider, client } = this.#findClient(name, origin);
     getAudit(req)?.set({ provider: name });
     if (origin !== client.url) throw invalidRequest(`To sign in with this provider, open ${client.url}.`);
@@ -83,7 +83,7 @@ export class SingleSignOn {
    *
    * @param query - The query string with which the provider redirected the browser.
    */
-  async finish(req: IncomingMessage, query: string): Promise<{ caller: FederatedCaller | null; cookies: string[] }> {
+  async finish(req: HttpRequest, query: string): Promise<{ caller: FederatedCaller | null; cookies: string[] }> {
     const { federation, ssoSessions, clock } = this.#deps;
     const [, name, secret = '', origin = ''] = SIGN_IN_COOKIE.exec(readCookie(req, 'sign-in')) ?? [];
     if (name === undefined)
@@ -106,13 +106,13 @@ export class SingleSignOn {
   }
 
   /** Returns null if the request's session is missing, expired or revoked, or if its provider has been removed. */
-  async authenticate(req: IncomingMessage): Promise<FederatedCaller | null> {
+  async authenticate(req: HttpRequest): Promise<FederatedCaller | null> {
     const session = await this.#deps.ssoSessions.find(readToken(req));
     return session && (await this.#resolve(session));
   }
 
   /** Durably ends the request's session on every node, and returns it. */
-  async revoke(req: IncomingMessage): Promise<FederatedCaller | null> {
+  async revoke(req: HttpRequest): Promise<FederatedCaller | null> {
     const caller = await this.authenticate(req);
     await this.#deps.ssoSessions.revoke(readToken(req));
     return caller;
@@ -148,7 +148,7 @@ export class SingleSignOn {
   }
 }
 
-function readToken(req: IncomingMessage): string {
+function readToken(req: HttpRequest): string {
   return readCookie(req, 'session').slice(COOKIE_PREFIX.length);
 }
 

@@ -2,7 +2,7 @@
  * Parses, serializes and evaluates bucket CORS rules.
  * Source: [S3] "Using cross-origin resource sharing (CORS)"; [Fetch] "HTTP CORS protocol".
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import type { Bucket, CorsRule } from '../../model/buckets/bucket.ts';
 import {
   CORS_METHODS,
@@ -84,7 +84,7 @@ export function selectCorsRules(service: Pick<S3Service, 'store'>, bucket: Bucke
 }
 
 /** Returns the CORS headers of any response but an approved preflight, as alternating names and values. */
-export function buildCorsHeaders({ method, headers }: IncomingMessage, rules: readonly CorsRule[]): readonly string[] {
+export function buildCorsHeaders({ method, headers }: HttpRequest, rules: readonly CorsRule[]): readonly string[] {
   const { origin } = headers;
   if (origin === undefined) return VARY_WITHOUT_ORIGIN;
   if (method === 'OPTIONS') return VARY_WITH_ORIGIN;
@@ -111,7 +111,7 @@ export function handlePreflight(request: S3Request, bucket: Bucket | null): void
 }
 
 /** Returns the headers that approve a preflight request, as alternating names and values, or why it is denied. */
-export function evaluatePreflight({ headers }: IncomingMessage, rules: readonly CorsRule[]): string[] | S3Error {
+export function evaluatePreflight({ headers }: HttpRequest, rules: readonly CorsRule[]): string[] | S3Error {
   const { origin, 'access-control-request-method': method } = headers;
   if (origin === undefined || method === undefined)
     return new S3Error('BadRequest', 'Insufficient information. Origin request header needed.');

@@ -1,8 +1,8 @@
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import { getRequestHost } from '../http/request/request-target.ts';
 
 /** Returns a function that gives the bucket of a virtual-hosted-style request, or "" for a path-style one. */
-export function createHostBucketResolver(...domains: readonly string[]): (req: IncomingMessage) => string {
+export function createHostBucketResolver(...domains: readonly string[]): (req: HttpRequest) => string {
   if (domains.length === 0) return () => '';
   const splitHost = createHostSplitter(domains);
   return (req) => splitHost(getRequestHost(req))?.bucket ?? '';

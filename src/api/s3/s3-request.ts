@@ -1,5 +1,6 @@
 /** The parsed S3 request that handlers receive, with helpers to authorize it, read its body and respond. */
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import { decodeHeaderText } from '../../common/domain/http/header-text.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import type { Action } from '../../iam/access/actions.ts';
@@ -19,7 +20,8 @@ import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
-import { hasRequestBody, discardBody } from '../http/bodies/body-collector.ts';
+import { discardBody } from '../../common/pacing/socket-progress.ts';
+import { hasRequestBody } from '../http/bodies/body-collector.ts';
 import type { RequestContext, RequestIdentity } from '../http/request/request-context.ts';
 import { toValueList, createConditionValues } from '../http/auth/condition-values.ts';
 import { KEEP_ALIVE_INTERVAL_MS } from '../http/bodies/keep-alive.ts';
@@ -104,7 +106,7 @@ export class S3Request {
     this.region = service.region;
   }
 
-  get req(): IncomingMessage {
+  get req(): HttpRequest {
     return this.context.req;
   }
 

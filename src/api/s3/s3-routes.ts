@@ -2,7 +2,7 @@
  * Dispatches S3 requests, which share the gateway port with /v1: finds the operation, validates its inputs, authorizes
  * it and calls its handler.
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import { createNoSuchBucketError } from '../../common/domain/errors/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
@@ -12,7 +12,8 @@ import { createLeadingSlashError } from '../../model/buckets/key-names.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
 import { admitBody, type Admission } from '../http/admission/admission.ts';
 import type { AuditFields } from '../http/telemetry/audit-log.ts';
-import { hasRequestBody, discardBody } from '../http/bodies/body-collector.ts';
+import { discardBody } from '../../common/pacing/socket-progress.ts';
+import { hasRequestBody } from '../http/bodies/body-collector.ts';
 import { getContext, type RequestContext } from '../http/request/request-context.ts';
 import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/telemetry/gateway-metrics.ts';
 import { isApiPath, parseRequestTarget } from '../http/request/request-target.ts';
@@ -44,7 +45,7 @@ export interface S3RoutesDeps {
   readonly clock: Clock;
   readonly service: S3Service;
   /** Returns the bucket of a virtual-hosted-style request, or "" for path style. */
-  readonly hostBucket: (req: IncomingMessage) => string;
+  readonly hostBucket: (req: HttpRequest) => string;
 }
 
 export class S3Routes {
@@ -57,7 +58,7 @@ export class S3Routes {
   }
 
   /** Handles every request whose path is outside /v1. Returns false for the others. */
-  tryHandle(req: IncomingMessage): boolean {
+  tryHandle(req: HttpRequest): boolean {
     const { path, query } = parseRequestTarget(req.url ?? '');
     const hostBucket = this.#deps.hostBucket(req);
     if (!path.startsWith('/') || (hostBucket === '' && isApiPath(path))) return false;

@@ -53,9 +53,8 @@ export async function withUploadBody<T>(
   }
   try {
     const { size, rawBody, awsChunked } = body;
-    const data = { size, next: () => rawBody.next(), free: (chunk: Buffer) => rawBody.free(chunk) };
-    const encoding = { awsChunked, pace: (length: number) => request.context.waitToParse(length) };
-    return await write({ data, encoding, checksumAlgorithm, needsSha256, verify });
+    const data = rawBody.toSource(size, request.context);
+    return await write({ data, awsChunked, checksumAlgorithm, needsSha256, verify });
   } catch (error) {
     throw body.toTruncationError(error);
   } finally {
@@ -98,7 +97,7 @@ class UploadBody {
     this.rawBody = new RequestBody(req, context.res, {
       // Allows for aws-chunked framing.
       maxBytes: 2 * maxBytes,
-      onBytes: (bytes) => context.recordReceived(bytes.length),
+      onBytes: (count) => context.recordReceived(count),
       clock: context.clock,
     });
     const signing = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;

@@ -5,11 +5,12 @@
  * Source: [IAM] "Making query requests".
  */
 import { hash } from 'node:crypto';
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import { decodeText } from '../../common/domain/text/decode-text.ts';
 import type { Admission } from '../http/admission/admission.ts';
 import type { Authenticator } from '../http/auth/authenticator.ts';
-import { discardBody, hasRequestBody } from '../http/bodies/body-collector.ts';
+import { discardBody } from '../../common/pacing/socket-progress.ts';
+import { hasRequestBody } from '../http/bodies/body-collector.ts';
 import { getContext, type RequestContext } from '../http/request/request-context.ts';
 import { S3_BUCKET_ROUTE } from '../http/telemetry/gateway-metrics.ts';
 import { getRawQueryValue, parseRequestTarget } from '../http/request/request-target.ts';
@@ -25,7 +26,7 @@ export interface StsRoutesDeps {
   readonly admission: Admission;
   readonly access: Authenticator;
   readonly service: StsService & Pick<S3Service, 'store'>;
-  readonly hostBucket: (req: IncomingMessage) => string;
+  readonly hostBucket: (req: HttpRequest) => string;
 }
 
 const VERSION = '2011-06-15';
@@ -47,7 +48,7 @@ export class StsRoutes {
   }
 
   /** Returns false if the request is not for STS. */
-  tryHandle(req: IncomingMessage): boolean {
+  tryHandle(req: HttpRequest): boolean {
     if (!isStsRequest(req) || this.#deps.hostBucket(req) !== '') return false;
     // Requests that the console forwards carry a cookie, which must never yield credentials.
     if (getContext(req).isConsole) return false;
@@ -97,19 +98,19 @@ export class StsRoutes {
   }
 }
 
-function isStsRequest({ method, url = '', headers }: IncomingMessage): boolean {
+function isStsRequest({ method, url = '', headers }: HttpRequest): boolean {
   if (method !== 'POST' && (method !== 'GET' || !url.includes('Action='))) return false;
   const { path, query } = parseRequestTarget(url);
   if (path !== '/') return false;
   return getRawQueryValue(query, 'Action') !== null || (method === 'POST' && isForm(headers));
 }
 
-function isForm(headers: IncomingMessage['headers']): boolean {
+function isForm(headers: HttpRequest['headers']): boolean {
   return FORM_TYPE.test(headers['content-type'] ?? '');
 }
 
 /** Merges the parameters of the query and the body. Those of a presigned URL's signature are omitted. */
-function parseParameters({ url = '', headers }: IncomingMessage, body: Buffer): ReadonlyMap<string, string> {
+function parseParameters({ url = '', headers }: HttpRequest, body: Buffer): ReadonlyMap<string, string> {
   if (body.length > 0 && !isForm(headers)) throw validationError('The body must be application/x-www-form-urlencoded.');
   const query = parseForm(parseRequestTarget(url).query).filter(([name]) => !SIGNATURE_PARAMETER.test(name));
   const parameters = new Map<string, string>();

@@ -3,7 +3,7 @@
  * every client. They share the gateway's admission control and GetObject's response path.
  * Source: [S3] "Website endpoints".
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import { assert } from '../../common/domain/errors/assert.ts';
 import { createNoSuchBucketError } from '../../common/domain/errors/model-error.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
@@ -51,7 +51,7 @@ interface Visit {
 /** @param bucketName - The bucket that the Host header selects, or null if no site may be served under that name. */
 export function handleWebsiteRequest(
   { admission, service }: WebsiteRoutesDeps,
-  req: IncomingMessage,
+  req: HttpRequest,
   bucketName: string | null,
 ): void {
   getContext(req).bucketName = bucketName ?? '';

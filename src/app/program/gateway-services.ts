@@ -9,7 +9,7 @@ import { openCollections, type Collections } from '../../documents/collections.t
 import { Documents } from '../../documents/documents.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
-import { formatAddress, isSameHost } from '../../common/domain/cluster/node-address.ts';
+import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { AuditLog } from '../../api/http/telemetry/audit-log.ts';
 import { Tracer } from '../../api/trace/tracer.ts';
@@ -39,7 +39,6 @@ import { SsoSessions } from '../../iam/oidc/sso-sessions.ts';
 import { Sessions } from '../../iam/sts/sessions.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { type Clock } from '../../common/ports/clock.ts';
-import type { DecoderWorkers } from '../../common/ports/sealers.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { KeyServiceSetting } from '../../common/ports/key-service.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -54,7 +53,6 @@ import { NO_CONFIRMED_TIME, replaceWallTime, type ClusterTime } from '../../comm
 import type { Standby } from '../../common/ports/standby.ts';
 import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/secrets/cluster-secret.ts';
-import { HashThreads, getDefaultThreadCount } from '../../platform/runtime/sealing/hash-threads.ts';
 import { createBrokerPublisher } from '../../platform/runtime/brokers/create-publisher.ts';
 import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
 import { DependencyMonitor, type DependencyCheck } from '../../node/lifecycle/monitoring/dependency-monitor.ts';
@@ -94,8 +92,6 @@ export interface GatewayServicesDeps {
   readonly random: Random;
   readonly log: Log;
   readonly meter: Meter;
-  /** Those of the process, if it runs several nodes. */
-  readonly sealers?: HashThreads | undefined;
   /** Null if auditing is off. */
   readonly audit: AuditLog | null;
 }
@@ -123,7 +119,6 @@ export interface GatewayServices extends S3Service {
   readonly requestHistory: RequestHistory;
   readonly bucketTraffic: BucketTraffic;
   readonly tracer: Tracer;
-  readonly decoderWorkers: DecoderWorkers;
   /** Returns the keys that wrap the keyring, the active one first. */
   readonly wrappingKeys: () => readonly Buffer[];
   /** Returns the keys that may have wrapped the keyring before the cluster had a secret. */
@@ -277,20 +272,10 @@ function createObjectServices(
   context: ServiceContext,
   { authMode }: Pick<GatewayServices, 'authMode'>,
   ciphers: EncryptionServices['ciphers'],
-): Pick<GatewayServices, 'store' | 'decoderWorkers'> {
+): Pick<GatewayServices, 'store'> {
   const { settings, deps, clusterTime, clock, node, startedNode, registers, localReplica, isSingleNode } = context;
   const { scope, random, log, meter, audit, s3Options = DEFAULT_SERVER_OPTIONS } = deps;
   const maxScanIntervalMs = s3Options.staleUploads.intervalMs ?? getStaleUploadSetting(settings, s3Options);
-  const sealers =
-    deps.sealers ??
-    new HashThreads(
-      { log, clock },
-      {
-        // A rebuild saturates only its own node's main thread.
-        getThreadsMax: (isRebuild) =>
-          settings.hashThreads ?? getDefaultThreadCount(isRebuild ? 1 : countNodesOnHost(startedNode())),
-      },
-    );
   const store = new ObjectModel(
     {
       clusterTime,
@@ -310,7 +295,6 @@ function createObjectServices(
       getS3Defaults: () => getNodeS3Defaults(settings, s3Options, startedNode(), !authMode.isOpen),
       migratesLeadingSlash: s3Options.command === 'server',
       ciphers,
-      sealers,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
     {
@@ -318,7 +302,7 @@ function createObjectServices(
       maxBacklogEvents: settings.eventBacklogLimit,
     },
   );
-  return { store, decoderWorkers: sealers };
+  return { store };
 }
 
 function createIdentityServices(
@@ -517,12 +501,6 @@ function registerBucketMetrics(context: ServiceContext, { buckets }: ObjectModel
     count,
   );
   return traffic;
-}
-
-/** Counts the members that share the node's cores, including the node itself. */
-function countNodesOnHost(node: DhtNode | null): number {
-  const names = node?.getMemberNames();
-  return names?.all.filter((name) => isSameHost(name, names.self)).length ?? 1;
 }
 
 /**

@@ -10,12 +10,11 @@ import { SupervisorLink, type ProcessServices } from '../../host/drives/supervis
 import { RefusalError } from '../../host/refusal.ts';
 import { createProcessMetrics } from '../../platform/metrics/prom-meter.ts';
 import { POOL_THREADS } from '../../platform/runtime/disk/drive-io.ts';
-import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { exitProcess } from '../../platform/runtime/process/exit-process.ts';
 import { shrinkHeapAfterStartup } from '../../platform/runtime/process/node-heap.ts';
 import { onStopSignal } from '../../platform/runtime/process/process-signals.ts';
 import { connectToParent, type Connection } from '../../platform/runtime/process/supervised-process.ts';
-import { getDefaultThreadCount, HashThreads } from '../../platform/runtime/sealing/hash-threads.ts';
+import { createByteThreads } from './process-threads.ts';
 import { logStartupFailure, setUpProcess } from './run-node.ts';
 import { serve } from './serve.ts';
 
@@ -41,16 +40,12 @@ class DriveNodes {
 
   /** @param settings - Those of any node. */
   constructor(directories: readonly string[], settings: NodeSettings, send: (report: ProcessReport) => void) {
-    const { hashThreads, processCount = 1 } = settings;
     this.#send = send;
     this.#log = setUpProcess(settings, {}, { drives: directories.join(', ') });
     this.#services = {
       driveThreads: getDriveThreads(POOL_THREADS, directories.length),
       pipes: new Pipes(),
-      sealers: new HashThreads(
-        { log: this.#log, clock: new NodeClock() },
-        { getThreadsMax: (isRebuild) => hashThreads ?? getDefaultThreadCount(isRebuild ? 1 : processCount) },
-      ),
+      threads: createByteThreads(settings, directories.length, () => settings.processCount ?? 1),
     };
     shrinkHeapAfterStartup();
     onStopSignal(() => this.#links.forEach((link) => link.handle({ kind: 'stop' })));

@@ -3,7 +3,7 @@ import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { getAdvertisedAddress, getBindInterfaces, getOwnHost } from '../../config/parse-settings.ts';
-import { formatAddress, isLoopback } from '../../common/domain/cluster/node-address.ts';
+import { formatAddress, isLoopback, isSameHost } from '../../common/domain/cluster/node-address.ts';
 import { assertNever } from '../../common/domain/errors/assert.ts';
 import { DhtError, ERRORS } from '../../common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -26,6 +26,8 @@ import { isLockedOnThisMachine } from '../../platform/runtime/disk/directory-loc
 import { DriveDisk, markDecommissioned, SingleDriveDisk } from '../../platform/runtime/disk/drive-files.ts';
 import { detectProcessManager } from '../../platform/runtime/process/process-manager.ts';
 import { exitProcess } from '../../platform/runtime/process/exit-process.ts';
+import type { ByteThreads } from '../../platform/runtime/threads/byte-threads.ts';
+import { createByteThreads } from './process-threads.ts';
 import type { HttpServer } from '../../platform/runtime/http/http-server.ts';
 import { countLookups, resolveHost } from '../../platform/runtime/network/name-resolver.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
@@ -121,6 +123,7 @@ interface ProcessContext {
   readonly meter: PromMeter;
   readonly connections: ConnectionLimits;
   readonly files: SettingFiles;
+  readonly threads: ByteThreads;
   /** Outlasts the node, because the supervisor needs heartbeats during the shutdown too. */
   readonly processScope: TaskScope;
   /** Ends with the node. */
@@ -210,6 +213,8 @@ async function loadContext(
   const settings = await loadInstallationRootKey(configured, installation, files, base.options);
   if (settings.certificates !== undefined) trustAuthorities(settings.certificates.authorities);
   const state = { ...INITIAL_STATE };
+  const threads =
+    base.supervisor?.process.threads ?? createByteThreads(settings, 1, () => countNodesOnHost(state.node));
   return {
     ...base,
     settings,
@@ -223,12 +228,20 @@ async function loadContext(
     processScope,
     scope,
     state,
+    threads,
   };
+}
+
+/** Counts the members that share the node's cores, including the node itself. Before the start, any number may. */
+function countNodesOnHost(node: DhtNode | null): number {
+  const names = node?.getMemberNames();
+  return names?.all.filter((name) => isSameHost(name, names.self)).length ?? Infinity;
 }
 
 /** The ports open before the node starts, so that probes and clients learn what it is waiting for. */
 async function openGateway(context: ProcessContext): Promise<ServingContext> {
-  const { settings, supervisor, options, state, clock, random, log, meter, connections, scope, version } = context;
+  const { settings, supervisor, options, state, clock, random, log, meter, connections, scope, version, threads } =
+    context;
   let secureServers: readonly (HttpServer | null)[] = [];
   state.tls = await watchGatewayTls(settings, context, (identity) => {
     state.tls = identity;
@@ -237,7 +250,7 @@ async function openGateway(context: ProcessContext): Promise<ServingContext> {
   await watchMetricsToken(settings, context, (token) => (state.metricsToken = token));
   const audit = openAudit(settings, clock, log, supervisor === null ? undefined : formatAddress(settings));
   const services = await loadServices(context, audit);
-  const deps = { clock, random, log, meter, connections, scope, version, services, supervisor, options };
+  const deps = { clock, random, log, meter, connections, scope, version, services, supervisor, options, threads };
   const servers = await openServers(settings, { ...deps, tls: state.tls, audit: audit?.log ?? null }, state);
   secureServers = [servers.gateway, servers.website, servers.console];
   return { ...context, audit, services, servers, ports: supervisor?.ports ?? servers.ports };
@@ -255,7 +268,6 @@ async function loadServices(context: ProcessContext, audit: Audit | null): Promi
     checkCertificates: () => state.tls && findInvalidCertificate(state.tls, clock.wallNow()),
     s3Options: options,
     isConverting: options.conversionKey !== undefined,
-    sealers: context.supervisor?.process.sealers,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => state.secret,
@@ -302,7 +314,15 @@ async function waitForClusterSecret(context: ProcessContext): Promise<void> {
   if (state.secret !== null) state.operatorToken = deriveAdminToken(state.secret);
 }
 
-function createPeerNetwork({ settings, supervisor, state, clock, meter, connections }: ProcessContext): NodeNetwork {
+function createPeerNetwork({
+  settings,
+  supervisor,
+  state,
+  clock,
+  meter,
+  connections,
+  threads,
+}: ProcessContext): NodeNetwork {
   // Behind port forwarding, a sibling's own port may be the advertised one of another host.
   const siblings = getAdvertisedAddress(settings).port === settings.port ? supervisor : null;
   const network = new NodeNetwork({
@@ -313,6 +333,7 @@ function createPeerNetwork({ settings, supervisor, state, clock, meter, connecti
     openPort: supervisor?.openPeerPort,
     onLookup: countLookups(meter),
     handshakesMax: connections.handshakes,
+    threads,
   });
   supervisor?.resources.defer(() => network.close());
   return network;
@@ -536,7 +557,7 @@ function createNodeDeps(context: ServingContext, network: NodeNetwork, refuse: P
     invalidateCaches: services.store.documents.invalidateLocally,
     controlDrive: supervisor?.controlDrive,
     siblingDrives: supervisor?.siblingDrives,
-    decoderWorkers: services.decoderWorkers,
+    decoderWorkers: context.threads,
     listDriveFaults: () => supervisor?.faults ?? [],
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),

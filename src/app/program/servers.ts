@@ -51,6 +51,7 @@ import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http/
 import { NODE_HEAP } from '../../platform/runtime/process/node-heap.ts';
 import type { NodeResources } from '../../platform/runtime/process/node-resources.ts';
 import { getProgramCommand } from '../../platform/runtime/program/program-command.ts';
+import type { ByteThreads } from '../../platform/runtime/threads/byte-threads.ts';
 import type { TlsIdentity } from '../../platform/runtime/http/tls-identity.ts';
 import { createMinioFilesReader } from '../../migration/conversion/state-files.ts';
 import type { DisruptionGuard } from '../../platform/kubernetes/disruption-guard.ts';
@@ -72,7 +73,7 @@ export interface ServerState extends NodeProcessState {
 }
 
 export type App = Parameters<typeof HttpServer.start>[0];
-type Listener = Pick<HttpServerOptions, 'host' | 'port' | 'connectionsMax' | 'tls'>;
+type Listener = Pick<HttpServerOptions, 'host' | 'port' | 'connectionsMax' | 'tls' | 'threads'>;
 
 /** The console uses this port if no console port is configured and this one is free. */
 const PREFERRED_CONSOLE_PORT = 9080;
@@ -96,6 +97,7 @@ export interface ServersDeps {
   readonly log: Log;
   readonly meter: PromMeter;
   readonly connections: ConnectionLimits;
+  readonly threads: ByteThreads;
   readonly version: string;
   /** Null for plain HTTP. */
   readonly tls: TlsIdentity | null;
@@ -140,7 +142,7 @@ interface AppContext extends ServersDeps {
 }
 
 export async function openServers(settings: NodeSettings, deps: ServersDeps, state: ServerState): Promise<Servers> {
-  const { connections, tls, supervisor } = deps;
+  const { connections, tls, supervisor, threads } = deps;
   const { listen, httpListen, adminListen } = getBindInterfaces(settings);
   // A supervised node listens only on ephemeral loopback ports. Authorization still follows the configured interfaces.
   const bind = (host: string, port: number) => ({
@@ -156,6 +158,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       ...bind(httpListen, settings.httpPort),
       connectionsMax: connections.gateway,
       tls,
+      threads,
     }),
   );
   const admin = await withPortHint(
@@ -177,6 +180,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       ...bind(httpListen, port),
       connectionsMax: assertDefined(connections.website, 'the connection limit of the website port'),
       tls,
+      threads,
     });
   const website =
     settings.websitePort === null ? null : await withPortHint('--website-port', startWebsite(settings.websitePort));

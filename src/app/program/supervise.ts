@@ -28,7 +28,8 @@ import { onStopSignal } from '../../platform/runtime/process/process-signals.ts'
 import { getBuildInfo } from '../../platform/runtime/program/program-version.ts';
 import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
 import { createSocketDirectory } from '../../platform/runtime/network/sibling-sockets.ts';
-import { acceptConnections, type Connection } from '../../platform/runtime/process/supervised-process.ts';
+import { acceptConnections } from '../../platform/runtime/network/bind-server.ts';
+import type { Connection } from '../../platform/runtime/process/supervised-process.ts';
 import { notifySystemd } from '../../platform/runtime/process/systemd.ts';
 import { listDataDirectories } from '../../config/data-directories.ts';
 import {

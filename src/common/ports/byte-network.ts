@@ -74,8 +74,17 @@ export interface ByteNetwork {
   /**
    * Opens a connection. Rejects with DHT_ERR_PEER_UNAUTHENTICATED if the peer has a different cluster secret, and with
    * the underlying socket error for any other failure.
+   *
+   * @param isBulk - The connection is for object data, so another thread should do its I/O if possible.
    */
-  dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream>;
+  dial(address: NodeAddress, timeoutMs: number, isBulk?: boolean): Promise<ByteStream>;
+  /** Whether another thread would take a bulk connection with this host. */
+  offloadsBulk?(host: string): boolean;
+  /**
+   * Treats accepted connections as bulk until the result is called. Their thread is chosen before the first byte, so
+   * nothing else can tell. A wrong guess costs only CPU time.
+   */
+  expectBulk?(): () => void;
   /** Accepts streams on `host` and `port`, where 0 picks a free port. `onRejected` reports failed handshakes. */
   listen(
     host: string,

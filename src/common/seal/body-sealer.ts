@@ -16,12 +16,11 @@ import { getRunningChecksums } from '../encoding/checksum.ts';
 import { createNonce, encryptChunk, PLAINTEXT_CHUNK_BYTES } from '../encoding/chunk-cipher.ts';
 import { DigestSet } from '../encoding/digest-set.ts';
 import { computeCell } from '../encoding/reed-solomon.ts';
-import type { Sealer } from '../ports/sealers.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
 import { checkBodyLength } from './body-length.ts';
 import { startMd5, type Md5 } from './md5-lanes.ts';
 
-export class BodySealer implements Sealer {
+export class BodySealer {
   /** The plaintext bytes so far. */
   byteCount = 0;
   readonly #plan: SealPlan;

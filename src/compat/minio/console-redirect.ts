@@ -1,5 +1,5 @@
 /** Sends a browser that opens the S3 endpoint to the console, as MinIO does. */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../common/ports/http-exchange.ts';
 import { hasRequestBody } from '../../api/http/bodies/body-collector.ts';
 import { getRequestHost } from '../../api/http/request/request-target.ts';
 
@@ -15,7 +15,7 @@ export interface ConsoleRedirect {
  * Returns the console's URL if a browser navigates to "/" without credentials, and otherwise null. A query could be a
  * signature or an STS call, and a request with an Origin comes from a script, which expects an S3 response.
  */
-export function findConsoleLocation(req: IncomingMessage, { url, isTls, getPort }: ConsoleRedirect): string | null {
+export function findConsoleLocation(req: HttpRequest, { url, isTls, getPort }: ConsoleRedirect): string | null {
   const { method, headers } = req;
   if (req.url !== '/' || (method !== 'GET' && method !== 'HEAD') || hasRequestBody(req)) return null;
   if (headers['user-agent']?.includes('Mozilla') !== true) return null;

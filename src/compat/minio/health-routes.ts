@@ -3,7 +3,7 @@
  *
  * @see docs/reference/minio-server.md#health-checks
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { HttpRequest, HttpResponse } from '../../common/ports/http-exchange.ts';
 import { coalesce } from '../../api/admin/coalesce.ts';
 import { hasRequestBody } from '../../api/http/bodies/body-collector.ts';
 import { parseRequestTarget } from '../../api/http/request/request-target.ts';
@@ -53,7 +53,7 @@ export class HealthRoutes {
   }
 
   /** Handles only an unsigned GET or HEAD, so that these keys remain usable in a bucket named "minio". */
-  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+  tryHandle(req: HttpRequest, res: HttpResponse): boolean {
     const { path, query } = parseRequestTarget(req.url ?? '');
     const check = this.#checks.get(path);
     if (check === undefined || (req.method !== 'GET' && req.method !== 'HEAD')) return false;

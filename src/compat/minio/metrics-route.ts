@@ -2,7 +2,7 @@
  * Serves dht's metrics and MinIO's main gauges at the paths that Prometheus scrapes from MinIO. No other route accepts
  * a Prometheus token.
  */
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { HttpListener, HttpRequest, HttpResponse } from '../../common/ports/http-exchange.ts';
 import { implementMetrics, type MetricsSource } from '../../api/admin/metrics-handler.ts';
 import type { RouteHandler } from '../../api/gateway-app.ts';
 import { createRejection, type Authenticator } from '../../api/http/auth/authenticator.ts';
@@ -35,14 +35,14 @@ export interface MetricsRouteDeps {
 export class MetricsRoute implements RouteHandler {
   readonly #deps: MetricsRouteDeps;
   /** By the gauge groups that they serve, of which there are only a few combinations. */
-  readonly #apps = new Map<string, RequestListener>();
+  readonly #apps = new Map<string, HttpListener>();
 
   constructor(deps: MetricsRouteDeps) {
     this.#deps = deps;
   }
 
   /** Leaves a signed request to the bucket named "minio". */
-  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+  tryHandle(req: HttpRequest, res: HttpResponse): boolean {
     const { path } = parseRequestTarget(req.url ?? '');
     if (req.method !== 'GET' || !METRICS_PATH.test(path) || isPossiblySigned(req)) return false;
     const groups = findGaugeGroups(path);
@@ -52,7 +52,7 @@ export class MetricsRoute implements RouteHandler {
     return true;
   }
 
-  #createApp(groups: readonly string[]): RequestListener {
+  #createApp(groups: readonly string[]): HttpListener {
     const { metrics, fetchGaugeSource, isPublic } = this.#deps;
     const text = async (): Promise<string> => {
       // This comes first, because it also refreshes the reports behind dht's cluster-wide gauges.
@@ -64,14 +64,14 @@ export class MetricsRoute implements RouteHandler {
   }
 }
 
-function createPublicApp({ clock, metrics }: MetricsRouteDeps): RequestListener {
+function createPublicApp({ clock, metrics }: MetricsRouteDeps): HttpListener {
   const router = createRouter();
   const access = createAnonymousSource({ configured: [], allowed: ['*'] });
   addOperations(router, [implementMetrics(clock, metrics)], { access });
   return createListener(router);
 }
 
-function createPrivateApp({ clock, metrics, access }: MetricsRouteDeps): RequestListener {
+function createPrivateApp({ clock, metrics, access }: MetricsRouteDeps): HttpListener {
   const callers: CallerSource = {
     hosts: access.hosts,
     isSignedForBucket: (req) => access.isSignedForBucket(req),

@@ -4,7 +4,7 @@
  * "minio" is a valid bucket name, so only the paths that MinIO's clients use are claimed. Any other path under /minio/,
  * and every virtual-hosted-style or console request, addresses a bucket.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { HttpRequest, HttpResponse } from '../../common/ports/http-exchange.ts';
 import type { RouteHandler } from '../../api/gateway-app.ts';
 import { parseRequestTarget } from '../../api/http/request/request-target.ts';
 import { getContext } from '../../api/http/request/request-context.ts';
@@ -17,13 +17,13 @@ export const ADMIN_PATH =
 
 export interface MinioRoutesDeps extends HealthRoutesDeps {
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
-  readonly hostBucket: (req: IncomingMessage) => string;
+  readonly hostBucket: (req: HttpRequest) => string;
   /** If omitted, the gateway port has no metrics. */
   readonly metrics?: RouteHandler;
   /** If omitted, the service root is always ListBuckets. */
   readonly consoleRedirect?: ConsoleRedirect;
   /** Serves the admin API. It must authenticate and authorize each request, and always send a response. */
-  readonly serveAdmin?: (req: IncomingMessage, res: ServerResponse) => void;
+  readonly serveAdmin?: (req: HttpRequest, res: HttpResponse) => void;
 }
 
 export class MinioRoutes implements RouteHandler {
@@ -35,7 +35,7 @@ export class MinioRoutes implements RouteHandler {
     this.#health = new HealthRoutes(deps);
   }
 
-  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+  tryHandle(req: HttpRequest, res: HttpResponse): boolean {
     if (req.url !== '/' && req.url?.includes('/minio/') !== true) return false;
     const { hostBucket, serveAdmin, metrics } = this.#deps;
     if (hostBucket(req) !== '' || getContext(req).isConsole) return false;
@@ -46,7 +46,7 @@ export class MinioRoutes implements RouteHandler {
     return true;
   }
 
-  #tryRedirect(req: IncomingMessage, res: ServerResponse): boolean {
+  #tryRedirect(req: HttpRequest, res: HttpResponse): boolean {
     const { consoleRedirect } = this.#deps;
     const location = consoleRedirect === undefined ? null : findConsoleLocation(req, consoleRedirect);
     if (location !== null) res.writeHead(307, { location, 'content-length': 0, 'cache-control': 'no-store' }).end();

@@ -13,7 +13,8 @@ import { isKilledProcess, isLockedByKilledProcess } from '../../platform/runtime
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { getProcessLimits } from '../../platform/runtime/process/process-limits.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { acceptConnections, SupervisedProcess } from '../../platform/runtime/process/supervised-process.ts';
+import { acceptConnections } from '../../platform/runtime/network/bind-server.ts';
+import { SupervisedProcess } from '../../platform/runtime/process/supervised-process.ts';
 import { readIdentity } from '../../storage/directory/identity-file.ts';
 import { checkConversionSpace } from '../../upgrade/directory/conversion-space.ts';
 import { lockStartupDirectory } from '../startup-lock.ts';

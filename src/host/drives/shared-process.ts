@@ -5,15 +5,11 @@
  * The supervisor listens on the nodes' peer ports, because a process that is stuck on one drive would otherwise keep
  * the ports of its other drives even after a kill.
  */
+import { acceptConnections } from '../../platform/runtime/network/bind-server.ts';
 import { getErrnoCode, getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type {
-  acceptConnections,
-  Connection,
-  ProcessExit,
-  SupervisedProcess,
-} from '../../platform/runtime/process/supervised-process.ts';
+import type { Connection, ProcessExit, SupervisedProcess } from '../../platform/runtime/process/supervised-process.ts';
 import type { NodeCommand, NodeReport } from './drive-state.ts';
 import type { ProcessCommand, ProcessReport } from './process-messages.ts';
 

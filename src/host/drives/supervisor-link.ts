@@ -16,7 +16,7 @@ import type { ExternalKey } from '../../model/encryption/external-key.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
 import { NodeResources } from '../../platform/runtime/process/node-resources.ts';
-import type { HashThreads } from '../../platform/runtime/sealing/hash-threads.ts';
+import type { ByteThreads } from '../../platform/runtime/threads/byte-threads.ts';
 import type { HttpServer } from '../../platform/runtime/http/http-server.ts';
 import { DriveIo } from '../../platform/runtime/disk/drive-io.ts';
 import { openSiblingFile } from '../../platform/runtime/disk/sibling-file.ts';
@@ -40,7 +40,7 @@ export interface ProcessServices {
   /** Each drive's share of the thread pool. */
   readonly driveThreads: number;
   readonly pipes: Pipes;
-  readonly sealers: HashThreads;
+  readonly threads: ByteThreads;
   readonly readProcessMetrics: () => Promise<string>;
 }
 

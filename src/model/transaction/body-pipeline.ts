@@ -1,7 +1,7 @@
 /** The one path by which client data reaches the replicas: quota, digests, encryption and staging. */
 import { assert } from '../../common/domain/errors/assert.ts';
 import type { BodyAlgorithm, DigestAlgorithm, Digests } from '../../common/domain/bodies/digests.ts';
-import type { PlaintextSummary } from '../../common/domain/bodies/seal-plan.ts';
+import type { PlaintextSummary, SealRequest } from '../../common/domain/bodies/seal-plan.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodySource } from '../../common/domain/registers/object-operation.ts';
 import type { Registers, StagedBody } from '../../common/domain/registers/register-update.ts';
@@ -9,7 +9,6 @@ import { isBlake3Accelerated } from '../../common/encoding/blake3.ts';
 import { getDigestHex } from '../../common/encoding/body-digest.ts';
 import { computeDigests } from '../../common/encoding/digest-set.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { Sealers } from '../../common/ports/sealers.ts';
 import { SealedSource, type SealOptions } from '../../common/seal/sealed-source.ts';
 import type { QuotaReservation } from '../buckets/quotas.ts';
 import { NO_STORAGE } from '../buckets/usage.ts';
@@ -22,8 +21,6 @@ const MIN_BLAKE3_BYTES = 8 * 1024;
 export interface BodyPipelineDeps {
   readonly registers: Registers;
   readonly random: Random;
-  /** If absent, all bodies are sealed in place. */
-  readonly sealers?: Sealers;
 }
 
 export interface BodyDigests {
@@ -36,7 +33,7 @@ export interface BodyDigests {
   readonly blake3?: string | undefined;
   /** Null if no algorithm was requested. */
   readonly checksum: Checksum | null;
-  /** Present if the input set `encoding`. */
+  /** Present for a source. */
   readonly trailers?: ReadonlyMap<string, string> | undefined;
 }
 
@@ -44,7 +41,7 @@ export interface BodyInput {
   /** An error thrown by a source ends the write and reaches the caller unchanged. */
   readonly data: Buffer | BodySource;
   /** Set if a source is aws-chunked. Its `size` is then that of the decoded body. */
-  readonly encoding?: Pick<SealOptions, 'awsChunked' | 'pace'> | undefined;
+  readonly awsChunked?: SealRequest['awsChunked'];
   readonly checksumAlgorithm: ChecksumAlgorithm | null;
   /** Whether the caller needs the SHA-256, which costs several times as much as BLAKE3. */
   readonly needsSha256?: boolean;
@@ -94,7 +91,7 @@ export async function stageBody(
   reservation: QuotaReservation | null,
   saltPrefix = '',
 ): Promise<WrittenBody> {
-  const { data } = input;
+  const { data, awsChunked = null } = input;
   const algorithms = listAlgorithms(input);
   const encryption = cipher && { cipher, salt: saltPrefix + deps.random.hex(CIPHER_SALT_BYTES) };
   // A SHA-256 that is needed anyway also serves as the stored digest, unless that is of the ciphertext.
@@ -102,7 +99,7 @@ export async function stageBody(
   const storedAlgorithm = hasSha256 ? 'SHA256' : chooseAlgorithm(getDeclaredSize(input));
   const { staged, plaintext } = Buffer.isBuffer(data)
     ? await stageBytes(deps, name, data, algorithms, storedAlgorithm, encryption)
-    : await stageStream(deps, name, data, { ...input.encoding, algorithms }, storedAlgorithm, encryption, reservation);
+    : await stageStream(deps, name, data, { awsChunked, algorithms }, storedAlgorithm, encryption, reservation);
   let digests: BodyDigests;
   try {
     digests = toBodyDigests(await plaintext, input.checksumAlgorithm);
@@ -157,7 +154,7 @@ async function stageBytes(
 }
 
 async function stageStream(
-  { registers, sealers }: BodyPipelineDeps,
+  { registers }: BodyPipelineDeps,
   name: string,
   source: BodySource,
   options: SealOptions,
@@ -172,7 +169,7 @@ async function stageStream(
   };
   const key = encryption && encryption.cipher.deriveNewBodyKey(encryption.salt);
   const onPlaintext = reservation === null ? undefined : reserve;
-  const sealed = new SealedSource(source, { ...options, storedAlgorithm, key, sealers, onPlaintext });
+  const sealed = new SealedSource(source, { ...options, storedAlgorithm, key, onPlaintext });
   try {
     const outcome = await registers.stage(name, sealed, storedAlgorithm);
     if (outcome.kind !== 'staged') throw sealed.error ?? new DhtError(outcome.code, outcome.detail);

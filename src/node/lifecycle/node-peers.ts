@@ -90,7 +90,7 @@ export function createNodePeers(
       member()?.onPeerSeen(peer, epoch, bootPosition);
     },
   };
-  const dialBacks = new DialBacks({ clock, random: random.fork('dial-back') });
+  const dialBacks = new DialBacks({ clock, network, random: random.fork('dial-back') });
   const dialer = new Dialer({ clock, network, rules });
   const shared = { clock, network, dialer, failedDials: new FailedDials(), meters, local, handler, dialBacks };
   const caller = new PeerClient({ ...shared, random: random.fork('peer') }, tuning.peer);

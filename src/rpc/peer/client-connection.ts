@@ -117,7 +117,7 @@ export class ClientConnection {
 
   #dial(address: NodeAddress, options: FrameStreamOptions): void {
     const { dialer, local, clock, meters } = this.#deps;
-    void dialer.dial(address, this.#options.dialTimeoutMs).then((result) => {
+    void dialer.dial(address, this.#options.dialTimeoutMs, this.channel === 'body').then((result) => {
       const { stream, isStale } = result;
       this.#isStale = isStale;
       if (result.stream === null) this.#failDial(result.error);

@@ -1,6 +1,10 @@
 /**
- * Has a peer open the connection on which this node uploads to it. Node.js reads into a reused buffer only on a socket
- * that it has dialed, and receiving on an accepted socket costs about half as much CPU again.
+ * Has a peer open a body connection of this node, for either of two reasons:
+ *
+ * - Node.js reads into a reused buffer only on a socket that it has dialed, and receiving an upload on an accepted
+ *   socket costs about half as much CPU again.
+ * - A socket can move to a byte thread only before its first read. With a dial-back, both nodes know by then that it
+ *   will carry bodies, so a node with threads fetches this way too.
  *
  * The client sends a random token in a `dial-back` request. The peer dials the client's advertised address and sends
  * the token, which proves that it is the process that received the request. From then on the connection is treated as
@@ -8,6 +12,7 @@
  *
  * Source: protocol#connections.
  */
+import type { ByteNetwork } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { FrameStream } from './frame-stream.ts';
@@ -22,6 +27,7 @@ export type DialBackRequester = (advertise: string, timeoutMs: number, callback:
 export interface DialBacksDeps {
   readonly clock: Clock;
   readonly random: Random;
+  readonly network?: Pick<ByteNetwork, 'expectBulk'>;
 }
 
 /** The dial-backs that this node awaits. Its client requests them, and its server accepts them. */
@@ -38,7 +44,9 @@ export class DialBacks {
   request(caller: PeerCaller, advertise: string, timeoutMs: number, callback: DialBackCallback): void {
     const token = this.#deps.random.hex(16);
     const timer = this.#deps.clock.after(timeoutMs, () => void this.settle(token, null));
+    const endExpectation = this.#deps.network?.expectBulk?.();
     this.#pending.set(token, (frames) => {
+      endExpectation?.();
       timer.cancel();
       callback(frames);
     });

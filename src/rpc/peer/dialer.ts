@@ -58,9 +58,9 @@ export class Dialer {
     this.#deps = deps;
   }
 
-  /** Never rejects. `timeoutMs` includes the lookup. */
-  async dial({ host: name, port }: NodeAddress, timeoutMs: number): Promise<DialResult> {
-    if (isIpAddress(name)) return await this.#connect({ host: name, port }, timeoutMs, false);
+  /** Never rejects. `timeoutMs` includes the lookup. See `ByteNetwork.dial` for `isBulk`. */
+  async dial({ host: name, port }: NodeAddress, timeoutMs: number, isBulk = false): Promise<DialResult> {
+    if (isIpAddress(name)) return await this.#connect({ host: name, port }, timeoutMs, isBulk, false);
     const { clock } = this.#deps;
     const startedAt = clock.monotonicNow();
     const host = this.#getHost(name);
@@ -69,9 +69,14 @@ export class Dialer {
     if (ip === null)
       return { stream: null, isStale: false, error: host.lookupError ?? createLookupError('EAI_AGAIN', name) };
     const remainingMs = timeoutMs - elapsedMs(startedAt, clock.monotonicNow());
-    const result = await this.#connect({ host: ip, port }, remainingMs, !this.#isFresh(host));
+    const result = await this.#connect({ host: ip, port }, remainingMs, isBulk, !this.#isFresh(host));
     if (result.stream === null) this.#markFailed(host, ip, port);
     return result;
+  }
+
+  /** See `ByteNetwork.offloadsBulk`. */
+  offloadsBulk({ host }: NodeAddress): boolean {
+    return this.#deps.network.offloadsBulk?.(host) ?? false;
   }
 
   /** Reports that the wrong process responded at the name's address. The next dial repeats the lookup. */
@@ -96,8 +101,8 @@ export class Dialer {
     }
   }
 
-  #connect(address: NodeAddress, timeoutMs: number, isStale: boolean): Promise<DialResult> {
-    return this.#deps.network.dial(address, timeoutMs).then(
+  #connect(address: NodeAddress, timeoutMs: number, isBulk: boolean, isStale: boolean): Promise<DialResult> {
+    return this.#deps.network.dial(address, timeoutMs, isBulk).then(
       (stream) => ({ stream, isStale }),
       (error: unknown) => ({ stream: null, isStale, error }),
     );

@@ -91,7 +91,7 @@ export class PeerServer {
       return buildFault('DHT_ERR_OVERLOADED', 'too many connections');
     this.#dialingCount++;
     // Another process at a stale address does not know the token, and closes the connection.
-    const { stream } = await dialer.dial(address, Math.min(remainingMs, dialTimeoutMs));
+    const { stream } = await dialer.dial(address, Math.min(remainingMs, dialTimeoutMs), true);
     this.#dialingCount--;
     if (stream === null) {
       failedDials?.add(peer.advertise, 'body');

@@ -209,7 +209,8 @@ export class RemotePeer {
       },
     });
     pool.connections.add(connection);
-    connection.open(address, this.#advertise, pool.isUpload ? this.#deps.requestDialBack : undefined);
+    const isDialedBack = pool.isUpload || (pool.channel === 'body' && this.#deps.dialer.offloadsBulk(address));
+    connection.open(address, this.#advertise, isDialedBack ? this.#deps.requestDialBack : undefined);
     return true;
   }
 

@@ -8,6 +8,7 @@ import { CHUNK_BYTES } from '../../../src/common/domain/limits.ts';
 import type { ByteNetwork, ByteStream } from '../../../src/common/ports/byte-network.ts';
 import { parseClusterSecret } from '../../../src/platform/runtime/secrets/cluster-secret.ts';
 import { NodeNetwork } from '../../../src/platform/runtime/network/node-network.ts';
+import { expectNoThreadChunks, useByteThreads } from '../../support/byte-threads.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../../simulation/harness/sim-network.ts';
 import { Simulation } from '../../simulation/harness/simulation.ts';
 
@@ -32,6 +33,22 @@ afterAll(() => rmSync(siblings.socketDirectory, { recursive: true, force: true }
 function createNodeNetworkRunner(options: ConstructorParameters<typeof NodeNetwork>[0]): HarnessRunner {
   return (main) =>
     main({ network: new NodeNetwork(options), sleep: (ms) => new Promise((resolve) => setTimeout(resolve, ms)) });
+}
+
+const threads = useByteThreads();
+
+function createThreadRunner(options: ConstructorParameters<typeof NodeNetwork>[0]): HarnessRunner {
+  return async (main) => {
+    const bulk = new NodeNetwork({ ...options, threads });
+    bulk.expectBulk();
+    const network: ByteNetwork = {
+      lookup: (host) => bulk.lookup(host),
+      dial: (address, timeoutMs) => bulk.dial(address, timeoutMs, true),
+      listen: (...args) => bulk.listen(...args),
+    };
+    await main({ network, sleep: (ms) => new Promise((resolve) => setTimeout(resolve, ms)) });
+    await expectNoThreadChunks(threads);
+  };
 }
 
 const runOnSimNetwork: HarnessRunner = async (main) => {
@@ -105,6 +122,8 @@ describe.each<readonly [string, HarnessRunner]>([
   ['NodeNetwork, plain', createNodeNetworkRunner({ secret: null })],
   ['NodeNetwork, TLS', createNodeNetworkRunner({ secret })],
   ['NodeNetwork, Unix socket', createNodeNetworkRunner({ secret, ...siblings })],
+  ['a byte thread, plain', createThreadRunner({ secret: null })],
+  ['a byte thread, TLS', createThreadRunner({ secret })],
 ])('%s', (name, run) => {
   test.each(SIDES)('fills memory that the %s offers, or leaves it alone', (side) =>
     run(async (harness) => {
@@ -121,7 +140,7 @@ describe.each<readonly [string, HarnessRunner]>([
       sender.stream.write([pattern]);
       await waitUntil(harness, () => receiver.bytes.length === pattern.length);
       expect(sha256(receiver.bytes)).toBe(sha256(pattern));
-      const isSupported = side === 'client' && name !== 'SimNetwork';
+      const isSupported = side === 'client' && name.startsWith('NodeNetwork');
       expect([filledCount, targets[0]?.some(Boolean)]).toEqual(isSupported ? [3, true] : [0, false]);
       sender.stream.destroy();
       await pair.close();

@@ -1,5 +1,4 @@
 /** Requests that are cheap to send must not monopolize the event loop. */
-import { once } from 'node:events';
 import { connect } from 'node:net';
 import { afterAll, afterEach, beforeAll, expect, jest, test } from '@jest/globals';
 import { SAXParser } from 'sax';
@@ -139,7 +138,7 @@ test.each([
   const disconnect = async (): Promise<void> => {
     const { res } = handlers.mock.contexts[0] as RequestContext;
     socket.resetAndDestroy();
-    await once(res, 'close');
+    await new Promise<void>((resolve) => res.once('close', resolve));
   };
   const deleteVersion = store.objects.deleteVersion.bind(store.objects);
   let readCount = 0;

@@ -12,6 +12,7 @@ import {
   deriveTransportKey,
 } from '../../../src/platform/runtime/secrets/cluster-secret.ts';
 import { NodeNetwork } from '../../../src/platform/runtime/network/node-network.ts';
+import { useByteThreads } from '../../support/byte-threads.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 
 const SECRET = 'the secret of this cluster, 32 bytes and more';
@@ -109,6 +110,55 @@ async function startRecordingProxy(port: number): Promise<{ readonly port: numbe
   });
   return { port: (server.address() as net.AddressInfo).port, bytes: () => Buffer.concat(capturedChunks) };
 }
+
+describe('a connection for bodies', () => {
+  const threads = useByteThreads();
+  const countOnThreads = (): number => threads.running[0]?.userCounts.peer ?? 0;
+  const createThreaded = (secret: string): NodeNetwork => {
+    const network = new NodeNetwork({ secret: parseClusterSecret(secret), threads });
+    cleanups.push(() => network.close());
+    return network;
+  };
+  const waitFor = async (condition: () => boolean): Promise<void> => {
+    while (!condition()) await new Promise((resolve) => setTimeout(resolve, 5));
+  };
+
+  test('is authenticated on a byte thread, which reports a wrong secret on both sides', async () => {
+    const network = createThreaded(SECRET);
+    const rejections: RejectedConnection[] = [];
+    const streams: ByteStream[] = [];
+    const { port } = await network.listen(
+      '127.0.0.1',
+      0,
+      (stream) => streams.push(stream),
+      (rejection) => rejections.push(rejection),
+    );
+    network.expectBulk();
+    const dialing = createThreaded(OTHER_SECRET).dial({ host: '127.0.0.1', port }, 5000, true);
+    await expect(dialing).rejects.toMatchObject(UNAUTHENTICATED);
+    await waitFor(() => rejections.length > 0 && countOnThreads() === 0);
+    expect([rejections, streams]).toMatchObject([[{ error: UNAUTHENTICATED }], []]);
+  });
+
+  test('moves to a thread only if it is expected, and closes with the network', async () => {
+    const network = createThreaded(SECRET);
+    const streams: ByteStream[] = [];
+    const { port } = await network.listen('127.0.0.1', 0, (stream) => streams.push(stream));
+    await network.dial({ host: '127.0.0.1', port }, 5000);
+    await waitFor(() => streams.length === 1);
+    expect(countOnThreads()).toBe(0);
+    network.expectBulk();
+    await network.dial({ host: '127.0.0.1', port }, 5000, true);
+    await waitFor(() => streams.length === 2);
+    expect(countOnThreads()).toBe(2);
+    const strangers = [1, 2, 3].map(() => net.connect(port, '127.0.0.1').on('error', () => undefined));
+    await network.dial({ host: '127.0.0.1', port }, 5000);
+    expect(countOnThreads()).toBe(3);
+    network.close();
+    await waitFor(() => countOnThreads() === 0);
+    for (const socket of strangers) socket.destroy();
+  });
+});
 
 describe('TLS with the cluster secret', () => {
   test('accepts a peer with the same secret and encrypts the traffic', async () => {

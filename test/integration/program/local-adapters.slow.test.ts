@@ -11,6 +11,7 @@ import type { BodySource } from '../../../src/common/domain/registers/object-ope
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import { FileChangedError, type FileTarget } from '../../../src/common/ports/local-files.ts';
 import type { HttpClientResponse } from '../../../src/common/ports/http-client.ts';
+import type { HttpResponse } from '../../../src/common/ports/http-exchange.ts';
 import { HttpServer } from '../../../src/platform/runtime/http/http-server.ts';
 import { NodeHttpClient } from '../../../src/platform/runtime/http/node-http-client.ts';
 import { NodeLocalFiles } from '../../../src/platform/runtime/cli-files/node-local-files.ts';
@@ -803,7 +804,7 @@ describe('NodeHttpClient', () => {
 
 describe('HttpServer', () => {
   test('close() completes in-flight requests and then closes each connection', async () => {
-    const responses: http.ServerResponse[] = [];
+    const responses: HttpResponse[] = [];
     const server = await HttpServer.start((_req, res) => void responses.push(res), {
       ...HTTP_SERVER_OPTIONS,
       connectionsMax: 10,

@@ -1,5 +1,5 @@
 /** The S3 API and the websites of a simulated node. Node's HTTP server parses the requests from in-memory sockets. */
-import { createServer, type RequestListener, type Server } from 'node:http';
+import { createServer, type Server } from 'node:http';
 import { Duplex } from 'node:stream';
 import { createGatewayApp } from '../../../src/api/gateway-app.ts';
 import { Authenticator } from '../../../src/api/http/auth/authenticator.ts';
@@ -8,6 +8,7 @@ import { withRequestContext } from '../../../src/api/http/request/request-contex
 import { RequestIds } from '../../../src/api/http/request/request-ids.ts';
 import { createWebsiteApp } from '../../../src/api/website/website-app.ts';
 import type { GatewayServices } from '../../../src/app/program/gateway-services.ts';
+import type { HttpListener } from '../../../src/common/ports/http-exchange.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';
 import { buildSignedHeaders } from '../../support/sign-request.ts';
 import { silentLog as log } from '../../support/silent-log.ts';
@@ -53,7 +54,7 @@ export class SimGateway {
     );
     const requestIds = new RequestIds(new SimRandom('request IDs'));
     const deps = { clock, log, requestIds, memoryBudget: new MemoryBudget(clock) };
-    const serve = (portApp: RequestListener): Server => {
+    const serve = (portApp: HttpListener): Server => {
       const listener = withRequestContext(deps, portApp);
       // Like HttpServer, this lets a small body arrive before its request is served.
       return createServer({ optimizeEmptyRequests: true }, (req, res) => clock.after(0, () => listener(req, res)));

@@ -46,7 +46,7 @@ import { Simulation } from './simulation.ts';
 import type { WorkloadOptions } from './workload.ts';
 import { Workload } from './workload.ts';
 import { peek } from '../../support/peek.ts';
-import { drawProcesses } from './sim-tuning.ts';
+import { drawByteThreads, drawProcesses } from './sim-tuning.ts';
 
 export interface FullNodeRunOptions {
   readonly simulation: SimulationOptions;
@@ -117,7 +117,12 @@ export class FullNodeRun {
     };
     this.#cluster = new SimCluster(
       { sim, network: this.#network, startInstance: startWatched },
-      { disk: options.disk, diskRandom: saltedRandom, selectProcess: drawProcesses(sim.seed) },
+      {
+        disk: options.disk,
+        diskRandom: saltedRandom,
+        selectProcess: drawProcesses(sim.seed),
+        hasByteThreads: drawByteThreads(sim.seed),
+      },
     );
     this.#faults = new FaultRunner({
       sim,

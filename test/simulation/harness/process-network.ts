@@ -31,6 +31,10 @@ export class ProcessNetwork implements ByteNetwork {
     return new ProcessStream(stream, this.#gate);
   }
 
+  offloadsBulk(host: string): boolean {
+    return this.#endpoint.offloadsBulk?.(host) ?? false;
+  }
+
   async listen(host: string, port: number, onStream: (stream: ByteStream) => void): Promise<Listener> {
     const gate = this.#gate;
     const listener = await gate.guard('listener', () =>
@@ -54,6 +58,7 @@ export class ProcessNetwork implements ByteNetwork {
 export function addPipes(network: ByteNetwork, pipes: PipeEndpoint, name: string): ByteNetwork {
   return {
     lookup: (host) => network.lookup(host),
+    offloadsBulk: (host) => network.offloadsBulk?.(host) ?? false,
     dial: async (address, timeoutMs) => pipes.dial(formatAddress(address)) ?? (await network.dial(address, timeoutMs)),
     listen: async (host, port, onStream) => {
       const listener = await network.listen(host, port, onStream);

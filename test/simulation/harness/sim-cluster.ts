@@ -46,6 +46,8 @@ export interface SimClusterOptions {
   readonly diskRandom?: Random;
   /** Returns the same name for the nodes that share a process, or null for a node with its own. */
   readonly selectProcess?: (config: SimNodeConfig) => string | null;
+  /** Called once for each node. With threads, its peers dial the connections on which it fetches. */
+  readonly hasByteThreads?: () => boolean;
 }
 
 export class SimCluster {
@@ -90,7 +92,9 @@ export class SimCluster {
       { clock: sim.clock, random: (this.#options.diskRandom ?? sim.random).fork(`disk of ${name}`) },
       { ...this.#options.disk, ...latencies },
     );
-    const attachment = { endpoint: network.endpoint(name), disconnect: () => network.crash(name) };
+    const hasThreads = this.#options.hasByteThreads?.() ?? false;
+    const endpoint = { ...network.endpoint(name), offloadsBulk: () => hasThreads };
+    const attachment = { endpoint, disconnect: () => network.crash(name) };
     const process = this.#options.selectProcess?.(nodeConfig) ?? null;
     const pipes = process === null ? undefined : this.#pipesByProcess.getOrInsertComputed(process, () => new Pipes());
     const node = new SimNode(

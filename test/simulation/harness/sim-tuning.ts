@@ -26,6 +26,8 @@ const EXTENDED_SEED_MIN = 10_000_000;
 const LOGGED_STRIPES_SEED_MIN = 20_000_000;
 /** Likewise, most seeds from here on run several nodes in one process. */
 const SHARED_PROCESS_SEED_MIN = 40_000_000;
+/** Likewise, half of the nodes from here on fetch as with byte threads. */
+const BYTE_THREADS_SEED_MIN = 50_000_000;
 
 /** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
 export const SIM_BODIES: BodyLimits = {
@@ -118,6 +120,12 @@ export function drawProcesses(seed: number): () => string | null {
   const random = new SimRandom(`seed ${seed}`).fork('processes');
   const count = seed < SHARED_PROCESS_SEED_MIN ? 0 : random.intBelow(4);
   return () => (count === 0 ? null : `process ${random.intBelow(count)}`);
+}
+
+/** Returns a function that draws whether a node behaves as if it had byte threads. */
+export function drawByteThreads(seed: number): () => boolean {
+  const random = new SimRandom(`seed ${seed}`).fork('byte threads');
+  return () => seed >= BYTE_THREADS_SEED_MIN && random.intBelow(2) === 0;
 }
 
 /** Returns where the small shards of the cluster that `selectClusterFormat` describes are stored. */

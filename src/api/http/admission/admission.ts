@@ -4,7 +4,7 @@
  *
  * Invariant: a request over the limit is rejected before more of its body is read than authorization needs.
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Meter } from '../../../common/ports/meter.ts';
@@ -70,7 +70,7 @@ export class Admission {
     this.#operations = operations;
   }
 
-  begin(req: IncomingMessage, handler: AdmissionHandler): void {
+  begin(req: HttpRequest, handler: AdmissionHandler): void {
     const context = getContext(req);
     const audit = context.beginAudit();
     audit?.set(handler.describe?.() ?? {});

@@ -8,7 +8,7 @@
  * "anonymous" unless its request is cross-site (cross-site.ts). The cross-site check also applies to Basic credentials,
  * which browsers attach automatically.
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { OPERATOR_KEY_ID } from '../../../common/domain/identity/identity-names.ts';
 import { USER_PERMISSIONS } from '../../../common/domain/identity/permissions.ts';
 import {
@@ -62,11 +62,11 @@ export interface AuthenticatorOptions {
   /** @see parseSignature */
   readonly listOtherTimes?: () => readonly number[];
   /** Returns the bucket of a virtual-hosted-style request, or "". */
-  readonly hostBucket?: (req: IncomingMessage) => string;
+  readonly hostBucket?: (req: HttpRequest) => string;
   /** Limits failed sign-ins. If omitted, there is no limit. */
   readonly throttle?: SignInThrottle;
   /** Called after each attempt, successful or not, with the key of the client that the request is charged to. */
-  readonly onClient?: (req: IncomingMessage, client: string) => void;
+  readonly onClient?: (req: HttpRequest, client: string) => void;
 }
 
 export interface AuthRejection {
@@ -131,7 +131,7 @@ export class Authenticator {
   }
 
   /** @throws DhtError if the credentials cannot be looked up. */
-  authenticate(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
+  authenticate(req: HttpRequest): Promise<RequestIdentity | AuthRejection> {
     const { authMode } = this.#options;
     const { isRecovery } = getContext(req);
     const attempt = (): Promise<RequestIdentity | AuthRejection> =>
@@ -146,14 +146,14 @@ export class Authenticator {
    *
    * @param bodyHash - The hex SHA-256 of the body.
    */
-  async authenticateSts(req: IncomingMessage, bodyHash: string): Promise<RequestIdentity | AuthRejection> {
+  async authenticateSts(req: HttpRequest, bodyHash: string): Promise<RequestIdentity | AuthRejection> {
     const signature = this.#parseSignature(req, bodyHash);
     if (signature === null) return createIdentity(ANONYMOUS);
     return await this.#authenticateAndAudit(req, () => this.#verifySignature(req, signature));
   }
 
   /** Authenticates the key's user. The caller must have checked that the token is meant for this request. */
-  authenticateDelegated(req: IncomingMessage, token: DelegatedCredential): Promise<RequestIdentity | AuthRejection> {
+  authenticateDelegated(req: HttpRequest, token: DelegatedCredential): Promise<RequestIdentity | AuthRejection> {
     const attempt = async (): Promise<RequestIdentity | AuthRejection> => {
       const key = await findAndAuditKey(req, token.id, this.#getKeyFinder(req));
       const isValid = key !== null && token.verify(key.secret);
@@ -164,7 +164,7 @@ export class Authenticator {
   }
 
   async #authenticateAndAudit(
-    req: IncomingMessage,
+    req: HttpRequest,
     attempt: () => Promise<RequestIdentity | AuthRejection>,
   ): Promise<RequestIdentity | AuthRejection> {
     let result: RequestIdentity | AuthRejection;
@@ -194,11 +194,11 @@ export class Authenticator {
   }
 
   /** Whether the request is signed and names a bucket in its host, so that its path is an object key. */
-  isSignedForBucket(req: IncomingMessage): boolean {
+  isSignedForBucket(req: HttpRequest): boolean {
     return isPossiblySigned(req) && this.#getHostBucket(req) !== '';
   }
 
-  #authenticateRecovery(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
+  #authenticateRecovery(req: HttpRequest): Promise<RequestIdentity | AuthRejection> {
     return this.#authenticate(req).catch((error: unknown) => {
       if (!(error instanceof DhtError) || ERRORS[error.code].status < 500) throw error;
       const advice = this.#options.operatorToken() === null ? ROOT_KEY_ADVICE : CLUSTER_SECRET_ADVICE;
@@ -207,12 +207,12 @@ export class Authenticator {
   }
 
   /** Returns the user as which a client without valid credentials acts, or null if credentials are required. */
-  #findDefaultUser(req: IncomingMessage): User | null {
+  #findDefaultUser(req: HttpRequest): User | null {
     if (!this.isAuthDisabled) return null;
     return getContext(req).isExposed || isForwardedFromRemote(req) ? REMOTE_CLIENT : LOCAL_CLIENT;
   }
 
-  #acceptWithoutCredentials(req: IncomingMessage, user: User): RequestIdentity | AuthRejection {
+  #acceptWithoutCredentials(req: HttpRequest, user: User): RequestIdentity | AuthRejection {
     const detail = checkCrossSite(req, this.#options.hosts);
     if (detail !== null) return rejectCrossSite(detail);
     recheckUser(req, user, () => Promise.resolve(this.#findDefaultUser(req)));
@@ -221,7 +221,7 @@ export class Authenticator {
     return createIdentity(user);
   }
 
-  #authenticate(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
+  #authenticate(req: HttpRequest): Promise<RequestIdentity | AuthRejection> {
     // A CORS preflight request has no credentials, but repeats the query of a presigned URL.
     if (
       req.method === 'OPTIONS' &&
@@ -237,7 +237,7 @@ export class Authenticator {
     return signature === null ? this.#authenticateUnsigned(req) : this.#verifySignature(req, signature);
   }
 
-  async #authenticateUnsigned(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
+  async #authenticateUnsigned(req: HttpRequest): Promise<RequestIdentity | AuthRejection> {
     const credential = parsePlainCredential(req);
     if (credential !== null && this.#isMetricsToken(req, credential))
       return { ...createIdentity(ANONYMOUS), hasMetricsToken: true };
@@ -253,7 +253,7 @@ export class Authenticator {
   }
 
   /** A stored page can have the gateway's origin (sandbox.ts), so there, not even a same-origin page is trusted. */
-  #checkBasicAuth(req: IncomingMessage): string | null {
+  #checkBasicAuth(req: HttpRequest): string | null {
     const context = getContext(req);
     if (!context.isAdminOperation && mayBeFromPage(req))
       return 'A page cannot use Basic credentials. Send "Authorization: Bearer ACCESS_KEY:SECRET_KEY".';
@@ -263,35 +263,35 @@ export class Authenticator {
   }
 
   /** On the other ports, which are often public, the token is a wrong credential like any other. */
-  #findOperatorKey(req: IncomingMessage): ResolvedAccessKey | null {
+  #findOperatorKey(req: HttpRequest): ResolvedAccessKey | null {
     const secret = isOnAdminPort(req) ? this.#options.operatorToken() : null;
     return secret === null ? null : { id: OPERATOR_KEY_ID, secret, user: OPERATOR };
   }
 
-  #isOperatorToken(req: IncomingMessage, token: string | undefined): boolean {
+  #isOperatorToken(req: HttpRequest, token: string | undefined): boolean {
     const key = this.#findOperatorKey(req);
     return token !== undefined && key !== null && isSameToken(token, key.secret);
   }
 
-  #isMetricsToken(req: IncomingMessage, { secret }: PlainCredential): boolean {
+  #isMetricsToken(req: HttpRequest, { secret }: PlainCredential): boolean {
     const token = isOnAdminPort(req) ? (this.#options.metricsToken?.() ?? null) : null;
     return token !== null && isSameToken(secret, token);
   }
 
-  #getKeyFinder(req: IncomingMessage): AuthenticatorOptions['findKey'] {
+  #getKeyFinder(req: HttpRequest): AuthenticatorOptions['findKey'] {
     const { findKey } = this.#options;
     return getContext(req).isRecovery ? (id) => findKey(id, 'last-known') : findKey;
   }
 
-  #getFreshness(req: IncomingMessage): Freshness {
+  #getFreshness(req: HttpRequest): Freshness {
     return getContext(req).isRecovery ? 'last-known' : 'current';
   }
 
-  #getHostBucket(req: IncomingMessage): string {
+  #getHostBucket(req: HttpRequest): string {
     return this.#options.hostBucket?.(req) ?? '';
   }
 
-  #parseSignature(req: IncomingMessage, stsBodyHash?: string): Signature | S3Error | null {
+  #parseSignature(req: HttpRequest, stsBodyHash?: string): Signature | S3Error | null {
     if (!isPossiblySigned(req)) return null;
     const { method = '', url = '' } = req;
     const joinedHeaders = joinRepeatedHeaders(req);
@@ -306,10 +306,7 @@ export class Authenticator {
     }
   }
 
-  async #verifySignature(
-    req: IncomingMessage,
-    signature: Signature | S3Error,
-  ): Promise<RequestIdentity | AuthRejection> {
+  async #verifySignature(req: HttpRequest, signature: Signature | S3Error): Promise<RequestIdentity | AuthRejection> {
     if (signature instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', signature);
     const { keyId, isPresigned, attributes, unverifiedPayload, value: signatureValue } = signature;
     const token = getSessionToken(signature.headers);
@@ -353,7 +350,7 @@ export class Authenticator {
   }
 
   /** Returns null for an invalid token if authentication is disabled, because invalid credentials are then ignored. */
-  async #findSession(req: IncomingMessage, id: string, token: string): Promise<FoundSession | S3Error | null> {
+  async #findSession(req: HttpRequest, id: string, token: string): Promise<FoundSession | S3Error | null> {
     const { sessions } = this.#options;
     const freshness = this.#getFreshness(req);
     const key = await findAndAuditSession(req, sessions, { id, token }, freshness);
@@ -362,10 +359,7 @@ export class Authenticator {
   }
 
   /** Returns the identity of bearer or Basic credentials, which may be temporary, or null if the secret is wrong. */
-  async #authenticatePlain(
-    req: IncomingMessage,
-    credential: PlainCredential,
-  ): Promise<RequestIdentity | S3Error | null> {
+  async #authenticatePlain(req: HttpRequest, credential: PlainCredential): Promise<RequestIdentity | S3Error | null> {
     const token = getSessionToken(req.headers);
     const { id, secret } = credential;
     const session = token === '' ? null : await this.#findSession(req, id, token);
@@ -377,7 +371,7 @@ export class Authenticator {
   }
 
   /** Returns the identity of an access key or of the operator token, or null if the secret is wrong. */
-  async #authenticateKey(req: IncomingMessage, { id, secret }: PlainCredential): Promise<RequestIdentity | null> {
+  async #authenticateKey(req: HttpRequest, { id, secret }: PlainCredential): Promise<RequestIdentity | null> {
     const isOperator = this.#isOperatorToken(req, secret);
     const findKey = this.#getKeyFinder(req);
     const key = isOperator || id === '' ? null : await findAndAuditKey(req, id, findKey);
@@ -394,7 +388,7 @@ export class Authenticator {
 
 /** Looks up the access key that a client presents, and records the key ID in the request's audit entry. */
 export function findAndAuditKey(
-  req: IncomingMessage,
+  req: HttpRequest,
   id: string,
   findKey: AuthenticatorOptions['findKey'],
 ): Promise<ResolvedAccessKey | null> {
@@ -409,7 +403,7 @@ export function findAndAuditKey(
 
 /** Closes the request if its access key is deleted or the key's user loses a permission while it is in flight. */
 export function abortOnKeyRevocation(
-  req: IncomingMessage,
+  req: HttpRequest,
   { id, secret, user }: ResolvedAccessKey,
   findKey: AuthenticatorOptions['findKey'],
 ): void {
@@ -419,17 +413,17 @@ export function abortOnKeyRevocation(
   });
 }
 
-function isOnAdminPort(req: IncomingMessage): boolean {
+function isOnAdminPort(req: HttpRequest): boolean {
   const { isAdminOperation, isConsole } = getContext(req);
   return isAdminOperation && !isConsole;
 }
 
-function recheckUser(req: IncomingMessage, user: User, reload: LoadUser): void {
+function recheckUser(req: HttpRequest, user: User, reload: LoadUser): void {
   getContext(req).accessChecks.register('credential', async () => retainsPermissions(user, await reload()));
 }
 
 /** Replaces the request's headers, so that no later code can act on a value other than the signed one. */
-function applySignature(req: IncomingMessage, signature: Signature): void {
+function applySignature(req: HttpRequest, signature: Signature): void {
   req.headers = signature.headers;
 }
 

@@ -1,6 +1,7 @@
 /** Looks up the credentials that a request presents: an access key, or temporary credentials with a session token. */
 import { hash, timingSafeEqual } from 'node:crypto';
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import type { Principal } from '../../../iam/access/principal.ts';
 import type { Credential, Freshness, ResolvedAccessKey } from '../../../iam/identity/identities.ts';
 import type { SessionClaims } from '../../../iam/sts/session-token.ts';
@@ -32,7 +33,7 @@ export interface PlainCredential extends Credential {
  *
  * @see [RFC 6750] "Authorization Request Header Field"; [RFC 7617] "The 'Basic' Authentication Scheme"
  */
-export function parsePlainCredential({ headers: { authorization } }: IncomingMessage): PlainCredential | null {
+export function parsePlainCredential({ headers: { authorization } }: HttpRequest): PlainCredential | null {
   if (authorization === undefined) return null;
   const bearer = BEARER.exec(authorization)?.[1];
   const text = bearer ?? Buffer.from(BASIC.exec(authorization)?.[1] ?? '', 'base64').toString();
@@ -58,7 +59,7 @@ export function getSessionToken(headers: IncomingHttpHeaders): string {
  * @param sessions - If undefined, no token is valid.
  */
 export async function findAndAuditSession(
-  req: IncomingMessage,
+  req: HttpRequest,
   sessions: Pick<Sessions, 'find'> | undefined,
   { id, token }: Pick<ResolvedSession, 'id' | 'token'>,
   freshness?: Freshness,

@@ -3,7 +3,7 @@
  * the caller is, and the gate checks that against the route's `AccessRule`. S3 actions are then decided per resource by
  * iam/access/decision.ts.
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { isFederatedName } from '../../../common/domain/identity/identity-names.ts';
 import { ROLES, type Role } from '../../../common/domain/identity/permissions.ts';
@@ -273,7 +273,7 @@ function listCredentialKinds({
   return kinds;
 }
 
-function looksPresigned({ url = '' }: IncomingMessage): boolean {
+function looksPresigned({ url = '' }: HttpRequest): boolean {
   return /[?&](?:X-Amz-)?Signature=/.test(url);
 }
 

@@ -4,7 +4,7 @@
  *
  * @see docs/reference/authorization.md
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { HttpRequest, HttpResponse } from '../../../common/ports/http-exchange.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { RequestAudit } from '../telemetry/audit-log.ts';
@@ -21,8 +21,8 @@ export const RECHECK_INTERVAL_MS = 2_000;
 const MAX_FAILED_RECHECKS = 15;
 
 interface CheckedRequest {
-  readonly req: IncomingMessage;
-  readonly res: ServerResponse;
+  readonly req: HttpRequest;
+  readonly res: HttpResponse;
   readonly clock: Clock;
   readonly audit: RequestAudit | undefined;
 }

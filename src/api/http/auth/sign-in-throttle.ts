@@ -7,7 +7,7 @@
  *
  * @see docs/reference/s3-authentication.md#failed-sign-ins
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest, HttpSocket } from '../../../common/ports/http-exchange.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { getClientKey } from '../../../common/pacing/fair-shares.ts';
 import { TokenBuckets } from '../../../common/pacing/token-buckets.ts';
@@ -44,7 +44,7 @@ export class SignInThrottle {
   readonly #failures: Counter;
   readonly #throttled: Counter;
   readonly #buckets: TokenBuckets;
-  readonly #exemptions = new WeakMap<IncomingMessage['socket'], Exemption>();
+  readonly #exemptions = new WeakMap<HttpSocket, Exemption>();
 
   constructor(clock: Clock, meter: Meter) {
     this.#clock = clock;
@@ -63,7 +63,7 @@ export class SignInThrottle {
   }
 
   /** Whether `check` has nothing to do, because the connection has already authenticated with these credentials. */
-  isExempt(req: IncomingMessage, { mechanism, keyId, isValid }: Attempt): boolean {
+  isExempt(req: HttpRequest, { mechanism, keyId, isValid }: Attempt): boolean {
     const exemption = this.#exemptions.get(req.socket);
     // The exemption is per key. Otherwise an attacker could sign in with one key and then make an unthrottled guess at
     // the secret of another.
@@ -77,7 +77,7 @@ export class SignInThrottle {
    *
    * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS, whether or not the attempt is valid.
    */
-  async check(req: IncomingMessage, attempt: Attempt): Promise<void> {
+  async check(req: HttpRequest, attempt: Attempt): Promise<void> {
     if (this.isExempt(req, attempt)) return;
     const { mechanism, keyId, isValid, isDelegated = false } = attempt;
     const client = getClient(req);
@@ -104,6 +104,6 @@ export class SignInThrottle {
   }
 }
 
-function getClient(req: IncomingMessage): string {
+function getClient(req: HttpRequest): string {
   return getClientKey(getContext(req).remote.address ?? undefined);
 }

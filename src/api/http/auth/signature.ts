@@ -8,7 +8,8 @@
  * Source: [S3] "Authenticating Requests (AWS Signature Version 4)", "Signing and authenticating REST requests".
  */
 import { createHmac, hash } from 'node:crypto';
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { EMPTY_SHA256, type ChunkSigningContext } from '../../../common/domain/bodies/digests.ts';
 import { constantTimeEqual } from '../../../common/encoding/constant-time.ts';
 import { CHECKSUM_ALGORITHMS, startChecksum } from '../../../model/records/checksums.ts';
@@ -92,7 +93,7 @@ const V4_HEADER: SignatureAttributes = { authType: 'REST-HEADER', version: ALGOR
 const V2_HEADER: SignatureAttributes = { authType: 'REST-HEADER', version: 'AWS' };
 
 /** A cheap pre-check. Returns false only if the request is unsigned. */
-export function isPossiblySigned({ headers, url = '' }: Pick<IncomingMessage, 'headers' | 'url'>): boolean {
+export function isPossiblySigned({ headers, url = '' }: Pick<HttpRequest, 'headers' | 'url'>): boolean {
   return headers.authorization?.startsWith('AWS') === true || url.includes('Signature=');
 }
 

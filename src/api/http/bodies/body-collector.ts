@@ -1,10 +1,9 @@
 /**
  * Buffers small request bodies directly from 'data' events. A stream pipeline would more than halve their throughput.
  *
- * A body is complete only if the HTTP parser reached its declared end. The body of a rejected request is drained up to
- * a limit, so that a client that writes before it reads still receives the response.
+ * A body is complete only if the HTTP parser reached its declared end.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { HttpRequest, HttpResponse } from '../../../common/ports/http-exchange.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { ChunkQueue } from './chunk-queue.ts';
 
@@ -15,18 +14,16 @@ export type BodyOutcome =
   | { readonly kind: 'aborted' };
 
 const EMPTY = Buffer.alloc(0);
-/** The connection is closed after this many bytes of a rejected body. */
-const MAX_DISCARD_BYTES = 4 * 1024 * 1024;
 
-const bodyGuards = new WeakMap<IncomingMessage, () => boolean>();
+const bodyGuards = new WeakMap<HttpRequest, () => boolean>();
 
 /** Makes the body count as aborted if `mayContinue` returns false when a part of it, or its end, is read. */
-export function guardBody(req: IncomingMessage, mayContinue: () => boolean): void {
+export function guardBody(req: HttpRequest, mayContinue: () => boolean): void {
   if (hasRequestBody(req)) bodyGuards.set(req, mayContinue);
 }
 
 /** Returns false, after closing the connection, if the request's guard rejects the body. */
-export function checkBodyGuard(req: IncomingMessage): boolean {
+export function checkBodyGuard(req: HttpRequest): boolean {
   if (bodyGuards.get(req)?.() !== false) return true;
   req.socket.destroy();
   return false;
@@ -36,21 +33,21 @@ export function checkBodyGuard(req: IncomingMessage): boolean {
  * Whether the client waits for "100 Continue" before sending its body. Matches the parsing of node:http, which accepts
  * repeated or list-valued Expect headers and ignores them in HTTP/1.0.
  */
-export function expectsContinue({ headers, httpVersion }: IncomingMessage): boolean {
+export function expectsContinue({ headers, httpVersion }: HttpRequest): boolean {
   const { expect } = headers;
   return expect !== undefined && httpVersion === '1.1' && /(?:^|\W)100-continue(?:$|\W)/i.test(expect);
 }
 
-export function sendContinue(req: IncomingMessage, res: ServerResponse): void {
+export function sendContinue(req: HttpRequest, res: HttpResponse): void {
   if (expectsContinue(req) && !res.closed) res.writeContinue();
 }
 
-export function hasRequestBody(req: IncomingMessage): boolean {
+export function hasRequestBody(req: HttpRequest): boolean {
   const length = req.headers['content-length'];
   return req.headers['transfer-encoding'] !== undefined || (length !== undefined && length !== '0');
 }
 
-export function getContentLength(req: IncomingMessage): number | null {
+export function getContentLength(req: HttpRequest): number | null {
   const text = req.headers['content-length'];
   return text === undefined ? null : Number(text);
 }
@@ -70,7 +67,7 @@ export function createRevocationError(): DhtError {
  *
  * @throws DhtError DHT_ERR_REQUEST_TIMEOUT, or DHT_ERR_FORBIDDEN if access is revoked meanwhile.
  */
-export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes: number): Promise<BodyOutcome> {
+export function collectBody(req: HttpRequest, res: HttpResponse, maxBytes: number): Promise<BodyOutcome> {
   sendContinue(req, res);
   // The HTTP server emits no stream events for a request that has no body, so do not wait for 'end'.
   if (!hasRequestBody(req)) return Promise.resolve({ kind: 'body', bytes: EMPTY });
@@ -117,16 +114,4 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes:
     req.on('timeout', onTimeout).on('revoked', onRevoked);
     if (req.destroyed) onAbort();
   });
-}
-
-/** Drains the rest of a rejected request's body, up to a limit. */
-export function discardBody(req: IncomingMessage): void {
-  if (req.complete) return;
-  let byteCount = 0;
-  req.on('error', () => undefined);
-  req.on('data', (chunk: Buffer) => {
-    byteCount += chunk.length;
-    if (byteCount > MAX_DISCARD_BYTES) req.destroy();
-  });
-  req.resume();
 }

@@ -3,7 +3,7 @@
  * delay, it sends status 200 and the start of the body, and then a space at intervals. The result follows in the body,
  * even if it is an error.
  */
-import type { ServerResponse } from 'node:http';
+import type { HttpResponse } from '../../../common/ports/http-exchange.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 
 /** Well below the read timeouts of S3 clients and reverse proxies, which start at 30 seconds. */
@@ -19,7 +19,7 @@ const MAX_CONTINUE_REPEATS = 4;
  * final headers cannot be sent early, because they are the result. Call it only if the client has asked for that
  * status: some clients and proxies take any other interim response, or an unexpected one, for the final response.
  */
-export function repeatContinue(res: ServerResponse, clock: Clock): void {
+export function repeatContinue(res: HttpResponse, clock: Clock): void {
   let count = 0;
   const send = (): void => {
     if (res.closed || res.headersSent) return;
@@ -39,13 +39,13 @@ export interface KeepAliveOptions {
 }
 
 export class KeepAlive {
-  readonly #res: ServerResponse;
+  readonly #res: HttpResponse;
   readonly #clock: Clock;
   #timer: ReturnType<Clock['after']>;
   /** May be replaced until the headers are sent. That does not restart the delay. */
   options: KeepAliveOptions;
 
-  constructor(res: ServerResponse, clock: Clock, options: KeepAliveOptions) {
+  constructor(res: HttpResponse, clock: Clock, options: KeepAliveOptions) {
     this.#res = res;
     this.#clock = clock;
     this.options = options;

@@ -5,12 +5,14 @@
  * At most READ_AHEAD_BYTES plus one socket chunk are buffered. `next` returns null only after the complete body has
  * arrived. If the body is truncated, that call and all later calls reject.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { HttpRequest, HttpResponse } from '../../../common/ports/http-exchange.ts';
 import { assert } from '../../../common/domain/errors/assert.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { CHUNK_BYTES } from '../../../common/domain/limits.ts';
 import type { BodySource } from '../../../common/domain/registers/object-operation.ts';
-import { freeBuffer } from '../../../common/domain/bodies/body-memory.ts';
+import { freeBody, freeBuffer } from '../../../common/domain/bodies/body-memory.ts';
+import type { Sealing, SealProgress } from '../../../common/domain/bodies/seal-plan.ts';
+import { SourceSealing, type SealPacing } from '../../../common/seal/source-sealing.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import {
   checkBodyGuard,
@@ -27,8 +29,9 @@ const READ_AHEAD_BYTES = CHUNK_BYTES;
 
 export interface RequestBodyOptions {
   readonly maxBytes: number;
-  /** Called once per chunk, in order, on arrival. */
-  readonly onBytes: (bytes: Buffer) => void;
+  readonly onBytes: (count: number) => void;
+  /** Called once per chunk, in order, on arrival. It rules out `toSource`. */
+  readonly onChunk?: (bytes: Buffer) => void;
   /** If set, a client that expects "100 Continue" is kept waiting after the end of the body (`repeatContinue`). */
   readonly clock?: Clock;
 }
@@ -42,8 +45,8 @@ interface PendingRead {
 export type BodyFailure = 'aborted' | 'too-large' | 'timed-out' | 'revoked';
 
 export class RequestBody implements BodySource {
-  readonly #req: IncomingMessage;
-  readonly #res: ServerResponse;
+  readonly #req: HttpRequest;
+  readonly #res: HttpResponse;
   readonly #options: RequestBodyOptions;
   #state: 'idle' | 'flowing' | 'ended' | 'failed' = 'idle';
   #failure: BodyFailure | null = null;
@@ -51,8 +54,10 @@ export class RequestBody implements BodySource {
   readonly #chunks = new ChunkQueue();
   #bufferedBytes = 0;
   #byteCount = 0;
+  /** Set if the connection's thread seals the body. */
+  #sealing: Sealing | null = null;
 
-  constructor(req: IncomingMessage, res: ServerResponse, options: RequestBodyOptions) {
+  constructor(req: HttpRequest, res: HttpResponse, options: RequestBodyOptions) {
     this.#req = req;
     this.#res = res;
     this.#options = options;
@@ -76,6 +81,33 @@ export class RequestBody implements BodySource {
 
   free(chunk: Buffer): void {
     freeBuffer(chunk);
+  }
+
+  /** For an upload, whose consumer seals it. If a byte thread owns the connection, the bytes then stay there. */
+  toSource(size: number | null, pacing: SealPacing): BodySource {
+    assert(this.#options.onChunk === undefined, 'the chunks are not needed');
+    return {
+      size,
+      next: () => this.next(),
+      free: freeBuffer,
+      seal: (plan) => {
+        const sealing = (this.#sealing = this.#req.seal?.(plan) ?? null);
+        if (sealing === null) return new SourceSealing(this, plan, pacing);
+        return { advance: () => this.#advance(sealing), abort: () => sealing.abort() };
+      },
+    };
+  }
+
+  /** Applies the checks of `next` to the progress of a thread. */
+  async #advance(sealing: Sealing): Promise<SealProgress> {
+    if (this.#state === 'idle') this.#start();
+    const progress = await sealing.advance().catch((error: unknown) => {
+      throw this.#failure === null ? error : this.#createError();
+    });
+    if (this.#admit(progress.inputBytes - this.#byteCount) && progress.end !== null) this.#onEnd();
+    if (this.#failure === null) return progress;
+    progress.stripes.flat().forEach(freeBody);
+    throw this.#createError();
   }
 
   /** Detaches from the request. The caller must discard any unread data. */
@@ -102,16 +134,23 @@ export class RequestBody implements BodySource {
     sendContinue(this.#req, this.#res);
     // A request without a body is marked as destroyed from the start.
     if (this.#req.destroyed) return hasRequestBody(this.#req) ? this.#fail('aborted') : this.#onEnd();
-    this.#req.on('data', this.#onData).on('end', this.#onEnd).on('close', this.#onAbort).on('error', this.#onAbort);
+    if (this.#sealing === null) this.#req.on('data', this.#onData).on('end', this.#onEnd);
+    this.#req.on('close', this.#onAbort).on('error', this.#onAbort);
     this.#req.once('timeout', this.#onTimeout).once('revoked', this.#onRevoked);
   }
 
+  /** Counts received bytes. Returns false if the body has failed. */
+  #admit(byteCount: number): boolean {
+    if (this.#state !== 'flowing') return false;
+    if (!checkBodyGuard(this.#req)) this.#fail('aborted');
+    else if ((this.#byteCount += byteCount) > this.#options.maxBytes) this.#fail('too-large');
+    else this.#options.onBytes(byteCount);
+    return this.#failure === null;
+  }
+
   readonly #onData = (bytes: Buffer): void => {
-    if (this.#state !== 'flowing') return;
-    if (!checkBodyGuard(this.#req)) return this.#fail('aborted');
-    this.#byteCount += bytes.length;
-    if (this.#byteCount > this.#options.maxBytes) return this.#fail('too-large');
-    this.#options.onBytes(bytes);
+    if (!this.#admit(bytes.length)) return;
+    this.#options.onChunk?.(bytes);
     this.#chunks.push(bytes);
     this.#bufferedBytes += bytes.length;
     if (!this.#chunks.isEmpty) this.#completePendingRead((pendingRead) => pendingRead.resolve(this.#dequeue()));
@@ -138,6 +177,7 @@ export class RequestBody implements BodySource {
     if (this.#state !== 'flowing') return;
     this.#state = 'failed';
     this.#failure = failure;
+    this.#sealing?.abort();
     this.#chunks.drain();
     this.#completePendingRead((pendingRead) => pendingRead.reject(this.#createError()));
   }

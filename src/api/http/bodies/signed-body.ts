@@ -1,6 +1,6 @@
 /** Buffers JSON and form documents within the memory budget, and verifies their digests. */
 import { hash } from 'node:crypto';
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { HttpRequest, HttpResponse } from '../../../common/ports/http-exchange.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
 import { checkBodyGuard, collectBody, getContentLength, hasRequestBody, type BodyOutcome } from './body-collector.ts';
@@ -17,11 +17,7 @@ const PENDING_REQUEST_BYTES = 256 * 1024;
  *
  * @throws DhtError DHT_ERR_OVERLOADED
  */
-export async function collectDocument(
-  req: IncomingMessage,
-  res: ServerResponse,
-  maxBytes: number,
-): Promise<BodyOutcome> {
+export async function collectDocument(req: HttpRequest, res: HttpResponse, maxBytes: number): Promise<BodyOutcome> {
   if (hasRequestBody(req) && (maxBytes > MAX_INLINE_BODY_BYTES || !getContext(req).client.isAnonymous)) {
     const length = Math.min(getContentLength(req) ?? maxBytes, maxBytes);
     await getContext(req).memory.reserve(estimateDocumentBytes(length) + (req.complete ? 0 : PENDING_REQUEST_BYTES));
@@ -37,11 +33,7 @@ export async function collectDocument(
  *
  * @throws DhtError DHT_ERR_REQUEST_INVALID if a digest does not match or the body is aws-chunked.
  */
-export async function collectSignedBody(
-  req: IncomingMessage,
-  res: ServerResponse,
-  maxBytes: number,
-): Promise<BodyOutcome> {
+export async function collectSignedBody(req: HttpRequest, res: HttpResponse, maxBytes: number): Promise<BodyOutcome> {
   if (declaresAwsChunked(req)) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Only S3 supports aws-chunked bodies.');
   const [sha256, md5] = [getDeclaredSha256(req), req.headers['content-md5']];
   const body = await collectDocument(req, res, maxBytes);
@@ -53,7 +45,7 @@ export async function collectSignedBody(
   return body;
 }
 
-export function declaresAwsChunked({ headers }: IncomingMessage): boolean {
+export function declaresAwsChunked({ headers }: HttpRequest): boolean {
   return String(headers['x-amz-content-sha256']).startsWith('STREAMING-');
 }
 
@@ -62,7 +54,7 @@ export function declaresAwsChunked({ headers }: IncomingMessage): boolean {
  *
  * @throws DhtError DHT_ERR_REQUEST_INVALID if x-amz-content-sha256 is malformed.
  */
-export function getDeclaredSha256(req: IncomingMessage): string | null {
+export function getDeclaredSha256(req: HttpRequest): string | null {
   const { payload } = getContext(req).identity;
   if (payload?.kind === 'hashed') return payload.sha256;
   return declaresAwsChunked(req) ? null : parseSha256(req.headers['x-amz-content-sha256']?.toString());

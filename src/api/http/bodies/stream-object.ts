@@ -1,5 +1,5 @@
 /** Streams object data with backpressure. Used by both the S3 and /v1 APIs. */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { ByteRange } from '../../../common/domain/registers/object-operation.ts';
 import type { FoundObject, ReadOptions } from '../../../model/objects/object-reader.ts';
@@ -8,12 +8,12 @@ import type { RequestContext } from '../request/request-context.ts';
 import { ResponseBody } from './response-body.ts';
 
 /** Whether the response to a GET is likely to be the whole object, rather than a range or 304 Not Modified. */
-export function expectsWholeBody({ headers }: IncomingMessage): boolean {
+export function expectsWholeBody({ headers }: HttpRequest): boolean {
   return (headers.range ?? headers['if-none-match'] ?? headers['if-modified-since']) === undefined;
 }
 
 /** Returns the resolver of a GET's range, unless it has none or the response depends on a validator. */
-export function createRangeResolver({ headers }: IncomingMessage): ReadOptions['resolveRange'] {
+export function createRangeResolver({ headers }: HttpRequest): ReadOptions['resolveRange'] {
   const validator = headers['if-range'] ?? headers['if-none-match'] ?? headers['if-modified-since'];
   if (headers.range === undefined || validator !== undefined) return undefined;
   return (size) => {

@@ -8,7 +8,7 @@
  * neither, and direct navigation sends "Sec-Fetch-Site: none". Source: [Fetch Metadata] "The Sec-Fetch-Site HTTP
  * Request Header"; [Fetch] "Origin header".
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest, HttpSocket } from '../../../common/ports/http-exchange.ts';
 
 export interface HostNames {
   /** The host names in this node's configuration. */
@@ -29,7 +29,7 @@ const LOCALHOST = /^(?:.+\.)?localhost$/;
  *
  * @param trustsOrigins - False where authentication may be enabled, because an allowed host can then run pages.
  */
-export function checkCrossSite(req: IncomingMessage, hosts: HostNames, trustsOrigins = true): string | null {
+export function checkCrossSite(req: HttpRequest, hosts: HostNames, trustsOrigins = true): string | null {
   const { url = '', headers, socket } = req;
   // An absolute-form target takes precedence over the Host header.
   const target = parseHost(ABSOLUTE_URL.test(url) ? url : (headers.host ?? ''));
@@ -57,7 +57,7 @@ export function checkCrossSite(req: IncomingMessage, hosts: HostNames, trustsOri
   return `Cross-site request from ${source} rejected. Open the URL directly${alternative}.`;
 }
 
-export function isFromTrustedOrigin({ headers: { origin, referer } }: IncomingMessage, hosts: HostNames): boolean {
+export function isFromTrustedOrigin({ headers: { origin, referer } }: HttpRequest, hosts: HostNames): boolean {
   return matchesAny(parseHost(origin ?? referer ?? '').name, hosts.allowed);
 }
 
@@ -65,7 +65,7 @@ export function isFromTrustedOrigin({ headers: { origin, referer } }: IncomingMe
  * Whether a page may have caused the request, as opposed to the address bar or another kind of client. Over plain HTTP,
  * browsers send no Sec-Fetch-Site, so all of their requests count. Every browser's User-Agent contains "Gecko".
  */
-export function mayBeFromPage({ headers }: IncomingMessage): boolean {
+export function mayBeFromPage({ headers }: HttpRequest): boolean {
   const { 'sec-fetch-site': site, 'user-agent': agent = '' } = headers;
   return site === undefined ? agent.includes('Gecko') : site !== 'none';
 }
@@ -97,13 +97,7 @@ function matchesAny(name: string, patterns: readonly string[]): boolean {
     .some((pattern) => (pattern.startsWith('*.') ? name.endsWith(pattern.slice(1)) : name === pattern));
 }
 
-interface CertificateSource {
-  getX509Certificate(): { checkHost(name: string): string | undefined } | undefined;
-}
-
 /** Names in the server certificate are trusted, because browsers verify them. */
-function matchesCertificate(socket: IncomingMessage['socket'], name: string): boolean {
-  return (
-    'getX509Certificate' in socket && (socket as CertificateSource).getX509Certificate()?.checkHost(name) !== undefined
-  );
+function matchesCertificate(socket: HttpSocket, name: string): boolean {
+  return socket.getX509Certificate?.()?.checkHost(name) !== undefined;
 }

@@ -4,7 +4,7 @@
  * these hosts. A record is permanent, because a page can stay open or cached after its exemption has ended.
  */
 import { hash } from 'node:crypto';
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { isDataLost } from '../../../common/domain/registers/lost-record.ts';
 import type { Documents } from '../../../documents/documents.ts';
@@ -39,7 +39,7 @@ export class PageHosts {
    *
    * @throws DhtError if the system records have no quorum.
    */
-  async findConflict(req: IncomingMessage): Promise<string | null> {
+  async findConflict(req: HttpRequest): Promise<string | null> {
     // Origin has the browser's host even if the proxy rewrites Host.
     for (const host of new Set([getRequestHost(req), URL.parse(req.headers.origin ?? '')?.host]))
       if (host !== undefined && (await this.#has(host)))

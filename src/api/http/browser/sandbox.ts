@@ -6,7 +6,7 @@
  *
  * @see docs/reference/sandbox.md
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { isUnauthenticated } from '../../../iam/access/principal.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { Authenticator } from '../auth/authenticator.ts';
@@ -68,6 +68,6 @@ export class Sandbox {
 }
 
 /** A service worker would outlive the exemption, and could intercept the presigned URLs of its scope. */
-export function isServiceWorkerRequest({ headers }: IncomingMessage): boolean {
+export function isServiceWorkerRequest({ headers }: HttpRequest): boolean {
   return headers['service-worker'] !== undefined;
 }

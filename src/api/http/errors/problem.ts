@@ -3,7 +3,8 @@
  * "not-applied" or "unknown". Source: [RFC 9457] "Problem Details for HTTP APIs".
  */
 import { spellHeader } from '../../../common/domain/http/header-spelling.ts';
-import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
+import type { OutgoingHttpHeaders } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { DhtError, ERRORS, type ErrorCode } from '../../../common/domain/errors/error-catalog.ts';
 import type { ModelError, ModelErrorCode } from '../../../common/domain/errors/model-error.ts';
 import { hasRequestBody, expectsContinue } from '../bodies/body-collector.ts';
@@ -76,7 +77,7 @@ export function buildProblemHeaders(problem: Problem, bodyBytes: number): Outgoi
   return headers;
 }
 
-export function shouldCloseConnection(req: IncomingMessage, code: ErrorCode): boolean {
+export function shouldCloseConnection(req: HttpRequest, code: ErrorCode): boolean {
   // A client rejected while waiting for "100 Continue" may or may not send its body, so the framing is ambiguous.
   if (!req.complete && hasRequestBody(req)) return expectsContinue(req);
   return code === 'DHT_ERR_UNAUTHORIZED';

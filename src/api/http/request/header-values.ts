@@ -1,5 +1,6 @@
 /** Header names and values. As in node:http, each character of a value is one byte (Latin-1). */
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { trimHeaderValue } from '../../../common/domain/http/header-text.ts';
 import { S3Error } from '../errors/s3-error.ts';
 
@@ -31,7 +32,7 @@ export function toHeaders(entries: readonly (readonly [name: string, value: stri
 export function joinRepeatedHeaders({
   headers,
   rawHeaders,
-}: Pick<IncomingMessage, 'headers' | 'rawHeaders'>): IncomingHttpHeaders {
+}: Pick<HttpRequest, 'headers' | 'rawHeaders'>): IncomingHttpHeaders {
   if (rawHeaders.length === 2 * Object.keys(headers).length) return headers;
   const joined = new Map<string, string>();
   for (let i = 0; i < rawHeaders.length; i += 2) {

@@ -3,7 +3,8 @@
  *
  * @see docs/operations/proxies.md
  */
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { isLoopback } from '../../../common/domain/cluster/node-address.ts';
 import { createRangeMatcher, isInRange, parseIp, parseRange } from '../../../iam/access/ip-range.ts';
 
@@ -99,18 +100,18 @@ function resolveScheme(peer: RemoteClient, headers: IncomingHttpHeaders, isTrust
 }
 
 /** Whether a proxy's client may be on another machine. The proxy need not be trusted: this only removes permissions. */
-export function isForwardedFromRemote({ headers }: IncomingMessage): boolean {
+export function isForwardedFromRemote({ headers }: HttpRequest): boolean {
   if (!hasForwardingHeader(headers)) return false;
   const hops = listClaimedAddresses(headers);
   return hops.length === 0 || hops.some((hop) => !isLoopback(parseAddress(hop) ?? ''));
 }
 
-export function getDirectClient({ socket }: IncomingMessage): RemoteClient {
+export function getDirectClient({ socket }: HttpRequest): RemoteClient {
   // A link-local address has a zone, as in fe80::1%eth0, with which it would match no address range.
   const remoteAddress = socket.remoteAddress?.replace(/%.*/, '');
   return {
     address: remoteAddress === undefined ? null : unmapIpv4(remoteAddress),
-    scheme: 'encrypted' in socket ? 'https' : 'http',
+    scheme: socket.encrypted === true ? 'https' : 'http',
   };
 }
 

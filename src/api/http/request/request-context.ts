@@ -2,18 +2,18 @@
  * The state of one HTTP request, on any port: who sent it, how it arrived and what it holds. It also sends the response
  * and records it exactly once in the metrics and the audit log.
  */
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { HttpListener, HttpRequest, HttpResponse } from '../../../common/ports/http-exchange.ts';
 import { DhtError, ERRORS, type ErrorCode } from '../../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../../common/domain/instant.ts';
 import { MAX_CLOCK_ERROR_MS } from '../../../common/domain/limits.ts';
 import { assert, assertDefined } from '../../../common/domain/errors/assert.ts';
 import { throwIfDisconnected } from '../../../common/domain/registers/object-operation.ts';
-import { countTransferredBytes, timeOutRequest } from '../../../common/pacing/socket-progress.ts';
+import { countTransferredBytes, discardBody, timeOutRequest } from '../../../common/pacing/socket-progress.ts';
 import { waitForSlice, yieldIfDue } from '../../../common/pacing/time-slice.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { RequestAudit, type AuditLog } from '../telemetry/audit-log.ts';
-import { getContentLength, hasRequestBody, discardBody } from '../bodies/body-collector.ts';
+import { getContentLength, hasRequestBody } from '../bodies/body-collector.ts';
 import { BROWSER_HEADER_LIST } from '../browser/browser-headers.ts';
 import { compactBuffer } from '../bodies/chunk-queue.ts';
 import { identifyClient, type Client } from '../admission/client.ts';
@@ -115,10 +115,10 @@ export type ProblemExtras = Omit<Problem, 'code' | 'detail' | 'requestId'> & {
   readonly headers?: readonly (readonly [string, string])[];
 };
 
-type RequestWithContext = IncomingMessage & { [CONTEXT]?: RequestContext };
+type RequestWithContext = HttpRequest & { [CONTEXT]?: RequestContext };
 
 /** Returns a listener that gives each request a context before it calls `app`. Every port needs one. */
-export function withRequestContext(deps: RequestContextDeps, app: RequestListener): RequestListener {
+export function withRequestContext(deps: RequestContextDeps, app: HttpListener): HttpListener {
   const createPool = (): SlotPool => new SlotPool(deps.clock, deps.operationsMax ?? MAX_OPERATIONS);
   const operationSlots = { operators: createPool(), others: createPool() };
   return (req, res) => {
@@ -127,14 +127,14 @@ export function withRequestContext(deps: RequestContextDeps, app: RequestListene
   };
 }
 
-export function getContext(req: IncomingMessage): RequestContext {
+export function getContext(req: HttpRequest): RequestContext {
   const context = (req as RequestWithContext)[CONTEXT];
   assert(context !== undefined, 'the listener is not wrapped by withRequestContext');
   return context;
 }
 
 /** Returns undefined if the request is not audited. */
-export function getAudit(req: IncomingMessage): RequestAudit | undefined {
+export function getAudit(req: HttpRequest): RequestAudit | undefined {
   return getContext(req).audit;
 }
 
@@ -156,8 +156,8 @@ export class RequestContext implements EvictableRequest {
   #responseLength = 0;
   #keepAlive: KeepAlive | null = null;
   #remote: RemoteClient | null = null;
-  readonly req: IncomingMessage;
-  readonly res: ServerResponse;
+  readonly req: HttpRequest;
+  readonly res: HttpResponse;
   readonly requestId: string;
   readonly accessChecks: AccessChecks;
   /** Undefined before `beginAudit`, and if the request is neither audited nor traced. */
@@ -198,7 +198,7 @@ export class RequestContext implements EvictableRequest {
   /** When processing started, or null while the request is queued. The body of a queued request is not read. */
   startedAt: MonotonicMs | null;
 
-  constructor(deps: RequestContextDeps, operationSlots: OperationSlots, req: IncomingMessage, res: ServerResponse) {
+  constructor(deps: RequestContextDeps, operationSlots: OperationSlots, req: HttpRequest, res: HttpResponse) {
     this.#deps = deps;
     this.#operationSlots = operationSlots;
     this.req = req;
@@ -529,11 +529,7 @@ export class RequestContext implements EvictableRequest {
   isBlockedOnClient(): boolean {
     const { req, res } = this;
     if (res.closed) return false;
-    return (
-      res.writableEnded ||
-      res.writableNeedDrain ||
-      (!req.complete && req.readableFlowing !== false && hasRequestBody(req))
-    );
+    return res.writableEnded || res.writableNeedDrain || (!req.complete && !req.isPaused() && hasRequestBody(req));
   }
 
   /** Ends the request of a slow client. An incomplete upload is not stored. */

@@ -1,4 +1,4 @@
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 
 const ABSOLUTE_FORM = /^https?:\/\/([^/?#]*)/i;
 /** Error messages truncate an unknown parameter name to this length. */
@@ -22,7 +22,7 @@ export function parseRequestTarget(url: string): RequestTarget {
 }
 
 /** Returns the host and port of a request. An absolute-form target overrides Host ([RFC 9112] "Request Target"). */
-export function getRequestHost({ url = '', headers }: Pick<IncomingMessage, 'url' | 'headers'>): string {
+export function getRequestHost({ url = '', headers }: Pick<HttpRequest, 'url' | 'headers'>): string {
   return ABSOLUTE_FORM.exec(url)?.[1] ?? headers.host ?? '';
 }
 

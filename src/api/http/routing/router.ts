@@ -2,12 +2,14 @@
  * Routing and response helpers for the JSON APIs. Errors are sent as RFC 9457 problem details.
  *
  * The APIs use an express router without an express app, which would replace the prototype of each request. Handlers
- * therefore get Node's own request and response, without methods such as `res.send`.
+ * therefore get the request and response of http-exchange.ts, without methods such as `res.send`.
  */
-import type { IncomingMessage, OutgoingHttpHeaders, RequestListener } from 'node:http';
+import type { OutgoingHttpHeaders } from 'node:http';
+import type { HttpListener, HttpRequest } from '../../../common/ports/http-exchange.ts';
 import express from 'express';
 import { DhtError, ERRORS, type ErrorCode } from '../../../common/domain/errors/error-catalog.ts';
-import { hasRequestBody, discardBody } from '../bodies/body-collector.ts';
+import { discardBody } from '../../../common/pacing/socket-progress.ts';
+import { hasRequestBody } from '../bodies/body-collector.ts';
 import { BROWSER_HEADERS } from '../browser/browser-headers.ts';
 import { mayBeFromPage } from '../browser/cross-site.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders } from '../errors/problem.ts';
@@ -27,7 +29,7 @@ export function createRouter(): express.Router {
 }
 
 /** A proxy and this server could disagree on which Host header applies. Source: [RFC 9112] "Request Target". */
-export function hasDuplicateHost({ rawHeaders }: IncomingMessage): boolean {
+export function hasDuplicateHost({ rawHeaders }: HttpRequest): boolean {
   let hosts = 0;
   for (let i = 0; i < rawHeaders.length; i += 2)
     if (rawHeaders[i]?.length === 4 && rawHeaders[i]?.toLowerCase() === 'host') hosts++;
@@ -95,7 +97,7 @@ export function sendProblem(
 }
 
 /** Adds the final 404 and error handlers to the router, and returns its request listener. */
-export function createListener(router: express.Router): RequestListener {
+export function createListener(router: express.Router): HttpListener {
   router.use((req) => {
     sendProblem(getContext(req), 'DHT_ERR_ROUTE_NOT_FOUND', `No ${req.method} route matches this path on this port.`);
   });

@@ -6,7 +6,7 @@
  *
  * @see docs/operations/audit-log.md
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import type { Action } from '../../../iam/access/actions.ts';
 import { ROOT_USER } from '../../../iam/access/principal.ts';
 import type { WallMs } from '../../../common/domain/instant.ts';
@@ -126,7 +126,7 @@ const UNSAFE_CHARACTERS = /[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
 const SIGNATURE_KEY_ID = /(?:Credential=|AWSAccessKeyId=|^AWS )([\w.@-]{1,128})/;
 
 interface AuditedRequest {
-  readonly req: IncomingMessage;
+  readonly req: HttpRequest;
   readonly remote: RemoteClient;
   readonly isConsole: boolean;
 }
@@ -191,7 +191,7 @@ export class AuditLog {
 export class RequestAudit {
   readonly #log: AuditLog | null;
   readonly #listener: AuditListener | undefined;
-  readonly #req: IncomingMessage;
+  readonly #req: HttpRequest;
   readonly #remoteAddress: string | null;
   readonly #isConsole: boolean;
   #fields: AuditFields = {};
@@ -389,7 +389,7 @@ export function redactKeyId(id: string): string {
   return /^(?:[A-Z\d]{20}|.{0,7})$/.test(id) ? id : `${id.slice(0, 4).toWellFormed()}…`;
 }
 
-function getClaimedKeyId({ headers: { authorization = '' }, url = '' }: IncomingMessage): string | null {
+function getClaimedKeyId({ headers: { authorization = '' }, url = '' }: HttpRequest): string | null {
   const text = authorization.startsWith('AWS') ? authorization : parseRequestTarget(url).query;
   const id = SIGNATURE_KEY_ID.exec(text)?.[1];
   return id === undefined ? null : redactKeyId(id);

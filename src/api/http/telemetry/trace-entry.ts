@@ -2,7 +2,7 @@
  * Builds a request's trace entry. Headers and query parameters appear only if they are listed here, bodies never do,
  * and all text is bounded and safe to print.
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import type { TracedRequest, TraceOrigin } from '../../../common/domain/status/trace.ts';
 import type { AuditSummary } from './audit-log.ts';
 import { parseRequestTarget } from '../request/request-target.ts';
@@ -51,7 +51,7 @@ const POLICY_CONDITION = /\[(?:"[\w-]{1,20}", "(\$[\w-]{1,64})")?.*/s;
 const CLIENT_CLOSED = 499;
 
 export function buildTraceEntry(
-  req: IncomingMessage,
+  req: HttpRequest,
   summary: AuditSummary,
   trace: RequestTrace,
   measured: Measurements,

@@ -53,10 +53,10 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
   context.ticket.expectBody();
   const body = new RequestBody(req, context.res, {
     maxBytes: 2 * MAX_PUT_BYTES,
-    onBytes: (bytes) => {
+    onBytes: (count) => context.recordReceived(count),
+    onChunk: (bytes) => {
       sha256?.update(bytes);
       md5?.update(bytes);
-      context.recordReceived(bytes.length);
     },
   });
   const verifyRequest: VerifyRequest = async (fileDigests) => {

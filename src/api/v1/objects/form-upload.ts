@@ -85,7 +85,7 @@ export async function uploadForm(
   if (!hasRequestBody(req)) return context.reject('DHT_ERR_LENGTH_REQUIRED', 'The request has no body.');
   const body = new RequestBody(req, res, {
     maxBytes: Number.MAX_SAFE_INTEGER,
-    onBytes: (bytes) => context.recordReceived(bytes.length),
+    onBytes: (count) => context.recordReceived(count),
   });
   const form = FormReader.create(req.headers, body, maxFileBytes);
   if (form === null)

@@ -2,7 +2,7 @@
  * Routes for /v1/objects, which translate HTTP requests into object operations. This is the hot path, so it uses no
  * router, query parser or stream objects.
  */
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import {
   DeleteObject,
@@ -21,7 +21,8 @@ import { isStillAuthorized, PreconditionFailedError } from '../../../model/trans
 import { rejectMissingCredentials, type AuthRejection } from '../../http/auth/authenticator.ts';
 import { admitBody, type Admission, type AdmissionHandler } from '../../http/admission/admission.ts';
 import { describeName, type AuditFields } from '../../http/telemetry/audit-log.ts';
-import { hasRequestBody, discardBody } from '../../http/bodies/body-collector.ts';
+import { discardBody } from '../../../common/pacing/socket-progress.ts';
+import { hasRequestBody } from '../../http/bodies/body-collector.ts';
 import type { RequestContext } from '../../http/request/request-context.ts';
 import { comparesEtag } from './entity-tag.ts';
 import { uploadForm } from './form-upload.ts';
@@ -65,7 +66,7 @@ export class ObjectRoutes {
   }
 
   /** Handles the request and returns true if its target is under /v1/objects. */
-  tryHandle(req: IncomingMessage): boolean {
+  tryHandle(req: HttpRequest): boolean {
     const { path, query } = parseRequestTarget(req.url ?? '');
     const isCollection = path === ListObjects.path;
     if (!isCollection && !path.startsWith(OBJECTS_PREFIX)) return false;
@@ -242,7 +243,7 @@ function handleError(context: RequestContext, error: unknown): void {
  * Whether a write has an unexpected query string. If the client did not escape a "?" in the object name, the write
  * would modify the wrong object.
  */
-function hasUnexpectedQuery(req: IncomingMessage, query: string): boolean {
+function hasUnexpectedQuery(req: HttpRequest, query: string): boolean {
   // All writes are linearizable, so this parameter is harmless.
   return req.url?.includes('?') === true && query !== 'consistency=linearizable';
 }

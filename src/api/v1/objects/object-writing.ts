@@ -44,10 +44,10 @@ export async function putV1Object(
   }
   const source = new RequestBody(req, context.res, {
     maxBytes,
-    onBytes: (bytes) => context.recordReceived(bytes.length),
+    onBytes: (count) => context.recordReceived(count),
     clock: context.clock,
   });
-  const data = { next: () => source.next(), free: (chunk: Buffer) => source.free(chunk), size: length };
+  const data = source.toSource(length, context);
   try {
     sendPutResponse(context, await storeObject(context, store, authz, data, headers).finally(() => source.detach()));
   } catch (error) {

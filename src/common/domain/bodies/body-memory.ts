@@ -16,6 +16,7 @@
  * - Download: api/http/bodies/response-body.ts frees a chunk after the socket write, repair/download.ts after the disk
  *   write.
  * - Download, replica: peer/frame-stream.ts frees the body of a fetch reply after the socket write.
+ * - Between a byte thread and the event loop: see platform/runtime/threads/links.ts.
  * - Aborted download: response-body.ts frees the chunk being sent, and read/body-reader.ts the undelivered ones.
  */
 import { isMainThread } from 'node:worker_threads';
@@ -31,14 +32,16 @@ interface WasmMemory {
   readonly buffer: ArrayBufferLike;
 }
 
+/** A pool, represented by the reference count of each chunk. It can be sent to another thread if it is shared. */
+export type Pool = Int32Array;
+
 /** One reference to a chunk. */
 interface Reference {
-  /** The reference count of each chunk in the pool. Only the pool's own thread raises one from zero. */
-  readonly counts: Int32Array;
+  readonly counts: Pool;
   readonly slot: number;
 }
 
-/** A chunk on its way to another thread: a reference into the sender's pool, or the bytes themselves. */
+/** A chunk on its way to another thread: a reference into the worker's pool, or the bytes themselves. */
 export type ExportedChunk = { readonly slot: number; readonly length: number } | Uint8Array;
 
 /** Bodies of at least this size never share their backing buffer, so they can be freed explicitly. */
@@ -63,7 +66,7 @@ const POOL_PAGES = (CHUNKS_ADDRESS + POOL_CHUNKS * CHUNK_BYTES) / WASM_PAGE_BYTE
 
 /** WebAssembly memory is the only way to get a page-aligned address in Node. Null if the allocation failed. */
 export const poolMemory = allocatePool();
-const ownCounts = poolMemory === null ? null : getCounts(poolMemory.buffer);
+export const ownPool = poolMemory && new Int32Array(poolMemory.buffer, COUNTS_ADDRESS, POOL_CHUNKS);
 const references = new WeakMap<Uint8Array, Reference>();
 const finalizer = new FinalizationRegistry<Reference>(release);
 /** Freed buffers, oldest first. Held weakly, so that a full garbage collection releases them. */
@@ -76,10 +79,6 @@ function allocatePool(): WasmMemory | null {
   } catch {
     return null;
   }
-}
-
-function getCounts(pool: ArrayBufferLike): Reference['counts'] {
-  return new Int32Array(pool, COUNTS_ADDRESS, POOL_CHUNKS);
 }
 
 /** Returns the Buffer that owns a reference which has already been counted. */
@@ -106,12 +105,15 @@ export function allocateChunk(bytes: number): Buffer {
   return bytes === CHUNK_BYTES ? allocateCell(bytes) : Buffer.allocUnsafeSlow(bytes);
 }
 
-/** Like `allocateChunk`, but uses the pool for any length up to a chunk. */
-export function allocateCell(bytes: number): Buffer {
-  const slot = ownCounts?.indexOf(0) ?? -1;
-  if (ownCounts === null || slot < 0 || bytes > CHUNK_BYTES) return Buffer.allocUnsafeSlow(bytes);
-  Atomics.add(ownCounts, slot, 1);
-  return createView({ counts: ownCounts, slot }, bytes);
+/**
+ * Like `allocateChunk`, but uses the pool for any length up to a chunk.
+ *
+ * @param pool - A worker's pool. Defaults to that of this thread.
+ */
+export function allocateCell(bytes: number, pool: Pool | null = ownPool): Buffer {
+  for (let slot; pool !== null && bytes <= CHUNK_BYTES && (slot = pool.indexOf(0)) >= 0;)
+    if (Atomics.compareExchange(pool, slot, 0, 1) === 0) return createView({ counts: pool, slot }, bytes);
+  return Buffer.allocUnsafeSlow(bytes);
 }
 
 /** Returns the start of a chunk, which replaces the chunk. */
@@ -124,21 +126,24 @@ export function truncateChunk(chunk: Buffer, length: number): Buffer {
 /** Returns another reference to a chunk, or null if it is not in this thread's pool. */
 export function retainChunk(chunk: Uint8Array): Buffer | null {
   const reference = references.get(chunk);
-  if (reference === undefined || reference.counts !== ownCounts) return null;
+  if (reference === undefined || reference.counts !== ownPool) return null;
   Atomics.add(reference.counts, reference.slot, 1);
   return createView(reference, chunk.length);
 }
 
-/** Gives up a chunk that this worker has allocated. Another thread must pass the result to `importChunk`, once. */
+/**
+ * Gives up a chunk of a worker's pool, or a buffer outside any pool. The other thread must pass the result to
+ * `importChunk`, once.
+ */
 export function exportChunk(chunk: Buffer): ExportedChunk {
   const reference = takeReference(chunk);
   return reference === undefined ? chunk : { slot: reference.slot, length: chunk.length };
 }
 
-/** @param pool - The memory of the thread that exported the chunk. */
-export function importChunk(pool: ArrayBufferLike | null, chunk: ExportedChunk): Buffer {
+/** @param pool - That of the worker, whichever side has exported the chunk. */
+export function importChunk(pool: Pool | null, chunk: ExportedChunk): Buffer {
   if (chunk instanceof Uint8Array) return Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
-  return createView({ counts: getCounts(assertDefined(pool, 'the pool')), slot: chunk.slot }, chunk.length);
+  return createView({ counts: assertDefined(pool, 'the pool'), slot: chunk.slot }, chunk.length);
 }
 
 /** For tests: overwrites each chunk when its last reference is freed, so that any later use shows. */
@@ -161,7 +166,7 @@ export function allocateBuffer(bytes: number): Buffer {
 }
 
 export function countAllocatedChunks(): number {
-  return ownCounts?.filter((count) => count > 0).length ?? 0;
+  return ownPool?.filter((count) => count > 0).length ?? 0;
 }
 
 /** Whether the bytes are in the pool of any thread. */

@@ -45,3 +45,26 @@ export interface PlaintextSummary {
   /** Of an aws-chunked body, by lowercase name. */
   readonly trailers: ReadonlyMap<string, string>;
 }
+
+/** What a sealer has produced. The counts are totals. */
+export interface SealProgress {
+  /** Those since the previous progress. They are unverified until the body has ended. */
+  readonly stripes: SealedStripe[];
+  /** Including the framing of aws-chunked. */
+  readonly inputBytes: number;
+  readonly plaintextBytes: number;
+  /** `plaintext` follows later, so that the last of the MD5 can run while the replicas sync. */
+  readonly end: { readonly stored: StoredSummary; readonly plaintext: Promise<PlaintextSummary> } | null;
+}
+
+/** One body that is being sealed, on any thread. It reads its input only as far as `advance` requires. */
+export interface Sealing {
+  /**
+   * Calls must not overlap, or follow the end or an error.
+   *
+   * @throws ModelError IncompleteBody or SignatureDoesNotMatch, or the error of the input. The caller must then abort.
+   */
+  advance(): Promise<SealProgress>;
+  /** Frees the cells that `advance` has not returned. A body whose end it has returned still gets its `plaintext`. */
+  abort(): void;
+}

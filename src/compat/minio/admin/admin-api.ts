@@ -5,10 +5,11 @@
  * @see docs/guides/mc-admin.md
  */
 import { hash } from 'node:crypto';
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { HttpListener, HttpRequest, HttpResponse } from '../../../common/ports/http-exchange.ts';
 import { createDisconnectResult } from '../../../api/http/telemetry/audit-log.ts';
 import type { Authenticator } from '../../../api/http/auth/authenticator.ts';
-import { discardBody, hasRequestBody } from '../../../api/http/bodies/body-collector.ts';
+import { discardBody } from '../../../common/pacing/socket-progress.ts';
+import { hasRequestBody } from '../../../api/http/bodies/body-collector.ts';
 import { addOperations, type Implementation } from '../../../api/http/routing/dispatcher.ts';
 import {
   authorize,
@@ -71,7 +72,7 @@ interface Caller {
 }
 
 /** @param iamImport - Not a call of MinIO, but served under the same path. */
-export function createAdminApi(deps: AdminApiDeps, iamImport: Implementation): RequestListener {
+export function createAdminApi(deps: AdminApiDeps, iamImport: Implementation): HttpListener {
   const dispatcher = new CallDispatcher(deps);
   const router = createRouter();
   addOperations(router, [iamImport], { access: deps.access });
@@ -181,11 +182,14 @@ function sendCallError(context: RequestContext, error: unknown, name: string): v
 function sendInTrailer({ req, res }: RequestContext, status: number, body: string, message: string): void {
   const line = message.replaceAll('"', "'").replace(/[^ -9;-~]/g, ',');
   res.writeHead(status, { 'content-type': 'application/json', 'transfer-encoding': 'chunked', connection: 'close' });
-  res.write(body, () => req.socket.end(`0\r\n${line}\r\n\r\n`, () => res.destroy()));
+  res.write(body, () => {
+    req.socket.write(`0\r\n${line}\r\n\r\n`);
+    req.socket.destroySoon();
+  });
 }
 
 /** Returns null if the client has disconnected. */
-async function readBody(res: ServerResponse, sha256: string): Promise<Buffer | null> {
+async function readBody(res: HttpResponse, sha256: string): Promise<Buffer | null> {
   const outcome = await collectDocument(res.req, res, MAX_BODY_BYTES);
   if (outcome.kind === 'aborted') return null;
   if (outcome.kind === 'too-large')
@@ -196,7 +200,7 @@ async function readBody(res: ServerResponse, sha256: string): Promise<Buffer | n
 }
 
 /** A repeated parameter becomes an array, which a schema for a single value rejects. */
-function parseQuery({ url = '' }: IncomingMessage): Record<string, string | string[]> {
+function parseQuery({ url = '' }: HttpRequest): Record<string, string | string[]> {
   const parameters = new URLSearchParams(parseRequestTarget(url).query);
   return Object.fromEntries(
     [...Map.groupBy(parameters, ([name]) => name)].map(([name, entries]) => {

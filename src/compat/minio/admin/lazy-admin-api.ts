@@ -1,4 +1,4 @@
-import type { RequestListener } from 'node:http';
+import type { HttpListener } from '../../../common/ports/http-exchange.ts';
 import type { Implementation } from '../../../api/http/routing/dispatcher.ts';
 import { sendError } from '../../../api/http/routing/router.ts';
 import { MINIO_ADMIN_OPERATION, type OperationMetrics } from '../../../api/http/telemetry/operation-metrics.ts';
@@ -11,9 +11,9 @@ export function createLazyAdminApi(
   deps: AdminApiDeps,
   metrics: Pick<OperationMetrics, 'record'>,
   loadIamImport: () => Promise<Implementation>,
-): RequestListener {
+): HttpListener {
   const { clock } = deps;
-  let api: Promise<RequestListener> | undefined;
+  let api: Promise<HttpListener> | undefined;
   return (req, res) => {
     const startedAt = clock.monotonicNow();
     res.once('finish', () =>

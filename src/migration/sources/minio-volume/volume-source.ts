@@ -5,7 +5,7 @@ import { checkImportHeaders } from '../../../api/s3/operations/import.ts';
 import { ModelError } from '../../../common/domain/errors/model-error.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { ListedVersion } from '../../../common/s3-client/listing.ts';
-import { MAX_HEADER_BYTES } from '../../../platform/runtime/http/http-server.ts';
+import { MAX_HEADER_BYTES } from '../../../platform/runtime/http/http-protocol.ts';
 import { parseMinioQuota } from '../../copy/bucket-settings.ts';
 import { pickMetadata, toProtectionHeaders } from '../../copy/object-headers.ts';
 import { formatPlaceholderId } from '../../copy/placeholders.ts';

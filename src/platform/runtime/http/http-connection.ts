@@ -5,9 +5,10 @@
  * The parser emits all requests from one socket read at once. Queued requests consume memory before authentication, so
  * the server limits their total across all connections.
  */
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { ConnectionSlot } from '../network/connection-slots.ts';
+import { getQueueWeight } from './request-batches.ts';
 import { limitSmallChunks, limitSmallRecords, type ChunkedConnection } from './small-chunks.ts';
 
 export interface HttpExchange {
@@ -64,12 +65,6 @@ export class DiscardedBodies {
   }
 }
 
-/** Returns how much a queued request counts toward the limit: 1, plus 1 for each 4 KiB of its URL and headers. */
-export function getQueueWeight({ req: { url = '', rawHeaders } }: HttpExchange): number {
-  const stringOverheadBytes = 64;
-  return 1 + Math.floor(rawHeaders.reduce((sum, text) => sum + text.length + stringOverheadBytes, url.length) / 4096);
-}
-
 /**
  * Aborts the HTTP parser through a private Node.js field, because there is no public API for this. Otherwise Node.js
  * parses the remaining buffered input after the socket is destroyed, and retains those requests (possibly thousands)
@@ -93,15 +88,20 @@ function undoParserPause(socket: Socket & { _paused?: boolean }): void {
 
 export class HttpConnection implements ChunkedConnection {
   readonly socket: Socket;
-  readonly slot: ConnectionSlot;
-  readonly #serve: RequestListener;
+  readonly slot: Pick<ConnectionSlot, 'setBusy'>;
+  readonly #serve: (exchange: HttpExchange) => void;
   readonly #pipelined: PipelinedRequests;
   readonly #queue: HttpExchange[] = [];
   #exchange: HttpExchange | null = null;
   #errorResponse: Buffer | null = null;
   #isThrottled = false;
 
-  constructor(socket: Socket, slot: ConnectionSlot, serve: RequestListener, pipelined: PipelinedRequests) {
+  constructor(
+    socket: Socket,
+    slot: HttpConnection['slot'],
+    serve: (exchange: HttpExchange) => void,
+    pipelined: PipelinedRequests,
+  ) {
     this.socket = socket;
     this.slot = slot;
     this.#serve = serve;
@@ -178,7 +178,7 @@ export class HttpConnection implements ChunkedConnection {
     // The parse error was in this request's body.
     if (this.#errorResponse !== null && !exchange.req.complete) return this.endWith(this.#errorResponse);
     exchange.res.on('prefinish', this.#onResponseEnd).on('close', this.#onResponseClose);
-    this.#serve(exchange.req, exchange.res);
+    this.#serve(exchange);
   }
 
   readonly #onResponseEnd = (): void => {

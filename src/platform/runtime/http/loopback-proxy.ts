@@ -1,5 +1,7 @@
-import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingHttpHeaders } from 'node:http';
 import { pipeline } from 'node:stream';
+import { assert } from '../../../common/domain/errors/assert.ts';
+import type { HttpRequest, HttpResponse } from '../../../common/ports/http-exchange.ts';
 import { nodeHttp } from './node-http.ts';
 
 /**
@@ -9,11 +11,12 @@ import { nodeHttp } from './node-http.ts';
  * @param forwarded - Headers that replace the client's.
  */
 export function proxyToLoopback(
-  req: IncomingMessage,
-  res: ServerResponse,
+  req: HttpRequest,
+  res: HttpResponse,
   port: number,
   forwarded: Readonly<Record<string, string>>,
 ): void {
+  assert(req instanceof nodeHttp.IncomingMessage && res instanceof nodeHttp.ServerResponse, 'a port without threads');
   const headers: IncomingHttpHeaders = { ...req.headers, ...forwarded, connection: 'close' };
   // Trailers are not forwarded. Unless the body is chunked, this header makes Node.js throw an uncaught exception.
   delete headers.trailer;

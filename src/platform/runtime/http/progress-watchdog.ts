@@ -7,7 +7,8 @@
  * the send buffer is free, and a TLS write counts only when it completes. Each check is O(connections). Source:
  * protocol#overload.
  */
-import { countTransferredBytes, timeOutRequest, type SocketCounters } from '../../../common/pacing/socket-progress.ts';
+import { countTransferredBytes, timeOutRequest } from '../../../common/pacing/socket-progress.ts';
+import type { SocketCounters } from '../../../common/ports/http-exchange.ts';
 import type { HttpExchange } from './http-connection.ts';
 
 export interface ProgressOptions {

@@ -4,12 +4,40 @@
  * "::" binds all IPv6 and IPv4 interfaces, falling back to IPv4 on systems without IPv6. A host name binds the first of
  * its addresses that is local. IPv4 is tried first, because peers prefer it when connecting (name-resolver.ts).
  */
-import { createServer, type Server } from 'node:net';
+import { createServer, type Server, type Socket } from 'node:net';
 import { getErrnoCode } from '../../../common/domain/errors/caught-errors.ts';
 import { resolveAllAddresses } from './name-resolver.ts';
 
 /** The address family is unsupported, or the address is not local. */
 const UNAVAILABLE_ADDRESS_CODES: readonly unknown[] = ['EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EPROTONOSUPPORT'];
+
+/** Idle time before TCP keepalive probes start. */
+const TCP_KEEPALIVE_DELAY_MS = 60_000;
+
+export interface OpenPort {
+  readonly port: number;
+  readonly close: () => void;
+}
+
+/**
+ * Accepts connections without reading from them, so that they can move to another process or thread.
+ *
+ * @throws Error as `bindServer` does.
+ */
+export async function acceptConnections(
+  host: string,
+  port: number,
+  onConnection: (socket: Socket) => void,
+): Promise<OpenPort> {
+  const server = createServer(
+    { pauseOnConnect: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: TCP_KEEPALIVE_DELAY_MS },
+    (socket) => onConnection(socket.on('error', () => undefined)),
+  );
+  const boundPort = await bindServer(server, host, port);
+  // A failed accept, such as EMFILE, must not crash the process.
+  server.on('error', () => undefined);
+  return { port: boundPort, close: () => void server.close() };
+}
 
 /**
  * @returns The bound port, which is ephemeral if `port` is 0.

@@ -13,6 +13,9 @@
  */
 import type { Socket } from 'node:net';
 import { getClientKey, FairShares, isAddressKey } from '../../../common/pacing/fair-shares.ts';
+import type { HttpSocket } from '../../../common/ports/http-exchange.ts';
+
+type SlotHolder = Pick<HttpSocket, 'remoteAddress' | 'once' | 'destroy'>;
 
 export class ConnectionSlots {
   /** Longest-waiting first. No set is empty. */
@@ -25,7 +28,7 @@ export class ConnectionSlots {
   }
 
   /** Allocates a slot until the socket closes. Returns null if none is available; the caller must close the socket. */
-  acquire(socket: Socket): ConnectionSlot | null {
+  acquire(socket: SlotHolder): ConnectionSlot | null {
     const client = getClientKey(socket.remoteAddress);
     if (!this.#shares.canAcquire(client)) {
       const victim = this.#findVictim(client);
@@ -77,11 +80,11 @@ export class ConnectionSlots {
 /** The slot held by one connection. Initially waiting. */
 export class ConnectionSlot {
   readonly #slots: ConnectionSlots;
-  readonly #socket: Socket;
+  readonly #socket: SlotHolder;
   #client: string;
   #state: 'waiting' | 'busy' | 'released' = 'waiting';
 
-  constructor(slots: ConnectionSlots, socket: Socket, client: string) {
+  constructor(slots: ConnectionSlots, socket: SlotHolder, client: string) {
     this.#slots = slots;
     this.#socket = socket;
     this.#client = client;

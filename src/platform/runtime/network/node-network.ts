@@ -1,20 +1,12 @@
 /**
- * Implements the ByteNetwork port with TLS 1.3 and a pre-shared key (PSK) derived from the cluster secret. This
- * provides encryption, forward secrecy (through an ephemeral key exchange) and mutual authentication without
- * certificates.
- *
- * Only the two SHA-256 cipher suites support such a PSK. A server could ignore the PSK and present a certificate, so no
- * CA is trusted and any peer that presents a certificate is rejected. Without a secret, the transport is plain TCP.
- *
- * Source: protocol#encryption; [RFC8446] "Pre-Shared Key Extension".
+ * Implements the ByteNetwork port. A node of the same process is reached through a pipe, one of the same supervisor
+ * through a Unix socket, and any other over TCP (peer-sockets.ts). A byte thread takes the TCP connections for bodies.
  */
-import * as net from 'node:net';
-import * as tls from 'node:tls';
-import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import type * as net from 'node:net';
 import type { NodeAddress } from '../../../common/domain/cluster/node-address.ts';
 import type { ByteNetwork, ByteStream, Listener, RejectedConnection } from '../../../common/ports/byte-network.ts';
 import type { PipeEndpoint } from '../../../common/ports/pipes.ts';
-import { bindServer } from './bind-server.ts';
+import { acceptConnections } from './bind-server.ts';
 import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connection-slots.ts';
 import {
   deriveTransportKey,
@@ -24,14 +16,10 @@ import {
 } from '../secrets/cluster-secret.ts';
 import { classifyLookupError, resolvePeer, type LookupResult, type OwnHost } from './name-resolver.ts';
 import { NodeStream } from './node-stream.ts';
+import { createAuthenticator, dialPeer } from './peer-sockets.ts';
 import { SiblingSockets } from './sibling-sockets.ts';
-
-const TLS_OPTIONS = {
-  ciphers: 'TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256',
-  minVersion: 'TLSv1.3',
-  ca: [] as string[],
-} as const;
-const HANDSHAKE_TIMEOUT_MS = 5000;
+import type { ByteThread, ByteThreads } from '../threads/byte-threads.ts';
+import { ProxyStream } from '../threads/peers/proxy-stream.ts';
 
 export interface NodeNetworkOptions {
   /** Null for plain TCP. */
@@ -50,6 +38,8 @@ export interface NodeNetworkOptions {
   readonly onLookup?: (result: LookupResult) => void;
   /** Maximum concurrent incoming TLS handshakes (see connection-slots.ts). Unlimited by default. */
   readonly handshakesMax?: number;
+  /** Not used with `keys`, which only the event loop can look up. */
+  readonly threads?: ByteThreads;
 }
 
 export class NodeNetwork implements ByteNetwork {
@@ -63,6 +53,9 @@ export class NodeNetwork implements ByteNetwork {
   readonly #siblings: SiblingSockets | null;
   readonly #pipes: PipeEndpoint | undefined;
   readonly #openPort: NodeNetworkOptions['openPort'];
+  readonly #threads: ByteThreads | undefined;
+  /** The pending calls of `expectBulk`. */
+  #expectedCount = 0;
   /** One for each listener and socket. Null once the network is closed. */
   #closers: Set<() => void> | null = new Set();
   /** The latest address of `ownHost`. */
@@ -76,6 +69,7 @@ export class NodeNetwork implements ByteNetwork {
     this.#activeKey = keys?.outgoing ?? (secret === null ? null : deriveTransportKey(secret.active));
     this.#pipes = options.pipes;
     this.#openPort = options.openPort;
+    this.#threads = keys === undefined ? options.threads : undefined;
     this.#siblings =
       socketDirectory === null ? null : new SiblingSockets(socketDirectory, this.#keyIdentity, this.#createStream);
     this.#findKey = keys?.findIncoming ?? ((identity) => this.#acceptedKeys.get(identity) ?? null);
@@ -135,59 +129,39 @@ export class NodeNetwork implements ByteNetwork {
     }
   }
 
-  async dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
-    const isOwnHost = address.host === this.#ownIp || address.host === this.#ownHost?.name;
+  async dial(address: NodeAddress, timeoutMs: number, isBulk = false): Promise<ByteStream> {
     if (this.#closers === null) throw new Error('the network is closed');
-    const stream = isOwnHost
+    const local = this.#isOwnHost(address.host)
       ? (this.#pipes?.dial(`${address.port}-${this.#keyIdentity}`) ?? (await this.#siblings?.dial(address.port)))
       : null;
-    return stream ?? (await this.#dialTcp(address, timeoutMs));
+    if (local) return local;
+    const options = { host: address.host, port: address.port, key: this.#activeKey, timeoutMs, ownHost: this.#ownHost };
+    const thread = isBulk ? this.#threads?.choose('peer') : null;
+    return await (thread ? this.#createProxy(thread).dial(options) : dialPeer(options, this.#createStream));
   }
 
-  #dialTcp({ host, port }: NodeAddress, timeoutMs: number): Promise<ByteStream> {
-    const key = this.#activeKey;
-    return new Promise((resolve, reject) => {
-      let stream: NodeStream | null = null;
-      const onread = NodeStream.createReader(() => stream);
-      const lookup: net.LookupFunction = (name, _, callback) => {
-        resolvePeer(name, this.#ownHost).then(
-          (address) => callback(null, address, net.isIP(address)),
-          (error: Error) => callback(error, ''),
-        );
-      };
-      const options = { host, port, lookup, autoSelectFamily: false, onread };
-      const socket =
-        key === null
-          ? net.connect(options)
-          : tls.connect({ ...TLS_OPTIONS, ...options, pskCallback: () => key, checkServerIdentity: () => undefined });
-      const timer = setTimeout(
-        () => {
-          socket.destroy(Object.assign(new Error(`connection to ${host}:${port} timed out`), { code: 'ETIMEDOUT' }));
-        },
-        Math.max(0, timeoutMs),
-      );
-      const onError = (error: Error): void => {
-        clearTimeout(timer);
-        reject(isHandshakeError(error) ? createAuthError(error) : error);
-      };
-      socket.once('error', onError);
-      socket.once(key === null ? 'connect' : 'secureConnect', () => {
-        clearTimeout(timer);
-        if (socket instanceof tls.TLSSocket && !isPskAuthenticated(socket)) {
-          socket.destroy();
-          reject(
-            new DhtError(
-              'DHT_ERR_PEER_UNAUTHENTICATED',
-              'the peer presented a certificate instead of the pre-shared key',
-            ),
-          );
-          return;
-        }
-        socket.off('error', onError);
-        stream = this.#createStream(socket);
-        resolve(stream);
-      });
-    });
+  offloadsBulk(host: string): boolean {
+    const isSibling = this.#isOwnHost(host) && (this.#pipes !== undefined || this.#siblings !== null);
+    return !isSibling && (this.#threads?.getThreadsMax('peer') ?? 0) > 0;
+  }
+
+  expectBulk(): () => void {
+    this.#expectedCount++;
+    return () => void this.#expectedCount--;
+  }
+
+  #isOwnHost(host: string): boolean {
+    return host === this.#ownIp || host === this.#ownHost?.name;
+  }
+
+  #createProxy(thread: ByteThread): ProxyStream {
+    const proxy = new ProxyStream(thread.root);
+    proxy.once('close', thread.addUser('peer'));
+    proxy.once(
+      'close',
+      this.#own(() => proxy.isClosed || proxy.destroy()),
+    );
+    return proxy;
   }
 
   async listen(
@@ -196,21 +170,17 @@ export class NodeNetwork implements ByteNetwork {
     onStream: (stream: ByteStream) => void,
     onRejected?: (rejection: RejectedConnection) => void,
   ): Promise<Listener> {
-    const server = this.#activeKey === null ? net.createServer() : this.#createTlsServer(onRejected);
-    server.on(this.#activeKey === null ? 'connection' : 'secureConnection', (socket: net.Socket) => {
-      onStream(this.#createStream(socket));
-    });
-    const closePort = await this.#openPort?.(host, port, (socket) => server.emit('connection', socket));
-    const boundPort = closePort === undefined ? await bindServer(server, host, port) : port;
-    // A failed accept, such as EMFILE, must not crash the node.
-    server.on('error', () => {});
+    const accept = this.#createAcceptor(onStream, onRejected);
+    const { port: boundPort, close: closePort } =
+      this.#openPort === undefined
+        ? await acceptConnections(host, port, accept)
+        : { port, close: await this.#openPort(host, port, accept) };
     const closeSiblingSocket = this.#siblings?.listen(boundPort, onStream);
     const closePipe = this.#pipes?.listen(`${boundPort}-${this.#keyIdentity}`, onStream);
     const close = this.#own(() => {
       closePipe?.();
       closeSiblingSocket?.();
-      closePort?.();
-      server.close();
+      closePort();
     });
     return {
       port: boundPort,
@@ -224,49 +194,35 @@ export class NodeNetwork implements ByteNetwork {
     };
   }
 
-  #createTlsServer(onRejected: ((rejection: RejectedConnection) => void) | undefined): tls.Server {
-    const server = tls.createServer({
-      ...TLS_OPTIONS,
-      handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
-      pskCallback: (socket, identity) => this.#findKey(identity, socket.remoteAddress),
-    });
+  #createAcceptor(
+    onStream: (stream: ByteStream) => void,
+    onRejected: ((rejection: RejectedConnection) => void) | undefined,
+  ): (socket: net.Socket) => void {
     const slots = new ConnectionSlots(this.#handshakesMax);
     const handshakes = new Map<string, ConnectionSlot>();
-    server.on('connection', (socket: net.Socket) => {
-      const slot = slots.acquire(socket);
-      if (slot === null) {
-        socket.destroy();
-        return;
+    const open = (socket: net.Socket): void => {
+      handshakes.get(getConnectionKey(socket))?.release();
+      onStream(this.#createStream(socket));
+    };
+    const authenticate = this.#activeKey && createAuthenticator(this.#findKey, open, onRejected);
+    let threadHandshakeCount = 0;
+    return (socket) => {
+      // Other connections can arrive meanwhile, from anyone. Only as many as are expected get this far.
+      const thread = threadHandshakeCount < this.#expectedCount ? this.#threads?.choose('peer') : null;
+      if (thread) {
+        threadHandshakeCount++;
+        return void this.#createProxy(thread)
+          .accept(socket, this.#activeKey && this.#acceptedKeys, onRejected)
+          .then(onStream, () => undefined)
+          .finally(() => threadHandshakeCount--);
       }
+      if (authenticate === null) return open(socket.resume());
+      const slot = slots.acquire(socket);
+      if (slot === null) return void socket.destroy();
       const connectionKey = getConnectionKey(socket);
       handshakes.set(connectionKey, slot);
       socket.on('close', () => handshakes.delete(connectionKey));
-    });
-    server.on('secureConnection', (socket) => handshakes.get(getConnectionKey(socket))?.release());
-    server.on('tlsClientError', (error, socket) => {
-      if (isHandshakeError(error))
-        onRejected?.({
-          remote: `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`,
-          error: createAuthError(error),
-        });
-      // Node.js reports a handshake timeout but leaves the socket open.
-      socket.destroy();
-    });
-    return server;
+      authenticate(socket);
+    };
   }
-}
-
-/** Whether the handshake used the PSK. Node.js reports a PSK handshake as a resumed session without certificates. */
-function isPskAuthenticated(socket: tls.TLSSocket): boolean {
-  return socket.authorized && socket.isSessionReused() && Object.keys(socket.getPeerCertificate()).length === 0;
-}
-
-function isHandshakeError(error: Error): boolean {
-  return 'code' in error && typeof error.code === 'string' && /^ERR_SSL_|CERT|VERIFY/.test(error.code);
-}
-
-function createAuthError(error: Error): DhtError {
-  return new DhtError('DHT_ERR_PEER_UNAUTHENTICATED', 'the cluster secrets differ, or one side has none', {
-    cause: error,
-  });
 }

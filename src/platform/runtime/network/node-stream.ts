@@ -17,7 +17,7 @@ import { CHUNK_BYTES } from '../../../common/domain/limits.ts';
 import { recordSocketRead } from './read-buffer-collector.ts';
 
 /** `write` returns false above this many queued bytes. */
-const HIGH_WATER_BYTES = 512 * 1024;
+export const HIGH_WATER_BYTES = 512 * 1024;
 /** Maximum size of one write. Stall detection sees progress only when a write completes. */
 const MAX_WRITE_BYTES = CHUNK_BYTES;
 /** Writes up to this size use Node's own buffer pool. */
@@ -35,6 +35,7 @@ const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES);
 export class NodeStream implements ByteStream {
   readonly remote: string;
   readonly #socket: Socket;
+  readonly #onFlushed: ((bytes: number) => void) | undefined;
   #handlers: ByteStreamHandlers | null = null;
   /** Each has at most MAX_WRITE_BYTES. */
   #pendingChunks: Uint8Array[] = [];
@@ -52,8 +53,10 @@ export class NodeStream implements ByteStream {
   #isClosed = false;
   #error: Error | null = null;
 
-  constructor(socket: Socket) {
+  /** @param onFlushed - Called with the bytes of each completed write. */
+  constructor(socket: Socket, onFlushed?: (bytes: number) => void) {
     this.#socket = socket;
+    this.#onFlushed = onFlushed;
     this.remote = socket.remoteAddress === undefined ? 'local' : `${socket.remoteAddress}:${socket.remotePort ?? 0}`;
     socket.setNoDelay(true);
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
@@ -200,6 +203,7 @@ export class NodeStream implements ByteStream {
 
   #onWritten(bytes: number): void {
     this.#queuedBytes -= bytes;
+    this.#onFlushed?.(bytes);
     if (!this.#isBlocked || this.#queuedBytes > HIGH_WATER_BYTES / 2) return;
     this.#isBlocked = false;
     if (!this.#isClosed && !this.#isDestroyed) this.#handlers?.onDrain();

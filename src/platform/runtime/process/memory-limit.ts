@@ -9,6 +9,8 @@ const SUPERVISOR_MIB = 96;
 const CONVERSION_MIB = 192;
 /** The mapped Node.js binary, which the processes share. */
 const RUNTIME_MIB = 64;
+/** Its heap, and its pool under load. */
+const BYTE_THREAD_MIB = 64;
 const MIN_CACHE_MIB = 16;
 /** The caches get a third of the spare memory. The rest is for bursts of requests, scans and the page cache. */
 const SPARE_PER_CACHE_BYTE = 3;
@@ -48,6 +50,12 @@ export function planMemory({ indexMemory, driveCount }: MemoryDemand, limitBytes
     `${neededMib} MiB under load: ${processMib} MiB for processes and ${nodeCount * cacheMib} MiB for the index ` +
     `cache. Raise the memory limit${fitsSmallerCache ? ', or lower --index-memory' : ''}`;
   return { cacheMib, shortage };
+}
+
+/** Returns how many byte threads each of the processes can have. Together they get as much memory as the caches. */
+export function fitThreadCount(nodesPerProcess: number, processCount: number, limitBytes: number): number {
+  const spareMib = (limitBytes / MIB - RUNTIME_MIB) / processCount - nodesPerProcess * NODE_MIB;
+  return Math.max(0, Math.floor(spareMib / SPARE_PER_CACHE_BYTE / BYTE_THREAD_MIB));
 }
 
 /** Returns the value of --index-memory for the nodes of a conversion, in MiB. A configured one is an upper bound. */

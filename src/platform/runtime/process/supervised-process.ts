@@ -5,14 +5,12 @@
  * SO_REUSEPORT is not needed. node:cluster itself cannot skip a worker that is listening but unable to serve.
  */
 import { fork, type ChildProcess } from 'node:child_process';
-import { createServer, type Socket } from 'node:net';
-import { bindServer } from '../network/bind-server.ts';
+import type { Socket } from 'node:net';
 import { exitProcess } from './exit-process.ts';
 import { scaleYoungGeneration } from './v8-flags.ts';
 
 /** Limits the connections that wait for a busy child. */
 const MAX_QUEUED_CONNECTIONS = 1024;
-const TCP_KEEPALIVE_DELAY_MS = 60_000;
 
 export type Connection = Socket;
 
@@ -94,24 +92,4 @@ export function connectToParent(
   process.on('disconnect', () => exitProcess(1));
   process.on('message', (command, connection) => onCommand(command, connection as Connection | undefined));
   return (report) => void process.send?.(report, () => undefined);
-}
-
-/**
- * Accepts connections without reading from them.
- *
- * @throws A system error if the port cannot be bound.
- */
-export async function acceptConnections(
-  host: string,
-  port: number,
-  onConnection: (connection: Connection) => void,
-): Promise<{ readonly port: number; readonly close: () => void }> {
-  const server = createServer(
-    { pauseOnConnect: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: TCP_KEEPALIVE_DELAY_MS },
-    (socket) => onConnection(socket.on('error', () => undefined)),
-  );
-  const boundPort = await bindServer(server, host, port);
-  // A failed accept must not crash the process.
-  server.on('error', () => undefined);
-  return { port: boundPort, close: () => void server.close() };
 }

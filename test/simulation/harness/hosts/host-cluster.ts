@@ -13,6 +13,7 @@ import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import {
+  drawByteThreads,
   drawProcesses,
   drawTinyIndex,
   codesSmallBodies,
@@ -125,7 +126,7 @@ export class HostCluster {
     };
     this.cluster = new SimCluster(
       { sim, network: this.network, startInstance },
-      { disk: { capacityBytes: VOLUME_BYTES, ...latencies }, selectProcess },
+      { disk: { capacityBytes: VOLUME_BYTES, ...latencies }, selectProcess, hasByteThreads: drawByteThreads(sim.seed) },
     );
   }
 

@@ -15,6 +15,7 @@ import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { between, pick, type SimRandom } from '../sim-random.ts';
 import {
+  drawByteThreads,
   drawProcesses,
   drawTinyIndex,
   drawTargetCode,
@@ -279,6 +280,10 @@ export function createCluster(
   const diskLatencies = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
   return new SimCluster(
     { sim, network, startInstance },
-    { disk: { capacityBytes: 2 ** 30, ...diskLatencies }, selectProcess: drawProcesses(sim.seed) },
+    {
+      disk: { capacityBytes: 2 ** 30, ...diskLatencies },
+      selectProcess: drawProcesses(sim.seed),
+      hasByteThreads: drawByteThreads(sim.seed),
+    },
   );
 }

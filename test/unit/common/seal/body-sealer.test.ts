@@ -18,11 +18,11 @@ import {
 beforeAll(reclaimLeakedChunks);
 
 /** @param abortAfter - For each upload, the number of pushes after which it is aborted, if it has that many. */
-async function expectInterleavedUploads(
+function expectInterleavedUploads(
   uploads: readonly Upload[],
   schedule: readonly number[],
   abortAfter: readonly (number | null)[],
-): Promise<void> {
+): void {
   const allocatedCount = countAllocatedChunks();
   const running = uploads.map((upload, i) => {
     const sealer = new BodySealer(upload.plan);
@@ -31,7 +31,7 @@ async function expectInterleavedUploads(
   for (let turn = 0; running.length > 0; turn++) {
     const index = (turn + (schedule[turn % schedule.length] ?? 0)) % running.length;
     const current = running[index] as (typeof running)[number];
-    const step = current.stepsLeft-- === 0 ? null : await current.steps.next();
+    const step = current.stepsLeft-- === 0 ? null : current.steps.next();
     if (step === null) current.sealer.abort();
     else if (step.done === true) expect(step.value).toEqual(computeExpectedOutcome(current.upload));
     else continue;
@@ -54,19 +54,23 @@ test.each([
   },
 );
 
-test('uploads match the reference if the pool runs out', async () => {
+test('uploads match the reference if the pool runs out', () => {
   const others = Array.from({ length: 400 }, () => allocateChunk(CHUNK_BYTES));
   others.splice(0, 5).forEach(freeBody);
   const shape = { dataShards: 2, parityIndexes: [3] };
   const uploads = [null, Buffer.alloc(32)].map((key) => createUpload(generateData(1_500_000), { ...shape, key }));
-  await expectInterleavedUploads(uploads, [0], []).finally(() => others.forEach(freeBody));
+  try {
+    expectInterleavedUploads(uploads, [0], []);
+  } finally {
+    others.forEach(freeBody);
+  }
 });
 
 test.each([0, 1, 65_536, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1])(
   'marks the final chunk of %d encrypted bytes',
-  async (size) => {
+  (size) => {
     const upload = createUpload(generateData(size), { key: Buffer.alloc(32, 1), size: null }, [65_536]);
-    expect(await seal(new BodySealer(upload.plan), upload)).toEqual(computeExpectedOutcome(upload));
+    expect(seal(new BodySealer(upload.plan), upload)).toEqual(computeExpectedOutcome(upload));
   },
 );
 
@@ -79,10 +83,10 @@ describe('a body that is not what the client declared', () => {
     ['is too short', createUpload(DATA, { size: 1001 }), 'IncompleteBody'],
     ['lacks its last line', { ...signed, input: signed.input.subarray(0, -2) }, 'IncompleteBody'],
     ['has a modified byte', { ...signed, input: Buffer.from(signed.input).fill(0, 900, 904) }, 'SignatureDoesNotMatch'],
-  ])('fails, and frees its cells on abort, if it %s', async (_, upload, code) => {
+  ])('fails, and frees its cells on abort, if it %s', (_, upload, code) => {
     const allocatedCount = countAllocatedChunks();
     const sealer = new BodySealer(upload.plan);
-    await expect(seal(sealer, upload)).rejects.toMatchObject({ code });
+    expect(() => seal(sealer, upload)).toThrow(expect.objectContaining({ code }));
     sealer.abort();
     expect(countAllocatedChunks()).toBeLessThanOrEqual(allocatedCount);
   });

@@ -1,12 +1,11 @@
 import { hash } from 'node:crypto';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { DigestAlgorithm } from '../../../../src/common/domain/bodies/digests.ts';
-import type { SealPlan } from '../../../../src/common/domain/bodies/seal-plan.ts';
+import type { Sealing, SealPlan } from '../../../../src/common/domain/bodies/seal-plan.ts';
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { computeBodyDigest } from '../../../../src/common/encoding/body-digest.ts';
-import type { Sealers } from '../../../../src/common/ports/sealers.ts';
-import { BodySealer } from '../../../../src/common/seal/body-sealer.ts';
+import { SourceSealing } from '../../../../src/common/seal/source-sealing.ts';
 import { stageBody, type BodyInput, type WrittenBody } from '../../../../src/model/transaction/body-pipeline.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
 import { createLargeBodyCluster, generateBytes, TestSource } from '../../../support/large-bodies.ts';
@@ -19,38 +18,25 @@ const BODY = generateBytes(200_000);
 
 let registers: MemoryObjects;
 let streams: { readonly plan: SealPlan; isAborted: boolean }[];
-let workerError: DhtError | null;
-
-const sealers: Sealers = {
-  open(plan) {
-    const [sealer, stream] = [new BodySealer(plan), { plan, isAborted: false }];
-    streams.push(stream);
-    return {
-      byteCount: 0,
-      push: (bytes) => sealer.push(bytes),
-      take: () => sealer.take(),
-      end: () => sealer.end(),
-      finish: () => (workerError === null ? sealer.finish() : Promise.reject(workerError)),
-      abort: () => void (stream.isAborted = true),
-    };
-  },
-};
 
 beforeEach(() => {
   registers = new MemoryObjects();
   streams = [];
-  workerError = null;
 });
 
-const createSource = (): TestSource => Object.assign(new TestSource(BODY, 30_000), { size: BODY.length });
+function createSource(): TestSource {
+  const source = new TestSource(BODY, 30_000);
+  const seal = (plan: SealPlan): Sealing => {
+    const [sealing, stream] = [new SourceSealing(source, plan), { plan, isAborted: false }];
+    streams.push(stream);
+    return { advance: () => sealing.advance(), abort: () => void (stream.isAborted = true) };
+  };
+  return Object.assign(source, { size: BODY.length, seal });
+}
 
 async function stage(isEncrypted: boolean, input: Partial<BodyInput> = {}): Promise<WrittenBody> {
   const cipher = isEncrypted ? await createTestEncryption(registers).ciphers.create('n', { kind: 'sse-s3' }) : null;
-  const deps = {
-    registers,
-    random: new SimRandom('pipeline'),
-    sealers,
-  };
+  const deps = { registers, random: new SimRandom('pipeline') };
   return await stageBody(deps, 'n', { data: createSource(), checksumAlgorithm: null, ...input }, cipher, null);
 }
 
@@ -90,12 +76,6 @@ describe.each([false, true])('encrypted: %s', (isEncrypted) => {
     };
     const { staged } = await stage(isEncrypted);
     expect(reported).toBe(staged.descriptor.digest);
-  });
-
-  test('a failed worker fails the upload', async () => {
-    workerError = new DhtError('DHT_ERR_INTERNAL', 'injected failure');
-    await expect(stage(isEncrypted)).rejects.toBe(workerError);
-    expect(registers.stagedBodies.size).toBe(0);
   });
 
   test('an aborted upload aborts its sealer', async () => {

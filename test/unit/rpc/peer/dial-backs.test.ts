@@ -1,7 +1,9 @@
 /** The receiver of an upload opens its connection. The sender does so only if that fails. */
 import { describe, expect, jest, test } from '@jest/globals';
+import { KEY_BYTES, type ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { encodeDialBack } from '../../../../src/rpc/protocol/hello.ts';
+import { buildFault } from '../../../../src/rpc/protocol/message.ts';
 import { encodeFakeHello } from './hello-bytes.ts';
 import { runPeerSimulation, type PeerNode, type PeerSimulation } from './peer-simulation.ts';
 
@@ -103,6 +105,23 @@ describe('an upload connection', () => {
     }),
   );
 });
+
+test.each([
+  [false, [1, 0]],
+  [true, [1, 1]],
+])('a connection for fetches is dialed back only with byte threads (%s)', (hasThreads, dials) =>
+  runPair(async ({ sender, receiver, countDials }) => {
+    sender.endpoint.offloadsBulk = () => hasThreads;
+    receiver.handle = () => Promise.resolve(buildFault('DHT_ERR_INTERNAL', 'arrived'));
+    const range = { key: '0'.repeat(2 * KEY_BYTES) as ObjectKey, bodyId: TOKEN as BodyId, offset: 0, length: 1 };
+    const options = { shardBytes: null, wantsDamaged: false, preferredIndex: null, reopensFile: false };
+    const fetch = { kind: 'chunk-fetch', ...range, ...options } as const;
+    expect(await sender.client.call(receiver.self.identity, fetch, 5000)).toMatchObject({
+      reply: { detail: 'arrived' },
+    });
+    expect(countDials()).toEqual(dials);
+  }),
+);
 
 describe('a dial-back', () => {
   test('needs an awaited token, which is valid once and only before HELLO', () =>

@@ -1,4 +1,4 @@
-import type { IncomingMessage } from 'node:http';
+import type { HttpRequest } from '../../../../../src/common/ports/http-exchange.ts';
 import { beforeEach, expect, test } from '@jest/globals';
 import type { MonotonicMs, WallMs } from '../../../../../src/common/domain/instant.ts';
 import { resolveClient } from '../../../../../src/api/http/request/remote-client.ts';
@@ -24,7 +24,7 @@ beforeEach(() => {
   throttle = new SignInThrottle(clock, meter);
 });
 
-const connect = (remoteAddress = '192.0.2.1'): IncomingMessage => createFakeRequest({ socket: { remoteAddress } });
+const connect = (remoteAddress = '192.0.2.1'): HttpRequest => createFakeRequest({ socket: { remoteAddress } });
 const isAllowed = (attempt: Partial<Attempt>, req = connect()): Promise<boolean> =>
   throttle.check(req, { mechanism: 'token', keyId: 'app', isValid: false, ...attempt }).then(
     () => true,
@@ -52,7 +52,7 @@ test('valid credentials are rejected while the client is throttled, and accepted
 });
 
 test('addresses that are forged through a trusted proxy share one limit, which spares verified clients', async () => {
-  const forward = (claimed: string, actual: string): IncomingMessage => {
+  const forward = (claimed: string, actual: string): HttpRequest => {
     const context = getContext(connect('10.0.0.1'));
     context.remote = resolveClient(context.remote, { 'x-forwarded-for': claimed, 'x-real-ip': actual }, ['10.0.0.1']);
     return context.req;

@@ -1,12 +1,13 @@
-import type { RequestListener } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { expect, test } from '@jest/globals';
 import { HTTP_STALL_THRESHOLDS } from '../../../../../src/app/program/limits.ts';
+import type { HttpListener } from '../../../../../src/common/ports/http-exchange.ts';
 import { HttpServer } from '../../../../../src/platform/runtime/http/http-server.ts';
 import { proxyToLoopback } from '../../../../../src/platform/runtime/http/loopback-proxy.ts';
 
-function startServer(app: RequestListener): Promise<HttpServer> {
+function startServer(app: HttpListener): Promise<HttpServer> {
   return HttpServer.start(app, {
     host: '127.0.0.1',
     port: 0,
@@ -22,7 +23,9 @@ test.each([
   ['a body of known length', 'POST', 'Content-Length: 1\r\n\r\na', 'a'],
   ['a chunked body', 'POST', 'Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\nx: y\r\n\r\n', 'a'],
 ])('forwards a request with a Trailer header and %s', async (_name, method, rest, body) => {
-  const node = await startServer((req, res) => void text(req).then((received) => res.end(`<${received}>`)));
+  const node = await startServer(
+    (req, res) => void text(req as IncomingMessage).then((received) => res.end(`<${received}>`)),
+  );
   const proxy = await startServer((req, res) => proxyToLoopback(req, res, node.port, {}));
   try {
     const client = connect(proxy.port, '127.0.0.1');
@@ -37,7 +40,9 @@ test.each([
   ['a status below 100', '099 X\r\nContent-Length: 0'],
   ['a Trailer header without chunks', '200 OK\r\nTrailer: x\r\nContent-Length: 0'],
 ])('survives a response with %s', async (_name, head) => {
-  const node = await startServer((req) => void req.socket.end(`HTTP/1.1 ${head}\r\n\r\n`, 'latin1'));
+  const node = await startServer(
+    (req) => void (req as IncomingMessage).socket.end(`HTTP/1.1 ${head}\r\n\r\n`, 'latin1'),
+  );
   const proxy = await startServer((req, res) => proxyToLoopback(req, res, node.port, {}));
   try {
     const client = connect(proxy.port, '127.0.0.1');

@@ -1,16 +1,9 @@
-/** Uploads whose chunk signatures, digests and encryption run in real hash threads. */
+/** Uploads whose chunk signatures, digests and encryption run on real byte threads. */
 import { hash, randomBytes } from 'node:crypto';
 import { request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, describe, expect, jest, test } from '@jest/globals';
-import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
-import { HashThread } from '../../../src/platform/runtime/sealing/hash-thread.ts';
-import {
-  HashThreads,
-  THREAD_START_BYTES,
-  type HashThreadsOptions,
-} from '../../../src/platform/runtime/sealing/hash-threads.ts';
-import { RecordingLog } from '../../support/recording-log.ts';
+import { afterEach, describe, expect, test } from '@jest/globals';
+import { countThreadChunks, expectNoThreadChunks, useByteThreads } from '../../support/byte-threads.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
 import { buildSignedHeaders } from '../../support/sign-request.ts';
 import { encodeSignedChunks, getSigningContext } from '../../support/signed-chunks.ts';
@@ -23,31 +16,21 @@ interface Upload {
 }
 
 const CHUNK_BYTES = 64 * 1024;
-/** Several batches of a thread. */
+/** More than the window of a thread. */
 const BODY = randomBytes(2 * 2 ** 20 + 12_345);
 const SSE = { 'x-amz-server-side-encryption': 'AES256' };
 const PATH = '/data/key';
 
+const threads = useByteThreads(2);
 let gateway: S3Gateway;
-let pool: HashThreads;
-let log: RecordingLog;
 
 afterEach(async () => {
-  jest.restoreAllMocks();
   await gateway.stop();
-  await pool.stop();
+  await expectNoThreadChunks(threads);
 });
 
-/** Unless threads are disabled, every streamed upload starts one, which exits as soon as it has no stream. */
-async function start(options: Partial<HashThreadsOptions> = {}): Promise<void> {
-  log = new RecordingLog();
-  pool = new HashThreads({ log, clock: new NodeClock() }, { getThreadsMax: () => 1, idleTimeoutMs: 1, ...options });
-  gateway = await S3Gateway.start(undefined, undefined, undefined, false, {
-    open(plan) {
-      pool.open({ ...plan, size: THREAD_START_BYTES }).abort();
-      return pool.open(plan);
-    },
-  });
+async function start(hasThreads = true): Promise<void> {
+  gateway = await S3Gateway.start(undefined, undefined, undefined, false, hasThreads ? threads : undefined);
   await gateway.send('PUT', '/data');
 }
 
@@ -88,32 +71,22 @@ async function expectNothingStored(): Promise<void> {
   expect(gateway.registers.stagedBodies.size).toBe(0);
 }
 
-/** A thread exits only after all of its streams were closed. */
-async function expectThreadsToExit(): Promise<void> {
-  for (let i = 0; i < 1000 && pool.threadCount > 0; i++) await sleep(5);
-  expect(pool.threadCount).toBe(0);
-}
-
 describe.each([
   ['plain', {}],
   ['SSE-S3', SSE],
 ])('a %s upload in signed chunks', (_kind, headers) => {
   test('is stored intact beside concurrent ones', async () => {
-    await start({ getThreadsMax: () => 2 });
-    const openSealer = jest.spyOn(HashThread.prototype, 'openSealer');
-    const bodies = [BODY, BODY.subarray(1, 2 ** 20 + 1), BODY.subarray(2, 200_000)];
+    await start();
+    const bodies = [BODY, BODY.subarray(1, 2 ** 20 + 1), BODY.subarray(2, 200_000), BODY.subarray(3, 70_000)];
     const paths = bodies.map((_, i) => `${PATH}-${i}`);
     const etags = await Promise.all(paths.map((path, i) => put(signUpload(headers, bodies[i], path), path)));
     expect(etags).toEqual(bodies.map(formatEtag));
     expect(await Promise.all(paths.map(download))).toEqual(etags);
-    // The smallest body stays on the main thread.
-    const sizes = openSealer.mock.calls.map(([{ size }]) => size).filter((size) => size !== THREAD_START_BYTES);
-    expect(new Set(sizes)).toEqual(new Set([BODY.length, 2 ** 20]));
-    await expectThreadsToExit();
+    expect(threads.running).toHaveLength(2);
   });
 
-  test.each([0, 1])('stores nothing if a signature is wrong, with %d threads', async (threadCount) => {
-    await start({ getThreadsMax: () => threadCount });
+  test.each([false, true])('stores nothing if a signature is wrong (threads: %s)', async (hasThreads) => {
+    await start(hasThreads);
     // In the first chunk, in the last chunk with data, and in the signature of the final chunk.
     for (const offset of [1000, -1000, -10]) {
       const { body, ...upload } = signUpload(headers);
@@ -122,21 +95,17 @@ describe.each([
       expect(await put({ ...upload, body })).toBe('SignatureDoesNotMatch');
       await expectNothingStored();
     }
-    await expectThreadsToExit();
-    expect(log.lines).toEqual([]);
   });
 
   test('releases its sealer if the client disconnects', async () => {
     await start();
-    const open = jest.spyOn(pool, 'open');
     const upload = signUpload(headers);
     const client = request(`http://${gateway.host}${PATH}`, { method: 'PUT', headers: upload.headers });
     client.on('error', () => undefined);
     await new Promise((resolve) => client.write(upload.body.subarray(0, -1000), resolve));
-    while (open.mock.calls.length === 0) await sleep(5);
-    expect(pool.threadCount).toBe(1);
+    while (countThreadChunks(threads) === 0) await sleep(5);
     client.destroy();
-    await expectThreadsToExit();
+    await expectNoThreadChunks(threads);
     await expectNothingStored();
   });
 
@@ -144,15 +113,14 @@ describe.each([
     await start();
     gateway.registers.isFull = true;
     expect(await put(signUpload(headers, BODY.subarray(0, 600_000)))).toMatch(/Full|Storage/);
-    await expectThreadsToExit();
   });
+});
 
-  test('fails if its thread crashes, and the retry is processed in place', async () => {
-    await start({ workerUrl: new URL('../../support/faulty-hash-worker.ts', import.meta.url) });
-    expect(await put(signUpload(headers))).toBe('InternalError');
-    await expectNothingStored();
-    expect(await put(signUpload(headers))).toBe(formatEtag(BODY));
-    expect(await download()).toBe(formatEtag(BODY));
-    expect(log.lines.map(({ level }) => level)).toEqual(['error']);
-  });
+test('a form upload, which the thread does not seal, is stored intact', async () => {
+  await start();
+  const body = new FormData();
+  body.append('file', new Blob([BODY]), 'key');
+  const headers = { authorization: `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}` };
+  const response = await fetch(`http://${gateway.host}/v1/objects?prefix=data/`, { method: 'POST', headers, body });
+  expect([response.ok, await download()]).toEqual([true, formatEtag(BODY)]);
 });

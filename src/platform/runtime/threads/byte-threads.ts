@@ -1,0 +1,134 @@
+/**
+ * The byte threads of a process. They own TCP connections, and do the work that grows with the bytes: system calls,
+ * TLS, HTTP parsing, sealing and the decoding of shards. Every decision stays on the event loop.
+ *
+ * A thread starts when it is needed, and exits when it has been unused for a while. If one fails, the process exits,
+ * because the state of its pool is unknown. Source: docs/internals/decisions.md#byte-threads.
+ */
+import { Worker } from 'node:worker_threads';
+import type { ShardSpec } from '../../../common/domain/bodies/erasure-code.ts';
+import type { DecoderStream, DecoderWorkers } from '../../../common/ports/decoder-workers.ts';
+import { NODE_HEAP } from '../process/node-heap.ts';
+import type { RootCommand, RootReport } from './byte-worker.ts';
+import { Links, ROOT_LINK, type Link } from './links.ts';
+import { ThreadDecoder } from './thread-decoders.ts';
+
+/** The event loop cannot keep more than this many busy. */
+const MAX_DEFAULT_THREADS = 4;
+const IDLE_TIMEOUT_MS = 60_000;
+/** Another thread starts when each has this many users of one kind. Two uploads on one thread share the MD5 kernel. */
+const USERS_PER_THREAD = 2;
+
+export type ThreadUser = 'client' | 'peer' | 'decoder';
+
+export interface ByteThreadsOptions {
+  /** A module that calls `runByteWorker`. */
+  readonly workerUrl: URL;
+  /** Called for each new user. 0 leaves its work on the event loop. */
+  readonly getThreadsMax: (user: ThreadUser) => number;
+  readonly idleTimeoutMs?: number;
+}
+
+/**
+ * Returns a process's share of the cores that the event loops leave idle.
+ *
+ * @param processCount - The processes that share the cores, including this one.
+ */
+export function getDefaultThreadCount(user: ThreadUser, processCount: number, coreCount: number): number {
+  // A rebuild saturates only its own process's event loop.
+  const cores = user === 'decoder' ? coreCount : Math.floor(coreCount / processCount);
+  return Math.max(0, Math.min(cores - 1, MAX_DEFAULT_THREADS));
+}
+
+export class ByteThread {
+  readonly root: Link<RootCommand>;
+  readonly userCounts: Record<ThreadUser, number> = { client: 0, peer: 0, decoder: 0 };
+  readonly #worker: Worker;
+  readonly #idleTimer: NodeJS.Timeout;
+
+  constructor({ workerUrl, idleTimeoutMs = IDLE_TIMEOUT_MS }: ByteThreadsOptions, onIdle: () => void) {
+    // Without a listener for "error", the thread's uncaught exception is one of the event loop too.
+    this.#worker = new Worker(workerUrl, { name: 'bytes' });
+    const links = new Links(this.#worker, 'loop');
+    this.root = links.accept(ROOT_LINK, ({ pool }: RootReport) => (links.pool = pool));
+    this.#worker.on('message', links.receive).on('messageerror', (error) => {
+      throw error;
+    });
+    this.#worker.unref();
+    this.#idleTimer = setTimeout(() => this.#isUnused && onIdle(), idleTimeoutMs).unref();
+  }
+
+  get #isUnused(): boolean {
+    return Object.values(this.userCounts).every((count) => count === 0);
+  }
+
+  /** Keeps the thread alive until the result is called, which must happen once. */
+  addUser(user: ThreadUser): () => void {
+    this.userCounts[user]++;
+    this.#worker.ref();
+    return () => {
+      this.userCounts[user]--;
+      if (!this.#isUnused) return;
+      this.#worker.unref();
+      this.#idleTimer.refresh();
+    };
+  }
+
+  async stop(): Promise<void> {
+    clearTimeout(this.#idleTimer);
+    await this.#worker.terminate();
+  }
+}
+
+export class ByteThreads implements DecoderWorkers {
+  readonly #options: ByteThreadsOptions;
+  /** Oldest first. */
+  readonly #threads = new Set<ByteThread>();
+
+  constructor(options: ByteThreadsOptions) {
+    this.#options = options;
+  }
+
+  get running(): readonly ByteThread[] {
+    return [...this.#threads];
+  }
+
+  getThreadsMax(user: ThreadUser): number {
+    return this.#options.getThreadsMax(user);
+  }
+
+  /**
+   * Returns the thread with the fewest such users, or null if the event loop should do the work. The load is no guide,
+   * because a client opens its connections before it uses them, and they cannot move later.
+   */
+  choose(user: ThreadUser): ByteThread | null {
+    const max = this.getThreadsMax(user);
+    const threads = this.running.slice(0, max);
+    const [best] = threads.toSorted((a, b) => a.userCounts[user] - b.userCounts[user]);
+    const isShort = best === undefined || best.userCounts[user] >= USERS_PER_THREAD;
+    return isShort && threads.length < max ? this.#start() : (best ?? null);
+  }
+
+  openDecoder(spec: ShardSpec): DecoderStream | null {
+    const thread = this.choose('decoder');
+    return thread && new ThreadDecoder(thread.root, spec, thread.addUser('decoder'));
+  }
+
+  /** Terminates the threads, which must have no users. */
+  async stop(): Promise<void> {
+    await Promise.all(this.running.map((thread) => this.#stop(thread)));
+  }
+
+  #start(): ByteThread {
+    // V8 does not count the thread's pool, which stays resident until the event loop's views are collected.
+    const onIdle = (): void => void this.#stop(thread).then(() => setImmediate(() => NODE_HEAP.collectGarbage()));
+    const thread = new ByteThread(this.#options, onIdle);
+    this.#threads.add(thread);
+    return thread;
+  }
+
+  #stop(thread: ByteThread): Promise<void> {
+    this.#threads.delete(thread);
+    return thread.stop();
+  }
+}
