@@ -10,7 +10,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['an upload completes after its socket was destroyed', 'this.#exchange?.abort();', ''],
     ['an unread response keeps its connection busy', 'return slot.setBusy(false);', 'return;'],
   ]),
-  ...createMutants(`${THREADS}/http/proxy-sealing.ts`, REQUESTS, [
+  ...createMutants(`${THREADS}/sealing/proxy-sealing.ts`, REQUESTS, [
     ['the waiting cells of an aborted upload stay allocated', 'this.#progress?.stripes.flat().forEach(freeBody);', ''],
   ]),
   ...createMutants(`${THREADS}/http/proxy-response.ts`, REQUESTS, [

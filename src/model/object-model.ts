@@ -1,6 +1,7 @@
 /** Assembles the bucket and object services on top of the linearizable registers. */
 import type { Registers } from '../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../common/pacing/task-scope.ts';
+import type { Sealers } from '../common/ports/byte-workers.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
@@ -34,6 +35,8 @@ export interface ObjectModelDeps
   readonly clusterTime: ClusterTime;
   readonly random: Random;
   readonly log: Log;
+  /** If absent, uploads are hashed, verified and encrypted where they are received. */
+  readonly sealers?: Sealers | undefined;
   /** Whether this is the only node in the cluster. Defaults to true. */
   readonly isSingleNode?: () => boolean;
   /** See `BucketsDeps`. Defaults to 0. */

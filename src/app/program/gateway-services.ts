@@ -38,7 +38,8 @@ import { Federation } from '../../iam/oidc/federation.ts';
 import { SsoSessions } from '../../iam/oidc/sso-sessions.ts';
 import { Sessions } from '../../iam/sts/sessions.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
-import { type Clock } from '../../common/ports/clock.ts';
+import type { Sealers } from '../../common/ports/byte-workers.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { KeyServiceSetting } from '../../common/ports/key-service.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -92,6 +93,7 @@ export interface GatewayServicesDeps {
   readonly random: Random;
   readonly log: Log;
   readonly meter: Meter;
+  readonly sealers?: Sealers;
   /** Null if auditing is off. */
   readonly audit: AuditLog | null;
 }
@@ -295,6 +297,7 @@ function createObjectServices(
       getS3Defaults: () => getNodeS3Defaults(settings, s3Options, startedNode(), !authMode.isOpen),
       migratesLeadingSlash: s3Options.command === 'server',
       ciphers,
+      sealers: deps.sealers,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
     {

@@ -234,8 +234,9 @@ async function loadContext(
 
 /** Counts the members that share the node's cores, including the node itself. Before the start, any number may. */
 function countNodesOnHost(node: DhtNode | null): number {
-  const names = node?.getMemberNames();
-  return names?.all.filter((name) => isSameHost(name, names.self)).length ?? Infinity;
+  if (node === null) return Infinity;
+  const names = node.getMemberNames();
+  return names?.all.filter((name) => isSameHost(name, names.self)).length ?? 1;
 }
 
 /** The ports open before the node starts, so that probes and clients learn what it is waiting for. */
@@ -268,6 +269,7 @@ async function loadServices(context: ProcessContext, audit: Audit | null): Promi
     checkCertificates: () => state.tls && findInvalidCertificate(state.tls, clock.wallNow()),
     s3Options: options,
     isConverting: options.conversionKey !== undefined,
+    sealers: context.threads,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => state.secret,

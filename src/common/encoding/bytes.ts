@@ -66,3 +66,14 @@ export function sumLengths(parts: readonly Uint8Array[]): number {
   for (const part of parts) length += part.length;
   return length;
 }
+
+/**
+ * Copies as much as fits, and returns its length. Unlike `Buffer.copy` and `TypedArray.set`, it is not ten times slower
+ * between unaligned addresses in shared memory.
+ */
+export function copyBytes(source: Uint8Array, sourceOffset: number, target: Buffer, targetOffset: number): number {
+  const length = Math.min(source.length - sourceOffset, target.length - targetOffset);
+  if (length > 0)
+    target.fill(source.subarray(sourceOffset, sourceOffset + length), targetOffset, targetOffset + length);
+  return length;
+}

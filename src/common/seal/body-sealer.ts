@@ -6,7 +6,7 @@
  * The passes after the copy work on whole cells, which are aligned and still in the processor's cache.
  * Source: docs/internals/erasure-coding.md#format.
  */
-import { allocateCell, allocateChunk, freeBody, freeBuffer, truncateChunk } from '../domain/bodies/body-memory.ts';
+import { allocateCell, allocateChunk, freeBody, freeBuffer } from '../domain/bodies/body-memory.ts';
 import { getShardSize } from '../domain/bodies/erasure-code.ts';
 import type { PlaintextSummary, SealedStripe, SealPlan, StoredSummary } from '../domain/bodies/seal-plan.ts';
 import { CHUNK_BYTES } from '../domain/limits.ts';
@@ -18,6 +18,7 @@ import { DigestSet } from '../encoding/digest-set.ts';
 import { computeCell } from '../encoding/reed-solomon.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
 import { checkBodyLength } from './body-length.ts';
+import { CellFiller } from './cell-filler.ts';
 import { startMd5, type Md5 } from './md5-lanes.ts';
 
 export class BodySealer {
@@ -51,7 +52,7 @@ export class BodySealer {
   }
 
   /**
-   * Appends input, which the caller may reuse afterward.
+   * Appends input, which the caller may free afterward, and may change unless it is a chunk of the pool.
    *
    * @returns The number of bytes consumed. If that is not all, push the rest after yielding to the event loop.
    * @throws ModelError IncompleteBody or SignatureDoesNotMatch. The caller must then abort.
@@ -148,40 +149,6 @@ export class BodySealer {
     // The frames and the file find these in the cache of checksum.ts.
     if (this.#plan.needsChecksums) for (const cell of stripe) getRunningChecksums(cell);
     this.#stripes.push(stripe);
-  }
-}
-
-/** Collects input of any length in one cell at a time. */
-class CellFiller {
-  readonly #cellBytes: number;
-  #cell: Buffer | null = null;
-  #length = 0;
-
-  constructor(cellBytes: number) {
-    this.#cellBytes = cellBytes;
-  }
-
-  get isEmpty(): boolean {
-    return this.#length === 0;
-  }
-
-  get isFull(): boolean {
-    return this.#length === this.#cellBytes;
-  }
-
-  /** Copies what fits, and returns its length. */
-  fill(bytes: Buffer, offset: number): number {
-    const copied = bytes.copy((this.#cell ??= allocateCell(this.#cellBytes)), this.#length, offset);
-    this.#length += copied;
-    return copied;
-  }
-
-  /** Returns what has been collected, which the caller must free. */
-  take(): Buffer {
-    const cell = this.#cell === null ? Buffer.alloc(0) : truncateChunk(this.#cell, this.#length);
-    this.#cell = null;
-    this.#length = 0;
-    return cell;
   }
 }
 

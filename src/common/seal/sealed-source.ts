@@ -18,10 +18,12 @@ import { assert, assertDefined } from '../domain/errors/assert.ts';
 import { CHUNK_BYTES } from '../domain/limits.ts';
 import type { BodySource } from '../domain/registers/object-operation.ts';
 import { getCiphertextSize } from '../encoding/chunk-cipher.ts';
+import type { Sealers } from '../ports/byte-workers.ts';
 import { SourceSealing } from './source-sealing.ts';
 
 /** The declared size comes from the source. By default, the bytes are neither decoded, hashed nor encrypted. */
 export interface SealOptions extends Partial<Omit<SealRequest, 'size'>> {
+  readonly sealers?: Sealers | undefined;
   /** Receives each increase of the plaintext's length, before those bytes are handed out. A rejection fails the read. */
   readonly onPlaintext?: ((bytes: number) => Promise<void>) | undefined;
 }
@@ -69,9 +71,10 @@ export class SealedSource implements BodySource {
 
   open(shape: StripeShape): void {
     assert(this.#sealing === null, 'a body is sealed once');
-    const { awsChunked = null, algorithms = [], key = null, storedAlgorithm = null } = this.#options;
+    const { awsChunked = null, algorithms = [], key = null, storedAlgorithm = null, sealers } = this.#options;
     const plan = { size: this.#source.size ?? null, awsChunked, algorithms, key, storedAlgorithm, ...shape };
-    this.#sealing = this.#source.seal?.(plan) ?? new SourceSealing(this.#source, plan);
+    const source = this.#source;
+    this.#sealing = source.seal?.(plan) ?? sealers?.openSealing(source, plan) ?? new SourceSealing(source, plan);
   }
 
   /** Follows `open`. Returns null at the end. Rejects with the source's error or the sealer's. */

@@ -2,30 +2,20 @@
 import type { Sealing, SealPlan, SealProgress } from '../domain/bodies/seal-plan.ts';
 import { CHUNK_BYTES } from '../domain/limits.ts';
 import type { BodySource } from '../domain/registers/object-operation.ts';
-import { sleep, type Clock } from '../ports/clock.ts';
 import { BodySealer } from './body-sealer.ts';
-
-/** How an upload takes turns with the other requests. */
-export interface SealPacing {
-  readonly clock: Clock;
-  /** Yields to the event loop, given the bytes of very small aws-chunked chunks that remain to be decoded. */
-  waitToParse(restBytes: number): Promise<void>;
-}
 
 export class SourceSealing implements Sealing {
   readonly #source: BodySource;
   readonly #sealer: BodySealer;
-  readonly #pacing: SealPacing | undefined;
   /** The source's latest chunk, until the sealer has consumed it. */
   #input: Buffer | null = null;
   #inputOffset = 0;
   #inputBytes = 0;
   #hasEnded = false;
 
-  constructor(source: BodySource, plan: SealPlan, pacing?: SealPacing) {
+  constructor(source: BodySource, plan: SealPlan) {
     this.#source = source;
     this.#sealer = new BodySealer(plan);
-    this.#pacing = pacing;
   }
 
   /** Passes on at most one chunk of input, which bounds both the time and the stripes of a step. */
@@ -34,7 +24,7 @@ export class SourceSealing implements Sealing {
     if (input === null) return this.#getProgress(this.#end());
     const bytes = input.subarray(this.#inputOffset, this.#inputOffset + CHUNK_BYTES);
     const consumed = this.#sealer.push(bytes);
-    if (consumed < bytes.length) await this.#pacing?.waitToParse(bytes.length - consumed);
+    if (consumed < bytes.length) await this.#source.pacing?.waitToParse(bytes.length - consumed);
     this.#inputBytes += consumed;
     if ((this.#inputOffset += consumed) === input.length) {
       this.#input = null;
@@ -52,9 +42,10 @@ export class SourceSealing implements Sealing {
     const sealer = this.#sealer;
     const stored = sealer.end();
     this.#hasEnded = true;
-    if (this.#pacing === undefined) return { stored, plaintext: Promise.resolve(sealer.finish()) };
+    const { pacing } = this.#source;
+    if (pacing === undefined) return { stored, plaintext: Promise.resolve(sealer.finish()) };
     // By then the replicas' writes have started, and the other uploads of this turn can share the MD5 kernel.
-    return { stored, plaintext: sleep(this.#pacing.clock, 0).then(() => sealer.finish()) };
+    return { stored, plaintext: pacing.waitForNextTurn().then(() => sealer.finish()) };
   }
 
   #getProgress(end: SealProgress['end']): SealProgress {

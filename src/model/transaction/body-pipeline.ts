@@ -8,6 +8,7 @@ import type { Registers, StagedBody } from '../../common/domain/registers/regist
 import { isBlake3Accelerated } from '../../common/encoding/blake3.ts';
 import { getDigestHex } from '../../common/encoding/body-digest.ts';
 import { computeDigests } from '../../common/encoding/digest-set.ts';
+import type { Sealers } from '../../common/ports/byte-workers.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { SealedSource, type SealOptions } from '../../common/seal/sealed-source.ts';
 import type { QuotaReservation } from '../buckets/quotas.ts';
@@ -21,6 +22,7 @@ const MIN_BLAKE3_BYTES = 8 * 1024;
 export interface BodyPipelineDeps {
   readonly registers: Registers;
   readonly random: Random;
+  readonly sealers?: Sealers | undefined;
 }
 
 export interface BodyDigests {
@@ -154,7 +156,7 @@ async function stageBytes(
 }
 
 async function stageStream(
-  { registers }: BodyPipelineDeps,
+  { registers, sealers }: BodyPipelineDeps,
   name: string,
   source: BodySource,
   options: SealOptions,
@@ -169,7 +171,7 @@ async function stageStream(
   };
   const key = encryption && encryption.cipher.deriveNewBodyKey(encryption.salt);
   const onPlaintext = reservation === null ? undefined : reserve;
-  const sealed = new SealedSource(source, { ...options, storedAlgorithm, key, onPlaintext });
+  const sealed = new SealedSource(source, { ...options, storedAlgorithm, key, sealers, onPlaintext });
   try {
     const outcome = await registers.stage(name, sealed, storedAlgorithm);
     if (outcome.kind !== 'staged') throw sealed.error ?? new DhtError(outcome.code, outcome.detail);

@@ -7,7 +7,7 @@ import type { ChangeReader } from '../../common/domain/targets/change-feed.ts';
 import type { InvalidationHandler } from '../../common/ports/cache-invalidation.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { QuotaResponder } from '../../common/ports/quota-peers.ts';
-import type { DecoderWorkers } from '../../common/ports/decoder-workers.ts';
+import type { DecoderWorkers } from '../../common/ports/byte-workers.ts';
 import type { WeightPolicy } from '../../common/domain/cluster/topology.ts';
 import type { DriveControl } from '../../common/domain/drives/drive-control.ts';
 import type { DeploymentStyle } from '../../common/domain/status/deployment-style.ts';

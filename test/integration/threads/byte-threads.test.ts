@@ -1,32 +1,55 @@
-/** The sizing and the lifetime of the byte threads, and their shard decoders. */
+/** The sizing and the lifetime of the byte threads, and the work that the event loop feeds them. */
 import { spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, describe, expect, test } from '@jest/globals';
+import { afterEach, beforeAll, describe, expect, test } from '@jest/globals';
+import { freeBody } from '../../../src/common/domain/bodies/body-memory.ts';
+import type { Sealing } from '../../../src/common/domain/bodies/seal-plan.ts';
+import { CHUNK_BYTES } from '../../../src/common/domain/limits.ts';
 import { computeBodyDigest } from '../../../src/common/encoding/body-digest.ts';
 import { ShardDecoder } from '../../../src/common/encoding/shard-decoder.ts';
-import type { DecoderStream } from '../../../src/common/ports/decoder-workers.ts';
+import type { DecoderStream } from '../../../src/common/ports/byte-workers.ts';
 import { fitThreadCount } from '../../../src/platform/runtime/process/memory-limit.ts';
-import { getDefaultThreadCount } from '../../../src/platform/runtime/threads/byte-threads.ts';
+import {
+  DEMAND,
+  getDefaultThreadCount,
+  MIN_THREAD_BODY_BYTES,
+} from '../../../src/platform/runtime/threads/byte-threads.ts';
+import { FedSealing } from '../../../src/platform/runtime/threads/sealing/fed-sealing.ts';
 import { createTestThreads, expectNoThreadChunks, useByteThreads } from '../../support/byte-threads.ts';
 import { computeReferenceShard } from '../../support/reference-shards.ts';
-import { generateData } from '../../support/sealed-uploads.ts';
+import { fc } from '../../support/property-testing.ts';
+import {
+  arbitraryUpload,
+  computeExpectedOutcome,
+  createUpload,
+  finishSealing,
+  generateData,
+  SIGNING,
+  type Upload,
+} from '../../support/sealed-uploads.ts';
 
 const threads = useByteThreads();
 
+beforeAll(() => void threads.choose('client')?.addUser('client'));
 afterEach(() => expectNoThreadChunks(threads));
 
 test.each([
-  [1, 1, 0],
-  [1, 2, 1],
-  [1, 64, 4],
-  [3, 2, 0],
-  [3, 4, 0],
-  [2, 4, 1],
-  [4, 16, 3],
-])('%d processes on %d cores get %d threads each for connections', (processCount, coreCount, expected) => {
-  expect(getDefaultThreadCount('client', processCount, coreCount)).toBe(expected);
-});
+  [1, 1, 0, 0],
+  [1, 2, 0, 1],
+  [1, 3, 2, 2],
+  [1, 64, 4, 4],
+  [3, 4, 0, 0],
+  [2, 4, 0, 1],
+  [4, 16, 3, 3],
+])(
+  '%d processes on %d cores each get %d threads for connections, and %d for sealing',
+  (processes, cores, ...counts) => {
+    expect((['client', 'sealer'] as const).map((user) => getDefaultThreadCount(user, processes, cores))).toEqual(
+      counts,
+    );
+  },
+);
 
 test('a rebuild gets a thread although other processes share the cores', () => {
   expect([1, 2].map((coreCount) => getDefaultThreadCount('decoder', 4, coreCount))).toEqual([0, 1]);
@@ -60,6 +83,70 @@ test('the process exits if a thread fails', () => {
     setInterval(() => {}, 1000);`;
   const { status, stderr } = spawnSync(process.execPath, ['-e', script], { encoding: 'utf8', timeout: 20_000 });
   expect([status, stderr]).toEqual([1, expect.stringContaining('Error: injected crash')]);
+});
+
+describe('a body that the event loop reads', () => {
+  const UPLOAD = createUpload(generateData(4 * 2 ** 20 + 12_345));
+
+  /** The source overwrites each chunk that is freed. */
+  function feed({ plan, input, pushLengths }: Upload): { readonly sealing: Sealing; readonly read: () => number } {
+    let [offset, i] = [0, 0];
+    const next = (): Promise<Buffer | null> => {
+      const chunk = Buffer.from(input.subarray(offset, offset + (pushLengths[i++ % pushLengths.length] ?? 1)));
+      offset += chunk.length;
+      return Promise.resolve(chunk.length === 0 ? null : chunk);
+    };
+    const sealing = new FedSealing(threads.running[0]!, { next, free: (chunk) => chunk.fill(0) }, plan);
+    return { sealing, read: () => offset };
+  }
+
+  afterEach(() => expect(threads.running[0]?.userCounts.sealer).toBe(0));
+
+  test('matches the reference, beside other and aborted bodies', async () => {
+    await fc.assert(
+      fc.property(fc.array(arbitraryUpload(CHUNK_BYTES, 5), { minLength: 3, maxLength: 6 }), async (uploads) => {
+        const aborted = feed(UPLOAD).sealing;
+        (await aborted.advance()).stripes.flat().forEach(freeBody);
+        const outcomes = Promise.all(uploads.map((upload) => finishSealing(feed(upload).sealing, upload.plan)));
+        aborted.abort();
+        expect(await outcomes).toEqual(uploads.map(computeExpectedOutcome));
+      }),
+      { numRuns: 3 },
+    );
+  });
+
+  test('is read no further than a window, which shrinks if the thread has many', async () => {
+    const feeds = Array.from({ length: 5 }, () => {
+      const { sealing, read } = feed(UPLOAD);
+      return { sealing, read, progress: sealing.advance() };
+    });
+    for (const { progress } of feeds) (await progress).stripes.flat().forEach(freeBody);
+    expect(feeds.map(({ read }) => Math.floor(read() / CHUNK_BYTES))).toEqual([6, 6, 6, 6, 2]);
+    for (const { sealing } of feeds) sealing.abort();
+  });
+
+  test.each([
+    ['SignatureDoesNotMatch', { awsChunked: { signing: SIGNING } }],
+    ['IncompleteBody', { size: UPLOAD.input.length + 1 }],
+  ])('fails with %s', async (code, options) => {
+    const upload = createUpload(Buffer.from(UPLOAD.input), options);
+    upload.input.fill(0, 1000, 1010);
+    const { sealing } = feed(upload);
+    await expect(finishSealing(sealing, upload.plan)).rejects.toMatchObject({ code });
+    sealing.abort();
+  });
+
+  test('starts a thread only under load, which then takes all but small bodies and those of unknown size', async () => {
+    const pool = createTestThreads();
+    const opensOnThread = (size: number | null): boolean => {
+      const sealing = pool.openSealing({ next: () => Promise.resolve(null) }, { ...UPLOAD.plan, size });
+      sealing?.abort();
+      return sealing !== null;
+    };
+    expect([1, 2, 3, 4].map(() => opensOnThread(DEMAND.bytes / 4))).toEqual([false, false, false, true]);
+    expect([MIN_THREAD_BODY_BYTES, MIN_THREAD_BODY_BYTES - 1, null].map(opensOnThread)).toEqual([true, false, false]);
+    await pool.stop();
+  });
 });
 
 describe('a decoder', () => {

@@ -78,7 +78,7 @@ async function request(length: number, headers = 'Connection: close\r\n'): Promi
 function startSealing({ req, res }: Exchange, plan: SealPlan = UPLOAD.plan): Sealing {
   const body = new RequestBody(req, res, { maxBytes: Infinity, onBytes: () => undefined });
   const sealing = body.toSource(plan.size, { clock, waitToParse: () => Promise.resolve() }).seal?.(plan);
-  if (sealing?.constructor !== Object) throw new Error('Expected the thread to seal the body.');
+  if (!sealing) throw new Error('Expected the thread to seal the body.');
   return sealing;
 }
 

@@ -11,9 +11,8 @@ import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { CHUNK_BYTES } from '../../../common/domain/limits.ts';
 import type { BodySource } from '../../../common/domain/registers/object-operation.ts';
 import { freeBody, freeBuffer } from '../../../common/domain/bodies/body-memory.ts';
-import type { Sealing, SealProgress } from '../../../common/domain/bodies/seal-plan.ts';
-import { SourceSealing, type SealPacing } from '../../../common/seal/source-sealing.ts';
-import type { Clock } from '../../../common/ports/clock.ts';
+import type { Sealing, SealPacing, SealProgress } from '../../../common/domain/bodies/seal-plan.ts';
+import { sleep, type Clock } from '../../../common/ports/clock.ts';
 import {
   checkBodyGuard,
   createRevocationError,
@@ -84,16 +83,16 @@ export class RequestBody implements BodySource {
   }
 
   /** For an upload, whose consumer seals it. If a byte thread owns the connection, the bytes then stay there. */
-  toSource(size: number | null, pacing: SealPacing): BodySource {
+  toSource(size: number | null, context: Pick<SealPacing, 'waitToParse'> & { readonly clock: Clock }): BodySource {
     assert(this.#options.onChunk === undefined, 'the chunks are not needed');
     return {
       size,
       next: () => this.next(),
       free: freeBuffer,
+      pacing: { waitToParse: (bytes) => context.waitToParse(bytes), waitForNextTurn: () => sleep(context.clock, 0) },
       seal: (plan) => {
         const sealing = (this.#sealing = this.#req.seal?.(plan) ?? null);
-        if (sealing === null) return new SourceSealing(this, plan, pacing);
-        return { advance: () => this.#advance(sealing), abort: () => sealing.abort() };
+        return sealing && { advance: () => this.#advance(sealing), abort: () => sealing.abort() };
       },
     };
   }

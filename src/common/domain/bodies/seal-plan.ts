@@ -68,3 +68,10 @@ export interface Sealing {
   /** Frees the cells that `advance` has not returned. A body whose end it has returned still gets its `plaintext`. */
   abort(): void;
 }
+
+/** How an upload that is sealed on the event loop takes turns with the other requests. */
+export interface SealPacing {
+  /** Yields if it is due, given the bytes of very small aws-chunked chunks that remain to be decoded. */
+  waitToParse(restBytes: number): Promise<void>;
+  waitForNextTurn(): Promise<void>;
+}

@@ -2,7 +2,7 @@
  * Requests and outcomes of the register operations between the gateway and the coordinator. A failed write is either
  * `not-applied` (definitely had no effect) or `unknown` (may have been applied).
  */
-import type { Sealing, SealPlan } from '../bodies/seal-plan.ts';
+import type { Sealing, SealPacing, SealPlan } from '../bodies/seal-plan.ts';
 import { DhtError, type ErrorCode } from '../errors/error-catalog.ts';
 import type { OpId } from '../ids.ts';
 import type { Ballot } from './ballot.ts';
@@ -45,8 +45,9 @@ export interface BodySource {
   readonly size?: number | null;
   /** Returns the body's digest once `next` has returned null. If omitted, the consumer computes it. */
   readonly getDigest?: () => string;
-  /** Replaces all calls of `next`. If omitted, the consumer seals what it reads. */
-  readonly seal?: (plan: SealPlan) => Sealing;
+  /** Has the thread that receives the body seal it, in place of all calls of `next`. Returns null if it cannot. */
+  readonly seal?: (plan: SealPlan) => Sealing | null;
+  readonly pacing?: SealPacing;
 }
 
 /** A pull-based sequential reader of a stored body. The consumer must read until null, or cancel. */

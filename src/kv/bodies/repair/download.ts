@@ -25,7 +25,7 @@ import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts'
 import { UNKNOWN_DIGEST } from '../../../common/domain/registers/stored-object.ts';
 import { getDigestAlgorithm } from '../../../common/encoding/body-digest.ts';
 import type { WrongCellTest } from '../../../common/encoding/shard-audit.ts';
-import type { DecoderWorkers } from '../../../common/ports/decoder-workers.ts';
+import type { DecoderWorkers } from '../../../common/ports/byte-workers.ts';
 import type { PeerCaller, PeerTarget } from '../../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicasOf, isRemoved } from '../../../cluster/ring/placement.ts';

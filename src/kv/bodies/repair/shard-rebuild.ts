@@ -21,7 +21,7 @@ import {
 } from '../../../common/encoding/shard-audit.ts';
 import { ShardDecoder } from '../../../common/encoding/shard-decoder.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
-import type { DecoderStream, DecoderWorkers } from '../../../common/ports/decoder-workers.ts';
+import type { DecoderStream, DecoderWorkers } from '../../../common/ports/byte-workers.ts';
 import type { ClusterView, ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import { findReplicasOf, isRemoved } from '../../../cluster/ring/placement.ts';
 import type { BodyIdentity } from '../../../storage/io/store.ts';

@@ -6,7 +6,7 @@ import { BackgroundThrottle, type BackgroundRateOptions } from '../../../common/
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
-import type { DecoderWorkers } from '../../../common/ports/decoder-workers.ts';
+import type { DecoderWorkers } from '../../../common/ports/byte-workers.ts';
 import { declareLabels, type Counter, type Meter } from '../../../common/ports/meter.ts';
 import type { ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import type { Store } from '../../../storage/io/store.ts';

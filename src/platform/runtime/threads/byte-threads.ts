@@ -1,25 +1,36 @@
 /**
- * The byte threads of a process. They own TCP connections, and do the work that grows with the bytes: system calls,
- * TLS, HTTP parsing, sealing and the decoding of shards. Every decision stays on the event loop.
+ * The byte threads of a process. They do the work that grows with the bytes, and every decision stays on the event
+ * loop. Where cores are spare, they own TCP connections, with their system calls, TLS, HTTP parsing and sealing.
+ * Elsewhere they only seal large uploads and decode shards, because a small request costs more through a thread.
  *
  * A thread starts when it is needed, and exits when it has been unused for a while. If one fails, the process exits,
  * because the state of its pool is unknown. Source: docs/internals/decisions.md#byte-threads.
  */
 import { Worker } from 'node:worker_threads';
 import type { ShardSpec } from '../../../common/domain/bodies/erasure-code.ts';
-import type { DecoderStream, DecoderWorkers } from '../../../common/ports/decoder-workers.ts';
+import type { Sealing, SealPlan } from '../../../common/domain/bodies/seal-plan.ts';
+import type { BodySource } from '../../../common/domain/registers/object-operation.ts';
+import type { DecoderStream, DecoderWorkers, Sealers } from '../../../common/ports/byte-workers.ts';
 import { NODE_HEAP } from '../process/node-heap.ts';
 import type { RootCommand, RootReport } from './byte-worker.ts';
 import { Links, ROOT_LINK, type Link } from './links.ts';
+import { FedSealing } from './sealing/fed-sealing.ts';
 import { ThreadDecoder } from './thread-decoders.ts';
 
 /** The event loop cannot keep more than this many busy. */
 const MAX_DEFAULT_THREADS = 4;
-const IDLE_TIMEOUT_MS = 60_000;
+/** With fewer cores for a process, the kernel and the file system's threads need the one that its loop leaves. */
+const MIN_CORES_FOR_CONNECTIONS = 3;
+/** For a smaller body, the messages would cost the event loop about as much as sealing it. */
+export const MIN_THREAD_BODY_BYTES = 512 * 1024;
+/** Bodies start a thread once this many bytes wanted one within the period. That costs as much as hashing them. */
+export const DEMAND = { bytes: 32 * 2 ** 20, periodMs: 5_000 };
+/** By what the thread was started for. Connections come and go, and each start delays one. */
+const IDLE_TIMEOUT_MS = { connections: 60_000, bodies: DEMAND.periodMs };
 /** Another thread starts when each has this many users of one kind. Two uploads on one thread share the MD5 kernel. */
 const USERS_PER_THREAD = 2;
 
-export type ThreadUser = 'client' | 'peer' | 'decoder';
+export type ThreadUser = 'client' | 'peer' | 'sealer' | 'decoder';
 
 export interface ByteThreadsOptions {
   /** A module that calls `runByteWorker`. */
@@ -37,16 +48,21 @@ export interface ByteThreadsOptions {
 export function getDefaultThreadCount(user: ThreadUser, processCount: number, coreCount: number): number {
   // A rebuild saturates only its own process's event loop.
   const cores = user === 'decoder' ? coreCount : Math.floor(coreCount / processCount);
+  if (isConnection(user) && cores < MIN_CORES_FOR_CONNECTIONS) return 0;
   return Math.max(0, Math.min(cores - 1, MAX_DEFAULT_THREADS));
+}
+
+function isConnection(user: ThreadUser): boolean {
+  return user === 'client' || user === 'peer';
 }
 
 export class ByteThread {
   readonly root: Link<RootCommand>;
-  readonly userCounts: Record<ThreadUser, number> = { client: 0, peer: 0, decoder: 0 };
+  readonly userCounts: Record<ThreadUser, number> = { client: 0, peer: 0, sealer: 0, decoder: 0 };
   readonly #worker: Worker;
   readonly #idleTimer: NodeJS.Timeout;
 
-  constructor({ workerUrl, idleTimeoutMs = IDLE_TIMEOUT_MS }: ByteThreadsOptions, onIdle: () => void) {
+  constructor(workerUrl: URL, idleTimeoutMs: number, onIdle: () => void) {
     // Without a listener for "error", the thread's uncaught exception is one of the event loop too.
     this.#worker = new Worker(workerUrl, { name: 'bytes' });
     const links = new Links(this.#worker, 'loop');
@@ -80,10 +96,11 @@ export class ByteThread {
   }
 }
 
-export class ByteThreads implements DecoderWorkers {
+export class ByteThreads implements Sealers, DecoderWorkers {
   readonly #options: ByteThreadsOptions;
   /** Oldest first. */
   readonly #threads = new Set<ByteThread>();
+  #demand = { bytes: 0, sinceMs: -Infinity };
 
   constructor(options: ByteThreadsOptions) {
     this.#options = options;
@@ -100,17 +117,24 @@ export class ByteThreads implements DecoderWorkers {
   /**
    * Returns the thread with the fewest such users, or null if the event loop should do the work. The load is no guide,
    * because a client opens its connections before it uses them, and they cannot move later.
+   *
+   * @param bytes - The size of a body. A connection always justifies a new thread.
    */
-  choose(user: ThreadUser): ByteThread | null {
+  choose(user: ThreadUser, bytes = Infinity): ByteThread | null {
     const max = this.getThreadsMax(user);
     const threads = this.running.slice(0, max);
     const [best] = threads.toSorted((a, b) => a.userCounts[user] - b.userCounts[user]);
     const isShort = best === undefined || best.userCounts[user] >= USERS_PER_THREAD;
-    return isShort && threads.length < max ? this.#start() : (best ?? null);
+    return isShort && threads.length < max && this.#isInDemand(bytes) ? this.#start(user) : (best ?? null);
+  }
+
+  openSealing(source: BodySource, plan: SealPlan): Sealing | null {
+    const thread = plan.size !== null && plan.size >= MIN_THREAD_BODY_BYTES ? this.choose('sealer', plan.size) : null;
+    return thread && new FedSealing(thread, source, plan);
   }
 
   openDecoder(spec: ShardSpec): DecoderStream | null {
-    const thread = this.choose('decoder');
+    const thread = this.choose('decoder', spec.size);
     return thread && new ThreadDecoder(thread.root, spec, thread.addUser('decoder'));
   }
 
@@ -119,10 +143,19 @@ export class ByteThreads implements DecoderWorkers {
     await Promise.all(this.running.map((thread) => this.#stop(thread)));
   }
 
-  #start(): ByteThread {
+  #isInDemand(bytes: number): boolean {
+    const nowMs = performance.now();
+    if (nowMs - this.#demand.sinceMs > DEMAND.periodMs) this.#demand = { bytes: 0, sinceMs: nowMs };
+    if ((this.#demand.bytes += bytes) < DEMAND.bytes) return false;
+    this.#demand = { bytes: 0, sinceMs: nowMs };
+    return true;
+  }
+
+  #start(user: ThreadUser): ByteThread {
+    const { workerUrl, idleTimeoutMs = IDLE_TIMEOUT_MS[isConnection(user) ? 'connections' : 'bodies'] } = this.#options;
     // V8 does not count the thread's pool, which stays resident until the event loop's views are collected.
     const onIdle = (): void => void this.#stop(thread).then(() => setImmediate(() => NODE_HEAP.collectGarbage()));
-    const thread = new ByteThread(this.#options, onIdle);
+    const thread = new ByteThread(workerUrl, idleTimeoutMs, onIdle);
     this.#threads.add(thread);
     return thread;
   }

@@ -7,9 +7,10 @@ import type { OpenServer } from './http/messages.ts';
 import { relayServer } from './http/server-relay.ts';
 import { Links, ROOT_LINK } from './links.ts';
 import { StreamRelay, type OpenStream } from './peers/stream-relay.ts';
+import { serveSealer, type OpenSealer } from './sealing/fed-sealing.ts';
 import { serveDecoder, type OpenDecoder } from './thread-decoders.ts';
 
-export type RootCommand = OpenServer | OpenStream | OpenDecoder;
+export type RootCommand = OpenServer | OpenStream | OpenSealer | OpenDecoder;
 
 /** The thread's first message. */
 export interface RootReport {
@@ -26,6 +27,8 @@ export function runByteWorker(formatErrorResponse: ErrorResponseFormatter): void
         return relayServer(links, command, formatErrorResponse);
       case 'stream':
         return void new StreamRelay(links, command);
+      case 'sealer':
+        return serveSealer(links, command);
       case 'decoder':
         return serveDecoder(links, command);
       default:

@@ -15,7 +15,7 @@ import {
   type ExportedChunk,
   type Pool,
 } from '../../../common/domain/bodies/body-memory.ts';
-import { sumLengths } from '../../../common/encoding/bytes.ts';
+import { copyBytes, sumLengths } from '../../../common/encoding/bytes.ts';
 import { CHUNK_BYTES } from '../../../common/domain/limits.ts';
 
 /** The link that exists from the start. */
@@ -94,10 +94,9 @@ export class Links {
       const chunk = allocateCell(Math.min(rest, CHUNK_BYTES), rest < MIN_UNSHARED_BUFFER_BYTES ? null : this.pool);
       for (let filled = 0; filled < chunk.length;) {
         const part = parts[index] as Uint8Array;
-        const length = Math.min(part.length - offset, chunk.length - filled);
-        // Between shared memories, an unaligned `copy` or `set` would be ten times slower.
-        if (length > 0) chunk.fill(part.subarray(offset, offset + length), filled, (filled += length));
-        if ((offset += length) === part.length) [index, offset] = [index + 1, 0];
+        const copied = copyBytes(part, offset, chunk, filled);
+        filled += copied;
+        if ((offset += copied) === part.length) [index, offset] = [index + 1, 0];
       }
       chunks.push(chunk);
     }

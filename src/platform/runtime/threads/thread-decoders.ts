@@ -4,7 +4,7 @@ import type { ShardSpec } from '../../../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { checkCodec, type Cell } from '../../../common/encoding/reed-solomon.ts';
 import { ShardDecoder } from '../../../common/encoding/shard-decoder.ts';
-import type { DecoderStream } from '../../../common/ports/decoder-workers.ts';
+import type { DecoderStream } from '../../../common/ports/byte-workers.ts';
 import type { Link, Links, Receiver } from './links.ts';
 
 export interface OpenDecoder {

@@ -2,10 +2,7 @@ import { hash } from 'node:crypto';
 import { beforeAll, expect, jest, test } from '@jest/globals';
 import { countAllocatedChunks } from '../../../../src/common/domain/bodies/body-memory.ts';
 import { CHUNK_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { SealPlan } from '../../../../src/common/domain/bodies/seal-plan.ts';
 import { SealedSource } from '../../../../src/common/seal/sealed-source.ts';
-import { SourceSealing } from '../../../../src/common/seal/source-sealing.ts';
-import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { reclaimLeakedChunks } from '../../../support/chunk-pool.ts';
 import { generateData } from '../../../support/sealed-uploads.ts';
 import { createReader, readAll } from '../../model/encryption/read-helpers.ts';
@@ -42,9 +39,9 @@ test('yields between small aws-chunked chunks, and reports only the decoded byte
   let reportedBytes = 0;
   const onPlaintext = (bytes: number): Promise<void> => Promise.resolve(void (reportedBytes += bytes));
   const reader = createReader(input, input.length);
-  const seal = (plan: SealPlan) => new SourceSealing(reader, plan, { clock: new NodeClock(), waitToParse: pace });
+  const pacing = { waitToParse: pace, waitForNextTurn: () => Promise.resolve() };
   const options = { awsChunked: { signing: null }, onPlaintext };
-  expect((await readAll(new SealedSource({ ...reader, seal }, options))).toString()).toBe('x'.repeat(1000));
+  expect((await readAll(new SealedSource({ ...reader, pacing }, options))).toString()).toBe('x'.repeat(1000));
   expect([pace.mock.calls.length, reportedBytes]).toEqual([7, 1000]);
 });
 

@@ -1,6 +1,6 @@
 /** A byte thread's end of one request and its response. It carries out the commands of proxy-exchange.ts. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { freeBody } from '../../../../common/domain/bodies/body-memory.ts';
+import { freeBody, freeBuffer } from '../../../../common/domain/bodies/body-memory.ts';
 import { assertNever } from '../../../../common/domain/errors/assert.ts';
 import { sumLengths } from '../../../../common/encoding/bytes.ts';
 import { ResponseWriter } from '../../../../common/pacing/response-writer.ts';
@@ -8,6 +8,7 @@ import { discardBody } from '../../../../common/pacing/socket-progress.ts';
 import type { HttpExchange } from '../../http/http-connection.ts';
 import { NodeClock } from '../../node-clock.ts';
 import type { Link, Receiver } from '../links.ts';
+import { SealRelay } from '../sealing/seal-relay.ts';
 import {
   BODY_WINDOW_BYTES,
   type ConnectionReport,
@@ -17,7 +18,6 @@ import {
   type ResponseHead,
   type ResponsePart,
 } from './messages.ts';
-import { SealRelay } from './seal-relay.ts';
 
 /** As much as node:http buffers for a request that is not being read. */
 const MAX_UNASKED_BYTES = 64 * 1024;
@@ -84,7 +84,7 @@ export class ExchangeRelay {
         this.#acknowledgedBytes = command.bytes;
         return this.#forward();
       case 'seal':
-        return void (this.#sealing = new SealRelay(this.#req, command.plan, this.#link));
+        return void (this.#sealing = new SealRelay(this.#req, freeBuffer, command.plan, this.#link));
       case 'consumed':
         return this.#sealing?.acknowledge(command.inputBytes);
       case 'abort-sealing':

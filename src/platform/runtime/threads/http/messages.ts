@@ -5,12 +5,11 @@
 import type { X509Certificate } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
-import type { PlaintextSummary, SealPlan, StoredSummary } from '../../../../common/domain/bodies/seal-plan.ts';
-import type { ModelError } from '../../../../common/domain/errors/model-error.ts';
 import { CHUNK_BYTES } from '../../../../common/domain/limits.ts';
 import type { HttpResponse, ResponseHeaders } from '../../../../common/ports/http-exchange.ts';
 import type { HttpProtocolOptions } from '../../http/http-protocol.ts';
 import type { TlsIdentity } from '../../http/tls-identity.ts';
+import type { SealCommand, SealReport } from '../sealing/seal-relay.ts';
 
 /** The thread stops reading a body that it does not seal when this much of it is unacknowledged. */
 export const BODY_WINDOW_BYTES = CHUNK_BYTES;
@@ -72,28 +71,12 @@ export type ExchangeCommand =
   | { readonly kind: 'continue' }
   /** Asks for the body as it is, and acknowledges the total so far. It ends any sealing. */
   | { readonly kind: 'read'; readonly bytes: number }
-  | { readonly kind: 'seal'; readonly plan: SealPlan }
-  /** Acknowledges the stripes up to this much input. */
-  | { readonly kind: 'consumed'; readonly inputBytes: number }
-  | { readonly kind: 'abort-sealing' };
-
-export type SealReport =
-  /** The cells of whole stripes are attached. */
-  | {
-      readonly kind: 'sealed';
-      readonly checksums: readonly (readonly number[])[];
-      readonly inputBytes: number;
-      readonly plaintextBytes: number;
-      /** Set at the end of the body. "digests" is then certain to follow before "closed". */
-      readonly stored: StoredSummary | null;
-    }
-  | { readonly kind: 'digests'; readonly plaintext: PlaintextSummary }
-  | ({ readonly kind: 'rejected' } & Pick<ModelError, 'code' | 'message'>);
+  | SealCommand;
 
 export type ExchangeReport =
   | SealReport
   | { readonly kind: 'body'; readonly isEnd: boolean }
   /** "written" acknowledges the oldest "write". */
   | { readonly kind: 'written' | 'timeout' }
-  /** The last report: the response has been sent, or the connection has closed. */
+  /** The last report: the response has been sent, or the connection has closed. It follows any "digests". */
   | { readonly kind: 'finished' | 'closed' };

@@ -4,8 +4,9 @@ import { Readable } from 'node:stream';
 import type { Sealing, SealPlan } from '../../../../common/domain/bodies/seal-plan.ts';
 import type { HttpRequest, HttpSocket } from '../../../../common/ports/http-exchange.ts';
 import type { Link } from '../links.ts';
-import { BODY_WINDOW_BYTES, type ExchangeCommand, type RequestHead, type SealReport } from './messages.ts';
-import { ProxySealing } from './proxy-sealing.ts';
+import { ProxySealing } from '../sealing/proxy-sealing.ts';
+import type { SealReport } from '../sealing/seal-relay.ts';
+import { BODY_WINDOW_BYTES, type ExchangeCommand, type RequestHead } from './messages.ts';
 
 export class ProxyRequest extends Readable implements HttpRequest {
   readonly method: string | undefined;

@@ -1,9 +1,10 @@
 /** A byte thread's end of a connection to a peer. It does the I/O and the TLS; framing stays on the event loop. */
 import type { Socket } from 'node:net';
-import { allocateCell, freeBody, truncateChunk } from '../../../../common/domain/bodies/body-memory.ts';
+import { freeBody } from '../../../../common/domain/bodies/body-memory.ts';
 import { getErrnoCode, getErrorMessage } from '../../../../common/domain/errors/caught-errors.ts';
 import { CHUNK_BYTES } from '../../../../common/domain/limits.ts';
 import type { RejectedConnection } from '../../../../common/ports/byte-network.ts';
+import { CellFiller } from '../../../../common/seal/cell-filler.ts';
 import { NodeStream } from '../../network/node-stream.ts';
 import { createAuthenticator, dialPeer, type DialOptions } from '../../network/peer-sockets.ts';
 import type { Link, Links, Receiver } from '../links.ts';
@@ -42,8 +43,7 @@ export class StreamRelay {
   readonly #outgoing: { readonly chunk: Buffer; readonly endBytes: number }[] = [];
   #writtenBytes = 0;
   #flushedBytes = 0;
-  #incoming: Buffer | null = null;
-  #incomingLength = 0;
+  readonly #incoming = new CellFiller(CHUNK_BYTES);
   #receivedBytes = 0;
   #windowEndBytes = 0;
 
@@ -105,18 +105,15 @@ export class StreamRelay {
 
   readonly #onBytes = (bytes: Buffer): void => {
     for (let offset = 0; offset < bytes.length;) {
-      const copied = bytes.copy((this.#incoming ??= allocateCell(CHUNK_BYTES)), this.#incomingLength, offset);
-      offset += copied;
-      if ((this.#incomingLength += copied) === CHUNK_BYTES) this.#report();
+      offset += this.#incoming.fill(bytes, offset);
+      if (this.#incoming.isFull) this.#report();
     }
     if ((this.#receivedBytes += bytes.length) >= this.#windowEndBytes) this.#stream?.pause();
-    if (this.#incoming !== null) this.#link.links.collectLater(this.#report);
+    if (!this.#incoming.isEmpty) this.#link.links.collectLater(this.#report);
   };
 
   readonly #report = (): void => {
-    const chunks = this.#incoming === null ? [] : [truncateChunk(this.#incoming, this.#incomingLength)];
-    this.#incoming = null;
-    this.#incomingLength = 0;
+    const chunks = this.#incoming.isEmpty ? [] : [this.#incoming.take()];
     this.#link.send({ kind: 'progress', flushedBytes: this.#flushedBytes }, chunks);
   };
 }

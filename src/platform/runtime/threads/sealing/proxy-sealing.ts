@@ -5,21 +5,22 @@ import { DhtError } from '../../../../common/domain/errors/error-catalog.ts';
 import { ModelError } from '../../../../common/domain/errors/model-error.ts';
 import { rememberChecksums } from '../../../../common/encoding/checksum.ts';
 import type { Link } from '../links.ts';
-import type { ExchangeCommand, SealReport } from './messages.ts';
+import type { SealCommand, SealReport } from './seal-relay.ts';
 
 export class ProxySealing implements Sealing {
-  readonly #link: Link<ExchangeCommand>;
+  readonly #link: Pick<Link<SealCommand>, 'send'>;
   readonly #plan: SealPlan;
   readonly #plaintext = Promise.withResolvers<PlaintextSummary>();
   /** What `advance` has yet to return. */
   #progress: SealProgress | null = null;
   /** The input up to the progress that it has returned last, or null before the first call. */
   #returnedBytes: number | null = null;
+  #isRequested = false;
   #hasEnded = false;
   #error: Error | null = null;
   #wake: (() => void) | null = null;
 
-  constructor(link: Link<ExchangeCommand>, plan: SealPlan) {
+  constructor(link: Pick<Link<SealCommand>, 'send'>, plan: SealPlan) {
     this.#link = link;
     this.#plan = plan;
   }
@@ -28,18 +29,29 @@ export class ProxySealing implements Sealing {
     return this.#wake !== null;
   }
 
-  async advance(): Promise<SealProgress> {
-    if (this.#error !== null) throw this.#error;
-    // The caller has now consumed the previous stripes.
+  /** Whether `advance` would not wait. */
+  get isReady(): boolean {
+    return this.#progress !== null || this.#error !== null;
+  }
+
+  /** Starts the sealer, or tells it that the caller has consumed the previous stripes. */
+  request(): void {
+    if (this.#isRequested || this.#error !== null) return;
+    this.#isRequested = true;
     if (this.#returnedBytes === null) this.#link.send({ kind: 'seal', plan: this.#plan });
     else if (!this.#hasEnded) this.#link.send({ kind: 'consumed', inputBytes: this.#returnedBytes });
-    if (this.#progress === null)
+  }
+
+  async advance(): Promise<SealProgress> {
+    this.request();
+    if (!this.isReady)
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
     const progress = this.#progress;
     if (progress === null) throw this.#error ?? createAbortError();
     this.#progress = null;
+    this.#isRequested = false;
     this.#returnedBytes = progress.inputBytes;
     return progress;
   }

@@ -1,23 +1,43 @@
-/** Seals a request body on the byte thread that receives it, as far ahead of the event loop as a window allows. */
-import type { IncomingMessage } from 'node:http';
-import { freeBuffer } from '../../../../common/domain/bodies/body-memory.ts';
-import type { SealPlan, StoredSummary } from '../../../../common/domain/bodies/seal-plan.ts';
+/** Seals a body on a byte thread, as far ahead of the event loop as a window allows. */
+import type { Readable } from 'node:stream';
+import type { PlaintextSummary, SealPlan, StoredSummary } from '../../../../common/domain/bodies/seal-plan.ts';
 import { ModelError } from '../../../../common/domain/errors/model-error.ts';
 import { getRunningChecksums } from '../../../../common/encoding/checksum.ts';
 import { BodySealer } from '../../../../common/seal/body-sealer.ts';
 import type { Link } from '../links.ts';
-import type { SealReport } from './messages.ts';
 
-/** The input whose stripes may wait for the event loop. Input that yields no stripe is reported in such steps too. */
+export type SealCommand =
+  | { readonly kind: 'seal'; readonly plan: SealPlan }
+  /** Acknowledges the stripes up to this much input. */
+  | { readonly kind: 'consumed'; readonly inputBytes: number }
+  | { readonly kind: 'abort-sealing' };
+
+export type SealReport =
+  /** The cells of whole stripes are attached. */
+  | {
+      readonly kind: 'sealed';
+      readonly checksums: readonly (readonly number[])[];
+      readonly inputBytes: number;
+      readonly plaintextBytes: number;
+      /** Set at the end of the body. "digests" is then certain to follow. */
+      readonly stored: StoredSummary | null;
+    }
+  | { readonly kind: 'digests'; readonly plaintext: PlaintextSummary }
+  | ({ readonly kind: 'rejected' } & Pick<ModelError, 'code' | 'message'>);
+
+/** The input whose stripes may wait for the event loop. */
 const WINDOW_BYTES = 2 ** 20;
+/** This much input is reported even if it has completed no stripe. */
+export const REPORT_BYTES = WINDOW_BYTES / 2;
 /** Beyond this total, an upload gets no further than one report. Each can always make that, so none starves another. */
 const THREAD_WINDOW_BYTES = 12 * 2 ** 20;
 
 let totalUnacknowledgedBytes = 0;
 
 export class SealRelay {
-  readonly #req: IncomingMessage;
+  readonly #input: Readable;
   readonly #link: Pick<Link<SealReport>, 'send'>;
+  readonly #free: (chunk: Buffer) => void;
   readonly #sealer: BodySealer;
   #state: 'reading' | 'ended' | 'closed' = 'reading';
   /** Whether the rest of a read waits for the next turn. */
@@ -26,11 +46,13 @@ export class SealRelay {
   #reportedBytes = 0;
   #acknowledgedBytes = 0;
 
-  constructor(req: IncomingMessage, plan: SealPlan, link: Pick<Link<SealReport>, 'send'>) {
-    this.#req = req;
+  /** @param free - Gets each chunk of the input once it has been consumed. */
+  constructor(input: Readable, free: (chunk: Buffer) => void, plan: SealPlan, link: Pick<Link<SealReport>, 'send'>) {
+    this.#input = input;
+    this.#free = free;
     this.#link = link;
     this.#sealer = new BodySealer(plan);
-    req.on('data', this.#push).on('end', this.#end);
+    input.on('data', this.#push).on('end', this.#end);
   }
 
   acknowledge(inputBytes: number): void {
@@ -40,28 +62,30 @@ export class SealRelay {
     if (this.#state === 'reading') this.#regulate();
   }
 
-  /** Sends the digests of a body that has ended, and otherwise aborts. The request is left paused. */
+  /** Sends the digests of a body that has ended, and otherwise aborts. The input is left paused. */
   close(): void {
     if (this.#state === 'closed') return;
     if (this.#state === 'ended') this.#link.send({ kind: 'digests', plaintext: this.#sealer.finish() });
     else this.#sealer.abort();
     this.#state = 'closed';
     totalUnacknowledgedBytes -= this.#reportedBytes - this.#acknowledgedBytes;
-    this.#req.off('data', this.#push).off('end', this.#end).pause();
+    this.#input.off('data', this.#push).off('end', this.#end).pause();
   }
 
-  readonly #push = (bytes: Buffer): void =>
+  readonly #push = (bytes: Buffer, offset = 0): void => {
+    this.#isYielding = false;
     this.#attempt(() => {
-      const consumed = this.#sealer.push(bytes);
+      const consumed = this.#sealer.push(offset === 0 ? bytes : bytes.subarray(offset));
       this.#inputBytes += consumed;
       // A body of very small aws-chunked chunks takes turns with the others.
-      this.#isYielding = consumed < bytes.length;
-      if (this.#isYielding) setImmediate(this.#push, bytes.subarray(consumed));
-      else freeBuffer(bytes);
+      this.#isYielding = offset + consumed < bytes.length;
+      if (this.#isYielding) setImmediate(this.#push, bytes, offset + consumed);
       this.#report(null);
-      if (this.#req.readableEnded) this.#end();
+      if (this.#input.readableEnded) this.#end();
       else this.#regulate();
     });
+    if (!this.#isYielding) this.#free(bytes);
+  };
 
   readonly #end = (): void =>
     this.#attempt(() => {
@@ -85,7 +109,7 @@ export class SealRelay {
   #report(stored: StoredSummary | null): void {
     const cells = this.#sealer.take().flat();
     const inputBytes = this.#inputBytes;
-    if (cells.length === 0 && stored === null && inputBytes - this.#reportedBytes < WINDOW_BYTES) return;
+    if (cells.length === 0 && stored === null && inputBytes - this.#reportedBytes < REPORT_BYTES) return;
     totalUnacknowledgedBytes += inputBytes - this.#reportedBytes;
     this.#reportedBytes = inputBytes;
     const checksums = cells.map(getRunningChecksums);
@@ -94,7 +118,7 @@ export class SealRelay {
 
   #regulate(): void {
     const windowBytes = totalUnacknowledgedBytes < THREAD_WINDOW_BYTES ? WINDOW_BYTES : 1;
-    if (this.#isYielding || this.#reportedBytes - this.#acknowledgedBytes >= windowBytes) this.#req.pause();
-    else this.#req.resume();
+    if (this.#isYielding || this.#reportedBytes - this.#acknowledgedBytes >= windowBytes) this.#input.pause();
+    else this.#input.resume();
   }
 }

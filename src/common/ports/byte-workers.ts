@@ -1,5 +1,12 @@
-/** Chooses the thread that recomputes a missing shard. Without this port, callers do it in place. */
+/** Chooses the thread for the per-byte work of uploads and rebuilds. Without these ports, callers do it in place. */
 import type { ShardSpec } from '../domain/bodies/erasure-code.ts';
+import type { Sealing, SealPlan } from '../domain/bodies/seal-plan.ts';
+import type { BodySource } from '../domain/registers/object-operation.ts';
+
+export interface Sealers {
+  /** Returns null if the caller should seal in place. */
+  openSealing(source: BodySource, plan: SealPlan): Sealing | null;
+}
 
 /** A `ShardDecoder` in a worker. Calls must not overlap. */
 export interface DecoderStream {
