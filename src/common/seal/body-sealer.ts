@@ -43,7 +43,7 @@ export class BodySealer {
     const { awsChunked, algorithms, key, storedAlgorithm } = plan;
     this.#plan = plan;
     this.#decoder = awsChunked && new AwsChunkedDecoder(awsChunked.signing);
-    this.#md5 = algorithms.includes('MD5') ? startMd5() : null;
+    this.#md5 = algorithms.includes('MD5') ? startMd5(plan.size) : null;
     this.#digests = new DigestSet(
       algorithms.filter((name) => name !== 'MD5' && (key !== null || name !== storedAlgorithm)),
     );

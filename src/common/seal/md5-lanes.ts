@@ -35,13 +35,35 @@ const BLOCK_BYTES = 64;
 /** 2 MiB, which is as much as one turn of the event loop reads from a socket. */
 const MAX_STREAM_CHUNKS = 8;
 const MAX_TOTAL_CHUNKS = 48;
+/** On some processors, one lane is far slower than OpenSSL. A smaller body gains more from being hashed late. */
+const MIN_LONE_BYTES = 4 * 2 ** 20;
 
 /** Loaded on first use. Null if the kernel is unavailable or faulty. */
 let lanes: Lanes | null | undefined;
 
-export function startMd5(): Md5 {
+/** The streams that have been neither finished nor aborted. */
+let openCount = 0;
+
+/** @param size - In bytes, if it is known. */
+export function startMd5(size: number | null = null): Md5 {
   if (lanes === undefined) lanes = loadLanes();
-  if (lanes !== null) return new Md5Stream(lanes);
+  const isAlone = openCount === 0 && size !== null && size >= MIN_LONE_BYTES;
+  const inner = lanes === null || isAlone ? startOpenSsl() : new Md5Stream(lanes);
+  let isOpen = true;
+  const close = <T>(result: T): T => {
+    if (isOpen) openCount--;
+    isOpen = false;
+    return result;
+  };
+  openCount++;
+  return {
+    update: (bytes) => inner.update(bytes),
+    finish: () => close(inner.finish()),
+    abort: () => close(inner.abort()),
+  };
+}
+
+function startOpenSsl(): Md5 {
   const state = createHash('md5');
   return { update: (bytes) => void state.update(bytes), finish: () => state.digest('hex'), abort: () => undefined };
 }

@@ -121,7 +121,7 @@ describe('a body that the event loop reads', () => {
       return { sealing, read, progress: sealing.advance() };
     });
     for (const { progress } of feeds) (await progress).stripes.flat().forEach(freeBody);
-    expect(feeds.map(({ read }) => Math.floor(read() / CHUNK_BYTES))).toEqual([6, 6, 6, 6, 2]);
+    expect(feeds.map(({ read }) => Math.floor(read() / CHUNK_BYTES))).toEqual([10, 10, 10, 10, 2]);
     for (const { sealing } of feeds) sealing.abort();
   });
 

@@ -21,7 +21,7 @@ import { CHUNK_BYTES } from '../../../common/domain/limits.ts';
 /** The link that exists from the start. */
 export const ROOT_LINK = 0;
 /** With this many, the other side should not have to wait for the end of the turn. */
-const MAX_BATCH_CHUNKS = 4;
+const MAX_BATCH_CHUNKS = 2;
 const NO_CHUNKS: readonly Buffer[] = [];
 
 export type Receiver<Message> = (message: Message, chunks: readonly Buffer[]) => void;

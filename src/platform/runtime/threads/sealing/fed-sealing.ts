@@ -23,7 +23,7 @@ interface SealerThread {
 }
 
 /** The input whose stripes have not been returned. */
-const WINDOW_BYTES = 3 * REPORT_BYTES;
+const WINDOW_BYTES = 5 * REPORT_BYTES;
 /** With more uploads than this, the thread is kept busy although each has only one report's worth of input. */
 const MAX_UPLOADS_WITH_WINDOW = 4;
 
