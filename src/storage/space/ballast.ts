@@ -5,6 +5,8 @@
  *
  * Preallocating log segments was rejected because it protects only the active segment.
  */
+import { allocateChunk, freeBody } from '../../common/domain/bodies/body-memory.ts';
+import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -126,7 +128,7 @@ export class Ballast {
         // Reuse the random data to save CPU, but stamp each page with its offset to defeat deduplication.
         for (let offset = 0; offset + PAGE_BYTES <= chunk.length; offset += PAGE_BYTES)
           chunk.writeDoubleLE(this.#bytes + offset, offset);
-        await file.write(this.#bytes, [chunk]);
+        await writeDirectly(file, this.#bytes, chunk);
         this.#bytes += chunk.length;
         await this.#deps.sleeper.wait(pauseMs);
       }
@@ -135,6 +137,18 @@ export class Ballast {
       await file.close();
     }
   }
+}
+
+/** Chunks of the pool bypass the page cache, which would cost more CPU time than the uploads that the ballast follows. */
+async function writeDirectly(file: DiskFile, position: number, bytes: Buffer): Promise<void> {
+  const chunks: Buffer[] = [];
+  for (let offset = 0; offset < bytes.length; offset += CHUNK_BYTES) {
+    const chunk = allocateChunk(Math.min(CHUNK_BYTES, bytes.length - offset));
+    bytes.copy(chunk, 0, offset);
+    chunks.push(chunk);
+  }
+  await file.write(position, chunks);
+  chunks.forEach(freeBody);
 }
 
 /** For startup, before there is a guard. Retries an operation that is out of space until the ballast is used up. */
