@@ -13,7 +13,8 @@
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const MIN_NODE_MAJOR = 26;
+/** The byte threads need a version that can transfer a socket. */
+const MIN_NODE = '26.10';
 const STARTUP_FLAGS = [
   // Keeps the heap small.
   '--max-semi-space-size=8',
@@ -33,9 +34,11 @@ function fail(message) {
   process.exit(1);
 }
 
-if (Number.parseInt(process.versions.node, 10) < MIN_NODE_MAJOR) {
+const [major, minor] = process.versions.node.split('.').map(Number);
+const [minMajor, minMinor] = MIN_NODE.split('.').map(Number);
+if (major < minMajor || (major === minMajor && minor < minMinor)) {
   fail(
-    `Node ${MIN_NODE_MAJOR} or later is required (found ${process.versions.node}). Run bin/dht, which uses the ` +
+    `Node ${MIN_NODE} or later is required (found ${process.versions.node}). Run bin/dht, which uses the ` +
       'Node binary that npm installs as an optional dependency',
   );
 }

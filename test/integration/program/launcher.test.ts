@@ -62,7 +62,7 @@ test('reports an unsupported Node version and suggests the shell launcher', () =
     'data:text/javascript,Object.defineProperty(process,"versions",{value:{node:"20.20.2"}})',
   );
   expect([status, stdout]).toEqual([1, '']);
-  expect(stderr).toMatch(/^dht: Node 26 or later is required \(found 20\.20\.2\)\. .*bin\/dht,.*\n$/);
+  expect(stderr).toMatch(/^dht: Node 26\.10 or later is required \(found 20\.20\.2\)\. .*bin\/dht,.*\n$/);
 });
 
 test('runs CLI commands without re-executing', () => {
