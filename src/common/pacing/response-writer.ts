@@ -1,4 +1,5 @@
 /** Writes the chunks of a streamed response with backpressure. Each chunk is one write, except over TLS. */
+import { isMovable } from '../domain/bodies/body-memory.ts';
 import { elapsedMs } from '../domain/instant.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { HttpResponse } from '../ports/http-exchange.ts';
@@ -40,14 +41,19 @@ export class ResponseWriter {
   /**
    * Resolves when the response has room for more, or has closed. Calls must not overlap.
    *
-   * @param free - Called at most once, when the socket no longer uses the chunk.
+   * @param free - Called at most once, when the socket no longer uses the chunk. Omitted if the caller does not own it.
    */
-  async write(chunk: Buffer, free: (chunk: Buffer) => void, onBytes?: (count: number) => void): Promise<void> {
+  async write(chunk: Buffer, free?: (chunk: Buffer) => void, onBytes?: (count: number) => void): Promise<void> {
+    if (this.#res.move !== undefined && free !== undefined && isMovable(chunk) && !this.#isDisconnected) {
+      onBytes?.(chunk.length);
+      if (!this.#res.move(chunk)) await this.#waitForDrain();
+      return free(chunk);
+    }
     let isFreed = false;
     const onWritten = (error?: Error | null): void => {
       if (isFreed || (error !== undefined && error !== null)) return;
       isFreed = true;
-      free(chunk);
+      free?.(chunk);
     };
     const { length } = chunk;
     for (let offset = 0; offset < length && !this.#isDisconnected;) {
@@ -56,13 +62,16 @@ export class ResponseWriter {
       this.#sentBytes += part.length;
       onBytes?.(part.length);
       const startedAt = this.#clock.monotonicNow();
-      if (!this.#res.write(part, offset === length ? onWritten : undefined))
-        await this.raceDisconnect((resolve) => this.#res.once('drain', () => resolve(null)));
+      if (!this.#res.write(part, offset === length ? onWritten : undefined)) await this.#waitForDrain();
       this.#isFast =
         this.#sentBytes >= FAST_THRESHOLD_BYTES && elapsedMs(startedAt, this.#clock.monotonicNow()) < FAST_DRAIN_MS;
     }
     // Otherwise the chunks of closed sockets would accumulate until the next garbage collection.
     if (this.#isDisconnected) onWritten();
+  }
+
+  #waitForDrain(): Promise<null> {
+    return this.raceDisconnect<null>((resolve) => this.#res.once('drain', () => resolve(null)));
   }
 
   /** Like `new Promise`, but resolves to null once the response has closed. Must not overlap with another call. */

@@ -74,6 +74,8 @@ export interface HttpResponse {
   writeContinue(): void;
   writeHead(status: number, headers?: ResponseHeaders): this;
   write(data: Buffer | string, onWritten?: (error?: Error | null) => void): boolean;
+  /** Like `write`, but moves the chunk's memory to the thread that sends it. The chunk is then empty. */
+  move?(chunk: Buffer): boolean;
   end(data?: Buffer | string): unknown;
   end(text: string, encoding: 'latin1'): unknown;
   destroy(): unknown;

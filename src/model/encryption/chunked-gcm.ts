@@ -7,7 +7,7 @@
  * @see Hoang et al., "Online Authenticated-Encryption and its Nonce-Reuse Misuse-Resistance", section 7
  */
 import { createDecipheriv } from 'node:crypto';
-import { allocateBuffer, freeBody, freeBuffer } from '../../common/domain/bodies/body-memory.ts';
+import { allocateBuffer, allowMove, freeBody, freeBuffer } from '../../common/domain/bodies/body-memory.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
 import {
@@ -90,7 +90,7 @@ class DecryptingReader implements BodyReader {
         if (ciphertext === null && this.#offset === this.#end) return null;
         if (ciphertext === null || this.#offset + ciphertext.length > this.#end) throw createTamperingError();
         const plaintext = this.#decrypt(ciphertext);
-        if (plaintext.length > 0) return plaintext;
+        if (plaintext.length > 0) return allowMove(plaintext);
       } catch (error) {
         this.#fail(error as Error);
       } finally {

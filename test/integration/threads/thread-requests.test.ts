@@ -8,7 +8,7 @@ import { afterEach, describe, expect, test } from '@jest/globals';
 import { collectBody } from '../../../src/api/http/bodies/body-collector.ts';
 import { RequestBody } from '../../../src/api/http/bodies/request-body.ts';
 import { ResponseBody } from '../../../src/api/http/bodies/response-body.ts';
-import { freeBody } from '../../../src/common/domain/bodies/body-memory.ts';
+import { allowMove, freeBody } from '../../../src/common/domain/bodies/body-memory.ts';
 import type { Sealing, SealPlan } from '../../../src/common/domain/bodies/seal-plan.ts';
 import { CHUNK_BYTES } from '../../../src/common/domain/limits.ts';
 import { countTransferredBytes } from '../../../src/common/pacing/socket-progress.ts';
@@ -214,19 +214,23 @@ describe('an unsealed body', () => {
 });
 
 describe.each([null, TLS])('a download (%#)', (identity) => {
-  /** Sends BODY again and again. The reader overwrites each chunk that is freed. */
+  /** Sends BODY again and again. Every other chunk may be moved, and the others are overwritten when freed. */
   function download(
     { res }: Exchange,
     count: number,
   ): { readonly sent: Promise<boolean>; readonly read: () => number } {
-    let offset = 0;
+    let [offset, chunkCount] = [0, 0];
     const next = (): Promise<Buffer | null> => {
       const chunk =
         offset < count * BODY.length ? Buffer.from(BODY.subarray(offset % BODY.length).subarray(0, MIB)) : null;
       offset += chunk?.length ?? 0;
-      return Promise.resolve(chunk);
+      return Promise.resolve(chunk && (chunkCount++ % 2 === 0 ? allowMove(chunk) : chunk));
     };
-    const body = new ResponseBody(res, { next, free: (chunk) => chunk.fill(0), cancel: () => undefined }, clock);
+    const body = new ResponseBody(
+      res,
+      { next, free: (chunk) => chunk.length > 0 && chunk.fill(0), cancel: () => undefined },
+      clock,
+    );
     res.writeHead(200, ['content-length', String(count * BODY.length)]);
     return { sent: next().then((first) => body.send(first, count * BODY.length, () => undefined)), read: () => offset };
   }

@@ -46,7 +46,7 @@ export class ResponseBody {
    */
   async send(firstChunk: Buffer | null, byteCount: number, onBytes: (count: number) => void): Promise<boolean> {
     let bytesLeft = byteCount;
-    const free = (chunk: Buffer): void => this.#reader.free?.(chunk);
+    const free = this.#reader.free?.bind(this.#reader);
     for (let chunk = firstChunk; chunk !== null && !this.isDisconnected; chunk = await this.next()) {
       bytesLeft -= chunk.length;
       if (bytesLeft < 0) break;

@@ -71,6 +71,7 @@ const references = new WeakMap<Uint8Array, Reference>();
 const finalizer = new FinalizationRegistry<Reference>(release);
 /** Freed buffers, oldest first. Held weakly, so that a full garbage collection releases them. */
 let spares = new WeakRef<ArrayBuffer[]>([]);
+const movable = new WeakSet<Uint8Array>();
 let isPoisoning = false;
 
 function allocatePool(): WasmMemory | null {
@@ -144,6 +145,16 @@ export function exportChunk(chunk: Buffer): ExportedChunk {
 export function importChunk(pool: Pool | null, chunk: ExportedChunk): Buffer {
   if (chunk instanceof Uint8Array) return Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
   return createView({ counts: assertDefined(pool, 'the pool'), slot: chunk.slot }, chunk.length);
+}
+
+/** Declares that the receiver of a chunk, who would free it with `freeBody`, may move it to another thread instead. */
+export function allowMove(chunk: Buffer): Buffer {
+  if (chunk.length >= MIN_UNSHARED_BUFFER_BYTES && !isPooled(chunk)) movable.add(chunk);
+  return chunk;
+}
+
+export function isMovable(chunk: Buffer): boolean {
+  return movable.has(chunk);
 }
 
 /** For tests: overwrites each chunk when its last reference is freed, so that any later use shows. */

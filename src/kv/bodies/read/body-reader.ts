@@ -10,7 +10,7 @@
  * Source: protocol#reads, R8.
  */
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
-import { freeBody } from '../../../common/domain/bodies/body-memory.ts';
+import { allowMove, freeBody } from '../../../common/domain/bodies/body-memory.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import { BODY_LINGER_MS } from '../../../common/domain/limits.ts';
 import type { BodyReader, ByteRange } from '../../../common/domain/registers/object-operation.ts';
@@ -195,7 +195,7 @@ export class RemoteBodyReader implements BodyReader {
     this.#readAt = this.#deps.sleeper.clock.monotonicNow();
     if (this.#offset === this.#end) this.#endKeepAlive?.();
     else if (this.#endKeepAlive === null && this.#task.isInFile) void this.#keepAlive();
-    return bytes;
+    return this.#task.isInFile ? allowMove(bytes) : bytes;
   }
 
   free(chunk: Buffer): void {

@@ -38,7 +38,7 @@ export class Link<Message> {
     this.id = id;
   }
 
-  /** @param chunks - From `Links.copy`, or cells of the thread's pool. The caller gives them up. */
+  /** @param chunks - Cells of the thread's pool, or buffers with their own memory. The caller gives them up. */
   send(message: Message, chunks = NO_CHUNKS): void {
     this.links.send(this.id, message, chunks);
   }

@@ -1,6 +1,11 @@
 /** A byte thread's end of one request and its response. It carries out the commands of proxy-exchange.ts. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { freeBody, freeBuffer } from '../../../../common/domain/bodies/body-memory.ts';
+import {
+  freeBody,
+  freeBuffer,
+  isPooled,
+  MIN_UNSHARED_BUFFER_BYTES,
+} from '../../../../common/domain/bodies/body-memory.ts';
 import { assertNever } from '../../../../common/domain/errors/assert.ts';
 import { sumLengths } from '../../../../common/encoding/bytes.ts';
 import { ResponseWriter } from '../../../../common/pacing/response-writer.ts';
@@ -115,6 +120,12 @@ export class ExchangeRelay {
     this.#link.send({ kind: 'body', isEnd: this.#req.readableEnded }, chunks);
   };
 
+  /** The event loop reuses the memory that it has moved here. Fresh pages would cost it more than a copy. */
+  readonly #release = (chunk: Buffer): void => {
+    if (isPooled(chunk) || chunk.length < MIN_UNSHARED_BUFFER_BYTES) freeBody(chunk);
+    else this.#link.send({ kind: 'released' }, [chunk]);
+  };
+
   async #writeParts(): Promise<void> {
     const res = this.#res;
     for (let next; (next = this.#parts[0]) !== undefined; this.#parts.shift()) {
@@ -127,7 +138,7 @@ export class ExchangeRelay {
       } else {
         const writer = (this.#writer ??= new ResponseWriter(res, CLOCK));
         for (const chunk of chunks.length > 0 ? chunks : [Buffer.from(text, 'latin1')])
-          await writer.write(chunk, freeBody);
+          await writer.write(chunk, this.#release);
         this.#link.send({ kind: 'written' });
       }
     }

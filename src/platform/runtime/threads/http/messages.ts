@@ -76,7 +76,7 @@ export type ExchangeCommand =
 export type ExchangeReport =
   | SealReport
   | { readonly kind: 'body'; readonly isEnd: boolean }
-  /** "written" acknowledges the oldest "write". */
-  | { readonly kind: 'written' | 'timeout' }
+  /** "written" acknowledges the oldest "write". "released" returns the memory of a chunk that has been sent. */
+  | { readonly kind: 'written' | 'released' | 'timeout' }
   /** The last report: the response has been sent, or the connection has closed. It follows any "digests". */
   | { readonly kind: 'finished' | 'closed' };

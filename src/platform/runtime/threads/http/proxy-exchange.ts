@@ -33,7 +33,7 @@ export class ProxyExchange {
     // An upload whose end has arrived continues without its connection.
     if (report.kind === 'digests') return this.req.onSealReport(report, chunks);
     if (report.kind === 'finished' || report.kind === 'closed') return this.#close(report.kind === 'finished');
-    if (this.#isAborted) return chunks.forEach(freeBody);
+    if (this.#isAborted || report.kind === 'released') return chunks.forEach(freeBody);
     switch (report.kind) {
       case 'sealed':
       case 'rejected':

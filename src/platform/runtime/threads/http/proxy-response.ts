@@ -1,4 +1,4 @@
-/** A response that a byte thread sends. Its data is copied, so the thread never uses a caller's memory. */
+/** A response that a byte thread sends. Its data is copied or moved, so the thread never uses a caller's memory. */
 import { EventEmitter } from 'node:events';
 import { MIN_UNSHARED_BUFFER_BYTES } from '../../../../common/domain/bodies/body-memory.ts';
 import type { HttpRequest, HttpResponse, ResponseHeaders } from '../../../../common/ports/http-exchange.ts';
@@ -50,15 +50,19 @@ export class ProxyResponse extends EventEmitter implements HttpResponse {
   }
 
   write(data: Buffer | string, onWritten?: () => void): boolean {
-    const length = this.#send('write', data);
-    if (length === null) return false;
-    this.#writes.push({ length, onWritten });
-    this.writableNeedDrain ||= (this.writableLength += length) >= HIGH_WATER_BYTES;
-    return !this.writableNeedDrain;
+    const bytes = typeof data === 'string' ? Buffer.from(data) : data;
+    return this.#send('write', bytes) && this.#track(bytes.length, onWritten);
+  }
+
+  move(chunk: Buffer): boolean {
+    const { byteOffset, length } = chunk;
+    // The batch may be posted later, and the caller must not be able to free the memory until then.
+    const moved = Buffer.from((chunk.buffer as ArrayBuffer).transfer(), byteOffset, length);
+    return this.#send('write', moved, true) && this.#track(length, undefined);
   }
 
   end(data: Buffer | string = '', encoding?: 'latin1'): void {
-    this.#send('end', data, encoding);
+    this.#send('end', typeof data === 'string' && encoding === undefined ? Buffer.from(data) : data);
     this.writableEnded = true;
   }
 
@@ -89,18 +93,24 @@ export class ProxyResponse extends EventEmitter implements HttpResponse {
     this.#head = { status: this.statusCode, presets: this.#presets, headers, shouldKeepAlive: this.shouldKeepAlive };
   }
 
-  /** Returns the length in bytes, or null if the response takes no more data. */
-  #send(kind: ResponsePart['kind'], data: Buffer | string, encoding?: 'latin1'): number | null {
+  /** Returns false if the caller should wait for "drain". */
+  #track(length: number, onWritten: (() => void) | undefined): boolean {
+    this.#writes.push({ length, onWritten });
+    this.writableNeedDrain ||= (this.writableLength += length) >= HIGH_WATER_BYTES;
+    return !this.writableNeedDrain;
+  }
+
+  /** Returns false if the response takes no more data. A string is Latin-1. */
+  #send(kind: ResponsePart['kind'], bytes: Buffer | string, isMoved = false): boolean {
     if (!this.headersSent) this.#storeHead(null);
-    if (this.writableEnded || this.closed || this.req.socket.destroyed) return null;
+    if (this.writableEnded || this.closed || this.req.socket.destroyed) return false;
     const head = this.#head;
     this.#head = null;
-    const bytes = typeof data !== 'string' || encoding === 'latin1' ? data : Buffer.from(data);
     // For few bytes, a string is the cheapest copy.
     if (typeof bytes === 'string') this.#link.send({ kind, head, text: bytes });
     else if (bytes.length < MIN_UNSHARED_BUFFER_BYTES) this.#link.send({ kind, head, text: bytes.toString('latin1') });
-    else this.#link.send({ kind, head, text: '' }, this.#link.links.copy([bytes]));
-    return bytes.length;
+    else this.#link.send({ kind, head, text: '' }, isMoved ? [bytes] : this.#link.links.copy([bytes]));
+    return true;
   }
 }
 
