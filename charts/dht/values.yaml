@@ -404,7 +404,8 @@ probes:
     failureThreshold: 3
 
 # -- Node container resources. There is no CPU limit, because throttling stalls the event loop and triggers false
-# failure detection.
+# failure detection. A pod then counts all cores of its machine, and the memory limit bounds its threads: 512Mi allow one,
+# and 1Gi all four. For sustained load, request 2 CPUs, or 4 for large objects.
 resources:
   requests:
     cpu: 250m

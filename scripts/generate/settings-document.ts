@@ -63,9 +63,7 @@ const SECTIONS: readonly Section[] = [
   {
     title: 'Request limits and shutdown',
     keys: /^(http|drain|driveProcesses|hashThreads)/,
-    introduction:
-      '`--hash-threads` has two defaults. With 8 cores and 4 drives on a host, each process has 2 cores, so it uses\n' +
-      '1 thread for uploads. To recompute shards, it counts all 8 cores, and so uses the default maximum of 2 threads.',
+    introduction: 'The [sizing guide](../operations/sizing.md#cpu-and-drives) explains the processes and threads.',
   },
   { title: 'Metrics and logs', keys: /^(metrics|log|audit)/ },
 ];
