@@ -74,6 +74,10 @@ test('a thread starts for every two users of a kind, up to the limit, and exits 
   while (pool.running.length > 0) await sleep(5);
 });
 
+test('the work stays on the event loop if no thread can be created', () => {
+  expect(createTestThreads({ workerUrl: new URL('unsupported:') }).choose('client')).toBeNull();
+});
+
 test('the process exits if a thread fails', () => {
   const source = new URL('../../../src/platform/runtime/threads/byte-threads.ts', import.meta.url);
   const script = `

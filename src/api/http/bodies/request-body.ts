@@ -84,7 +84,7 @@ export class RequestBody implements BodySource {
 
   /** For an upload, whose consumer seals it. If a byte thread owns the connection, the bytes then stay there. */
   toSource(size: number | null, context: Pick<SealPacing, 'waitToParse'> & { readonly clock: Clock }): BodySource {
-    assert(this.#options.onChunk === undefined, 'the chunks are not needed');
+    assert(this.#options.onChunk === undefined, 'onChunk would miss a body that a thread seals');
     return {
       size,
       next: () => this.next(),

@@ -11,6 +11,7 @@ import type { ShardSpec } from '../../../common/domain/bodies/erasure-code.ts';
 import type { Sealing, SealPlan } from '../../../common/domain/bodies/seal-plan.ts';
 import type { BodySource } from '../../../common/domain/registers/object-operation.ts';
 import type { DecoderStream, DecoderWorkers, Sealers } from '../../../common/ports/byte-workers.ts';
+import { attempt } from '../attempt.ts';
 import { NODE_HEAP } from '../process/node-heap.ts';
 import type { RootCommand, RootReport } from './byte-worker.ts';
 import { Links, ROOT_LINK, type Link } from './links.ts';
@@ -125,7 +126,9 @@ export class ByteThreads implements Sealers, DecoderWorkers {
     const threads = this.running.slice(0, max);
     const [best] = threads.toSorted((a, b) => a.userCounts[user] - b.userCounts[user]);
     const isShort = best === undefined || best.userCounts[user] >= USERS_PER_THREAD;
-    return isShort && threads.length < max && this.#isInDemand(bytes) ? this.#start(user) : (best ?? null);
+    const mayStart = isShort && threads.length < max && this.#isInDemand(bytes);
+    // A container's limit on processes may allow no further thread. Nothing has been given to it yet.
+    return (mayStart ? attempt(() => this.#start(user)) : null) ?? best ?? null;
   }
 
   openSealing(source: BodySource, plan: SealPlan): Sealing | null {
