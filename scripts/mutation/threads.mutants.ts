@@ -6,6 +6,9 @@ const REQUESTS = ['test/integration/threads/thread-requests.test.ts'];
 const STREAMS = ['test/integration/contract/byte-network.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/platform/runtime/http/http-server.ts', REQUESTS, [
+    ['a flood queues on a thread without limit', 'this.#unadoptedCount++;', ''],
+  ]),
   ...createMutants(`${THREADS}/http/proxy-socket.ts`, REQUESTS, [
     ['an upload completes after its socket was destroyed', 'this.#exchange?.abort();', ''],
     ['an unread response keeps its connection busy', 'return slot.setBusy(false);', 'return;'],

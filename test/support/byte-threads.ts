@@ -2,8 +2,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect } from '@jest/globals';
 import { ByteThreads, type ByteThreadsOptions } from '../../src/platform/runtime/threads/byte-threads.ts';
 
+export const TEST_WORKER_URL = new URL('byte-worker.ts', import.meta.url);
+
 export function createTestThreads(options: Partial<ByteThreadsOptions> = {}): ByteThreads {
-  return new ByteThreads({ workerUrl: new URL('byte-worker.ts', import.meta.url), getThreadsMax: () => 1, ...options });
+  return new ByteThreads({ workerUrl: TEST_WORKER_URL, getThreadsMax: () => 1, ...options });
 }
 
 /** Returns threads that the tests of a file share, because starting one from the sources is slow. */

@@ -16,7 +16,13 @@ import type { HttpRequest, HttpResponse } from '../../../src/common/ports/http-e
 import { HttpServer, type HttpServerOptions } from '../../../src/platform/runtime/http/http-server.ts';
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { HTTP_SERVER_OPTIONS } from '../../support/builders.ts';
-import { countThreadChunks, expectNoThreadChunks, useByteThreads } from '../../support/byte-threads.ts';
+import {
+  countThreadChunks,
+  createTestThreads,
+  expectNoThreadChunks,
+  TEST_WORKER_URL,
+  useByteThreads,
+} from '../../support/byte-threads.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { fc } from '../../support/property-testing.ts';
 import {
@@ -277,6 +283,23 @@ test('a connection whose complete response is unread can be evicted', async () =
   }
   expect(res.req.socket.destroyed).toBe(true);
 });
+
+test('a flood of connections that outpaces the thread locks out no other client', async () => {
+  const source = `await new Promise((done) => setTimeout(done, 1000)); await import('${TEST_WORKER_URL.href}');`;
+  const slowThreads = createTestThreads({ workerUrl: new URL(`data:text/javascript,${encodeURIComponent(source)}`) });
+  await start({ connectionsMax: 20, threads: slowThreads });
+  const flood = Array.from({ length: 300 }, () =>
+    net.connect({ host: '127.0.0.1', port: server.port, localAddress: '127.0.0.2' }).on('error', () => undefined),
+  );
+  clients.push(...flood);
+  await Promise.all(flood.map((socket) => once(socket, 'connect')));
+  const { client, res } = await request(0);
+  expect(slowThreads.running[0]?.userCounts.client).toBeLessThanOrEqual(128);
+  res.end();
+  expect(await text(client)).toMatch(/^HTTP\/1.1 200/);
+  await server.close(0);
+  await slowThreads.stop();
+}, 10_000);
 
 test('the event loop learns of the certificate, a half-close and a disconnect', async () => {
   await start({ tls: TLS });

@@ -15,7 +15,7 @@ import { HttpProtocol, type ErrorResponseFormatter, type HttpProtocolOptions } f
 import { batchRequests } from './request-batches.ts';
 import { checkTls, type TlsIdentity } from './tls-identity.ts';
 
-/** The limits hold for all threads together. */
+/** The limits hold for all threads together. The event loop has its own of those in `HttpProtocolOptions`. */
 export interface HttpServerOptions
   extends Pick<HttpProtocolOptions, 'progress' | 'tls'>, Partial<Omit<HttpProtocolOptions, 'progress' | 'tls'>> {
   /** Interface to bind. "::" binds all IPv6 and IPv4 interfaces. */
@@ -34,8 +34,11 @@ export const TOO_MANY_CONNECTIONS = 'ERR_TOO_MANY_CONNECTIONS';
 /** How long a rejected connection stays open so that the client can read the response. */
 const REJECTION_LINGER_MS = 1_000;
 const MAX_LINGERING_REJECTIONS = 32;
-/** The allowance for evicted connections that a busy thread has yet to close. They use the reserved descriptors. */
-const CLOSING_CONNECTIONS = { share: 1 / 4, min: 64 };
+/**
+ * While this many connections wait for the threads to adopt them, the event loop serves further ones itself. That slows
+ * down its accepting, so a flood can neither queue ahead of other clients nor pile up evicted sockets.
+ */
+const MAX_UNADOPTED_CONNECTIONS = 128;
 const MAX_PIPELINED_REQUESTS = 8192;
 const MAX_DISCARDED_BODIES = 1024;
 
@@ -55,6 +58,7 @@ export class HttpServer {
   readonly #sockets = new Set<HttpSocket>();
   readonly #lingering = new Set<Socket>();
   #openPort: OpenPort | null = null;
+  #unadoptedCount = 0;
   #isClosed = false;
   #isDraining = false;
 
@@ -117,16 +121,17 @@ export class HttpServer {
   /** Serves a connection from which nothing has been read. Call it in the turn in which that has arrived. */
   adopt(socket: Socket): void {
     const { remoteAddress } = socket;
-    const { threads, tls, connectionsMax } = this.#options;
+    const { threads, tls } = this.#options;
     // A reset connection has no address, but its requests are still readable and would evade address conditions.
     if (this.#isClosed || remoteAddress === undefined) return void socket.destroy();
-    const thread = threads?.choose('client') ?? null;
+    const thread = this.#unadoptedCount < MAX_UNADOPTED_CONNECTIONS ? (threads?.choose('client') ?? null) : null;
     if (thread === null) return this.#serveOnLoop(socket);
     const proxy = new ProxySocket(remoteAddress, tls !== null);
-    const closingMax = Math.max(CLOSING_CONNECTIONS.min, CLOSING_CONNECTIONS.share * connectionsMax);
-    const slot = this.#sockets.size < connectionsMax + closingMax ? this.#acquireSlot(proxy) : null;
+    const slot = this.#acquireSlot(proxy);
     if (slot === null) return this.#reject(socket);
     this.#slotsBySocket.set(proxy, slot);
+    this.#unadoptedCount++;
+    proxy.once('adopted', () => this.#unadoptedCount--);
     proxy.once('close', thread.addUser('client'));
     proxy.open(this.#getLink(thread), socket, slot, (req, res) => this.#serveLater({ req, res }));
   }

@@ -47,7 +47,7 @@ export type ConnectionReport =
   /** Increments, at intervals during a request. */
   | { readonly kind: 'progress'; readonly readBytes: number; readonly sentBytes: number }
   /** "waiting": the client has yet to read a complete response. "end": it has half-closed the connection. */
-  | { readonly kind: 'waiting' | 'end' | 'close' };
+  | { readonly kind: 'adopted' | 'waiting' | 'end' | 'close' };
 
 export interface ResponseHead {
   readonly status: number;

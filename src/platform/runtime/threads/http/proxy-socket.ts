@@ -9,7 +9,7 @@ import type { Link } from '../links.ts';
 import type { ConnectionCommand, ConnectionReport, ServerCommand } from './messages.ts';
 import { ProxyExchange } from './proxy-exchange.ts';
 
-/** "close" follows when the thread has closed the socket. The counters lag, and omit short requests. */
+/** It emits "adopted" and "close" when the thread has done so. The counters lag, and omit short requests. */
 export class ProxySocket extends EventEmitter implements HttpSocket {
   readonly remoteAddress: string | undefined;
   readonly encrypted: boolean;
@@ -40,6 +40,8 @@ export class ProxySocket extends EventEmitter implements HttpSocket {
             slot.setBusy(false);
           });
           return this.destroyed ? this.#exchange.abort() : serve(this.#exchange.req, this.#exchange.res);
+        case 'adopted':
+          return void this.emit('adopted');
         case 'secure':
           return void (this.#certificate = report.certificate);
         case 'progress':

@@ -35,6 +35,7 @@ class ConnectionRelay implements ConnectionOwner {
       else if (command.kind === 'destroy-soon') this.#socket.destroySoon();
       else this.#socket.destroy();
     });
+    this.#link.send({ kind: 'adopted' });
     socket.once('close', () => {
       this.#exchange?.close();
       this.#link.send({ kind: 'close' });
