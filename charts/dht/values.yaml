@@ -404,8 +404,9 @@ probes:
     failureThreshold: 3
 
 # -- Node container resources. There is no CPU limit, because throttling stalls the event loop and triggers false
-# failure detection. A pod then counts all cores of its machine, and the memory limit bounds its threads: 512Mi allow one,
-# and 1Gi all four. For sustained load, request 2 CPUs, or 4 for large objects.
+# failure detection. A pod then counts all cores of its machine, and its memory limit bounds its byte threads: the
+# default of 1Gi allows all four, and a limit of 512Mi one. For sustained load, request 1Gi and 2 CPUs, or 4 CPUs for
+# large objects.
 resources:
   requests:
     cpu: 250m

@@ -431,12 +431,12 @@ export const settingsSchema = z.object({
   driveProcesses: setting(integer(1, 1000), null, {
     help:
       'Number of processes that run the nodes of a host with several drives. It is at most the number of drives. ' +
-      'Fewer processes need less CPU time and memory, and more can use more cores.',
+      'Fewer processes need less CPU time and memory, and more can use more cores. It has no effect with one drive.',
     defaultText: 'one for every two cores',
   }),
   hashThreads: setting(integer(0, 64), null, {
     help:
-      'Maximum worker threads of each process. They serve the S3 connections and the transfers between nodes, hash ' +
+      'Maximum byte threads of each process. They serve the S3 connections and the transfers between nodes, hash ' +
       'and encrypt uploads, and recompute missing shards. They start when needed and exit when idle. With 0, the main ' +
       'thread does that work. If this is not set, a process with fewer than three cores keeps its connections on the ' +
       'main thread, where small requests cost less.',
@@ -446,7 +446,7 @@ export const settingsSchema = z.object({
     help:
       'Size of the index cache, in MiB. It affects speed, and does not limit the number of objects. The drives of a ' +
       'host share it, and each gets at least 16.',
-    defaultText: 'up to a third of the host or container memory',
+    defaultText: 'a third of the host or container memory that the processes leave',
   }),
   diskReserve: setting(integer(64, 99_999_999, 'MIB'), null, {
     help:

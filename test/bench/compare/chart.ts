@@ -76,7 +76,7 @@ function describeCpu({ rows }: Results): string[] {
   const cores = rows.flatMap((row) => summarize(row, ONE_DRIVE.dht)?.cpu?.cores ?? []);
   if (cores.length === 0) return [legend];
   const used = `One drive's dht node used at most ${Math.max(...cores).toFixed(1)} cores`;
-  return [legend, `${used}, and gains little from a larger machine, whereas MinIO can use all of its cores.`];
+  return [legend, `${used}, and gains little beyond four, whereas MinIO can use all cores.`];
 }
 
 /** Returns an SVG document with a header, and the width of two panels. `style` adds CSS rules. */
