@@ -25,6 +25,7 @@ const COPY_METHODS: readonly (readonly [owner: object, name: string, measure: Me
   [Buffer, 'copyBytesFrom', getLength],
   [Buffer, 'from', (_, [source]) => getLength(source)],
   [Buffer.prototype as object, 'copy', Number],
+  [Buffer.prototype as object, 'fill', (_, [source]) => getLength(source)],
   [Uint8Array, 'from', getLength],
   [Uint8Array.prototype, 'set', (_, [source]) => getLength(source)],
   [Uint8Array.prototype, 'slice', getLength],
