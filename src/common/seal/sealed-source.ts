@@ -24,7 +24,7 @@ import { SourceSealing } from './source-sealing.ts';
 /** The declared size comes from the source. By default, the bytes are neither decoded, hashed nor encrypted. */
 export interface SealOptions extends Partial<Omit<SealRequest, 'size'>> {
   readonly sealers?: Sealers | undefined;
-  /** Receives each increase of the plaintext's length, before those bytes are handed out. A rejection fails the read. */
+  /** Receives each increase of the plaintext's length, before the bytes are handed out. A rejection fails the read. */
   readonly onPlaintext?: ((bytes: number) => Promise<void>) | undefined;
 }
 

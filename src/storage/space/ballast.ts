@@ -139,7 +139,7 @@ export class Ballast {
   }
 }
 
-/** Chunks of the pool bypass the page cache, which would cost more CPU time than the uploads that the ballast follows. */
+/** Chunks of the pool bypass the page cache, which would cost more CPU time than the uploads themselves. */
 async function writeDirectly(file: DiskFile, position: number, bytes: Buffer): Promise<void> {
   const chunks: Buffer[] = [];
   for (let offset = 0; offset < bytes.length; offset += CHUNK_BYTES) {

@@ -151,12 +151,12 @@ describe('a connection for bodies', () => {
     await network.dial({ host: '127.0.0.1', port }, 5000, true);
     await waitFor(() => streams.length === 2);
     expect(countOnThreads()).toBe(2);
-    const strangers = [1, 2, 3].map(() => net.connect(port, '127.0.0.1').on('error', () => undefined));
+    const idleSockets = [1, 2, 3].map(() => net.connect(port, '127.0.0.1').on('error', () => undefined));
     await network.dial({ host: '127.0.0.1', port }, 5000);
     expect(countOnThreads()).toBe(3);
     network.close();
     await waitFor(() => countOnThreads() === 0);
-    for (const socket of strangers) socket.destroy();
+    for (const socket of idleSockets) socket.destroy();
   });
 });
 

@@ -144,7 +144,14 @@ export class HttpServer {
     this.#sendToThreads({ kind: 'close' });
     const sockets = [...this.#sockets, ...this.#lingering];
     const graceTimer = setTimeout(() => sockets.forEach((socket) => socket.destroy()), graceMs);
-    await Promise.all(sockets.map((socket) => new Promise<void>((resolve) => void socket.once('close', resolve))));
+    await Promise.all(
+      sockets.map(
+        (socket) =>
+          new Promise<void>((resolve) => {
+            socket.once('close', resolve);
+          }),
+      ),
+    );
     clearTimeout(graceTimer);
   }
 

@@ -2,7 +2,6 @@ import { hash } from 'node:crypto';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { DigestAlgorithm } from '../../../../src/common/domain/bodies/digests.ts';
 import type { Sealing, SealPlan } from '../../../../src/common/domain/bodies/seal-plan.ts';
-import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { computeBodyDigest } from '../../../../src/common/encoding/body-digest.ts';
 import { SourceSealing } from '../../../../src/common/seal/source-sealing.ts';
