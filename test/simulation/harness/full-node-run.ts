@@ -224,9 +224,9 @@ export class FullNodeRun {
     }
   }
 
-  #join(): SimNode {
+  #join(hasOwnProcess = false): SimNode {
     const seeds = this.#cluster.nodes().map(({ name }) => name);
-    return this.#cluster.add({ host: 'node', port: this.#nextPort++, seeds, bootstrapExpect: 1 });
+    return this.#cluster.add({ host: 'node', port: this.#nextPort++, seeds, bootstrapExpect: 1, hasOwnProcess });
   }
 
   async #runLivenessMode(livenessPlan: LivenessPlan): Promise<void> {
@@ -239,7 +239,8 @@ export class FullNodeRun {
     this.#livenessCore = core;
     this.#livenessRuns++;
     const mayGrow = core.mustAcceptJoin();
-    const joiningNode = this.#join();
+    // The permanent faults must also separate it from the nodes outside the core.
+    const joiningNode = this.#join(true);
     core.add(joiningNode);
     const hasGrown = await this.#sim.waitUntil(
       () => this.#sim.hasFailed() || core.describeInstability(joiningNode) === null,

@@ -95,7 +95,7 @@ export class SimCluster {
     const hasThreads = this.#options.hasByteThreads?.() ?? false;
     const endpoint = { ...network.endpoint(name), offloadsBulk: () => hasThreads };
     const attachment = { endpoint, disconnect: () => network.crash(name) };
-    const process = this.#options.selectProcess?.(nodeConfig) ?? null;
+    const process = nodeConfig.hasOwnProcess === true ? null : (this.#options.selectProcess?.(nodeConfig) ?? null);
     const pipes = process === null ? undefined : this.#pipesByProcess.getOrInsertComputed(process, () => new Pipes());
     const node = new SimNode(
       {

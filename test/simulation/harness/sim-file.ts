@@ -118,18 +118,19 @@ export class SimFile {
     if (position < this.#size) this.#content[position] = (this.#content[position] ?? 0) ^ (1 << bit);
   }
 
-  /** Marks pages dirty, so that the next sync also covers earlier failed writes to them. */
+  /**
+   * Marks pages dirty, so that the next sync also covers earlier failed writes to them. A write that extends a
+   * truncated file also makes its size dirty again.
+   */
   #markDirty(from: number, to: number): void {
     const first = Math.floor(from / PAGE_BYTES) * PAGE_BYTES;
     const last = Math.ceil(to / PAGE_BYTES) * PAGE_BYTES;
     for (const change of this.#unsynced) {
-      if (
-        change.isSyncFailed &&
-        change.kind === 'write' &&
-        change.position < last &&
-        change.position + change.bytes.length > first
-      )
-        change.isSyncFailed = false;
+      const isCovered =
+        change.kind === 'write'
+          ? change.position < last && change.position + change.bytes.length > first
+          : to > change.length;
+      if (isCovered) change.isSyncFailed = false;
     }
   }
 

@@ -64,6 +64,8 @@ export interface SimNodeConfig {
   /** By default, the node also gets the addresses of all other nodes. */
   readonly hasOnlySeeds?: boolean;
   readonly restore?: NodeOptions['restore'] | undefined;
+  /** Keeps the node out of shared processes, whose pipes bypass the network's faults. */
+  readonly hasOwnProcess?: boolean;
 }
 
 /** A running node, as seen by the checkers. */
