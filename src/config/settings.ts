@@ -432,7 +432,7 @@ export const settingsSchema = z.object({
     help:
       'Number of processes that run the nodes of a host with several drives. It is at most the number of drives. ' +
       'Fewer processes need less CPU time and memory, and more can use more cores. It has no effect with one drive.',
-    defaultText: 'one for every two cores',
+    defaultText: '1 with up to two cores, otherwise one for each core',
   }),
   hashThreads: setting(integer(0, 64), null, {
     help:

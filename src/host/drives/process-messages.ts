@@ -28,11 +28,17 @@ const MAX_POOL_THREADS = 1024;
 const POOL_THREADS_PER_DRIVE_THREAD = 1.25;
 /** A node can run with this many descriptors, which is also the lowest common limit of a process. */
 const MIN_FILES_PER_DRIVE = 1024;
+/** One event loop, with the threads that work for it, keeps this many cores busy. */
+const MAX_CORES_FOR_ONE_PROCESS = 2;
 
-/** Returns the number of node processes. Each has one event loop, which keeps about two cores busy. */
+/**
+ * Returns the number of node processes. A larger host gets one for each core, because processes that call each other
+ * spend most of their time on their event loops.
+ */
 export function getProcessCount(configured: number | null, driveCount: number, limits: ProcessLimits): number {
   const drivesMax = Math.max(1, Math.floor(limits.openFilesMax / MIN_FILES_PER_DRIVE));
-  const wanted = configured ?? Math.max(Math.floor(limits.coreCount / 2), Math.ceil(driveCount / drivesMax));
+  const forCores = limits.coreCount <= MAX_CORES_FOR_ONE_PROCESS ? 1 : limits.coreCount;
+  const wanted = configured ?? Math.max(forCores, Math.ceil(driveCount / drivesMax));
   return Math.min(driveCount, wanted);
 }
 
