@@ -78,6 +78,28 @@ test('the work stays on the event loop if no thread can be created', () => {
   expect(createTestThreads({ workerUrl: new URL('unsupported:') }).choose('client')).toBeNull();
 });
 
+// A forced collection discards the optimized code of every request.
+test("an ordinary major collection frees an exited thread's pool", () => {
+  const runtime = new URL('../../../src/platform/runtime/', import.meta.url).href;
+  const script = `
+    const { ByteThreads } = await import('${runtime}threads/byte-threads.ts');
+    const { setV8Flags } = await import('${runtime}process/v8-flags.ts');
+    const { NODE_PERFORMANCE_GC_MAJOR, NODE_PERFORMANCE_GC_FLAGS_FORCED } = perf_hooks.constants;
+    setV8Flags();
+    const workerUrl = new URL('data:text/javascript,');
+    const threads = new ByteThreads({ workerUrl, getThreadsMax: () => 1, idleTimeoutMs: 500 });
+    threads.choose('client').addUser('client')();
+    setInterval(() => {}, 10);
+    new PerformanceObserver((list) => {
+      const major = list.getEntries().find(({ detail }) => detail.kind === NODE_PERFORMANCE_GC_MAJOR);
+      if (major === undefined || threads.running.length > 0) return;
+      console.log(major.detail.flags & NODE_PERFORMANCE_GC_FLAGS_FORCED ? 'forced' : 'ordinary');
+      process.exit();
+    }).observe({ type: 'gc' });`;
+  const args = ['--no-memory-reducer', '-e', script];
+  expect(spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 20_000 }).stdout).toBe('ordinary\n');
+});
+
 test('the process exits if a thread fails', () => {
   const source = new URL('../../../src/platform/runtime/threads/byte-threads.ts', import.meta.url);
   const script = `

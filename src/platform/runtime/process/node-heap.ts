@@ -3,9 +3,12 @@ import type { EventLoopUtilization } from 'node:perf_hooks';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Heap } from '../../../common/ports/heap.ts';
+import { attempt } from '../attempt.ts';
 
 const STARTUP_MS = 5_000;
 const IDLE_UTILIZATION = 0.05;
+/** V8 starts a major collection when half as much external memory has been allocated since the last one. */
+const COLLECTION_TRIGGER_BYTES = 128 * 2 ** 20;
 
 let collector: NodeJS.GCFunction | null = null;
 
@@ -23,6 +26,14 @@ export const NODE_HEAP: Heap = {
   },
   collectGarbage: () => getGarbageCollector()(),
 };
+
+/**
+ * Makes V8 start an ordinary major collection, by allocating a buffer that is never touched and so takes no memory. A
+ * forced collection would ignore --retain-maps-for-n-gc, and later requests would cost up to half as much again.
+ */
+export function requestMajorCollection(): void {
+  attempt(() => new ArrayBuffer(COLLECTION_TRIGGER_BYTES));
+}
 
 /**
  * Returns the memory that the startup has needed, unless the process is busy by then. This collection also shrinks the

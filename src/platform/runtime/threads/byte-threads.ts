@@ -12,7 +12,7 @@ import type { Sealing, SealPlan } from '../../../common/domain/bodies/seal-plan.
 import type { BodySource } from '../../../common/domain/registers/object-operation.ts';
 import type { DecoderStream, DecoderWorkers, Sealers } from '../../../common/ports/byte-workers.ts';
 import { attempt } from '../attempt.ts';
-import { NODE_HEAP } from '../process/node-heap.ts';
+import { requestMajorCollection } from '../process/node-heap.ts';
 import type { RootCommand, RootReport } from './byte-worker.ts';
 import { Links, ROOT_LINK, type Link } from './links.ts';
 import { FedSealing } from './sealing/fed-sealing.ts';
@@ -157,7 +157,7 @@ export class ByteThreads implements Sealers, DecoderWorkers {
   #start(user: ThreadUser): ByteThread {
     const { workerUrl, idleTimeoutMs = IDLE_TIMEOUT_MS[isConnection(user) ? 'connections' : 'bodies'] } = this.#options;
     // V8 does not count the thread's pool, which stays resident until the event loop's views are collected.
-    const onIdle = (): void => void this.#stop(thread).then(() => setImmediate(() => NODE_HEAP.collectGarbage()));
+    const onIdle = (): void => void this.#stop(thread).then(() => setImmediate(requestMajorCollection));
     const thread = new ByteThread(workerUrl, idleTimeoutMs, onIdle);
     this.#threads.add(thread);
     return thread;
