@@ -6,7 +6,7 @@ import { slug } from 'github-slugger';
 import { defineConfig, type MarkdownRenderer } from 'vitepress';
 import { checkBuiltLinks, rewriteLinks } from './links.ts';
 import { SEARCH_OPTIONS } from './search.ts';
-import { readSidebar } from './sidebar.ts';
+import { readSidebars } from './sidebar.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 /** The path under which the site is served, such as `/dht/`. */
@@ -54,7 +54,7 @@ export default defineConfig({
       { text: 'All pages', link: '/docs/README' },
       { text: `Release ${manifest['version'] ?? ''}`, link: '/CHANGELOG' },
     ],
-    sidebar: readSidebar(ROOT),
+    sidebar: readSidebars(ROOT),
     outline: [2, 3],
     search: { provider: 'local', options: SEARCH_OPTIONS },
     socialLinks: REPOSITORY === undefined ? [] : [{ icon: 'github', link: REPOSITORY }],

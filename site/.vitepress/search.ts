@@ -1,8 +1,12 @@
 import type { DefaultTheme } from 'vitepress';
+import { MAINTAINER_PATHS } from './maintainer-pages.ts';
 
-/** VitePress sends these functions to the browser as source text, so they cannot refer to anything outside them. */
 export const SEARCH_OPTIONS: DefaultTheme.LocalSearchOptions = {
   detailedView: true,
+  // VitePress indexes the HTML that this returns.
+  _render: (source, env, markdown) =>
+    MAINTAINER_PATHS.some((prefix) => env.relativePath.startsWith(prefix)) ? '' : markdown.render(source, env),
+  // VitePress sends these functions to the browser as source text, so they cannot refer to anything outside them.
   miniSearch: {
     options: {
       // Terms match by prefix, so "a" would rank the longest pages first.
@@ -10,9 +14,9 @@ export const SEARCH_OPTIONS: DefaultTheme.LocalSearchOptions = {
     },
     searchOptions: {
       combineWith: 'AND',
-      // Most readers want a guide, and few want the pages for maintainers.
+      // Most readers want a guide.
       boostDocument: (id: string) => {
-        if (/\/(?:internals|src|test|scripts)\/|CHANGELOG/.test(id)) return 0.2;
+        if (id.includes('CHANGELOG')) return 0.2;
         return id.includes('/reference/') ? 0.5 : 1;
       },
     },

@@ -18,6 +18,7 @@ const REPOSITORY = 'https://example.org/team/dht';
 const BUILD_TIMEOUT_MS = 420_000;
 const DESKTOP = { width: 1440, height: 900 };
 const PHONE = { width: 390, height: 844 };
+const MAINTAINER_PAGE = new RegExp(`^${BASE}(?:ARCHITECTURE|CONTRIBUTING|(?:docs/internals|scripts|src|test)/)`);
 
 /** Jest sets NODE_ENV to `test`, which would select a development build. */
 const env = { ...process.env, NODE_ENV: undefined, SITE_BASE: BASE, SITE_REPOSITORY: REPOSITORY };
@@ -81,6 +82,35 @@ test('the sidebar opens a page in a collapsed group', async () => {
   await page.getByRole('heading', { level: 1, name: 'Object Lock' }).waitFor();
 });
 
+test("the manual's sidebar has no page for maintainers", async () => {
+  const page = await openPage('docs/concepts.html');
+  const links = await page.locator('.VPSidebar a').all();
+  const targets = await Promise.all(links.map(async (link) => (await link.getAttribute('href')) ?? ''));
+  expect(targets).toContain(`${BASE}docs/glossary.html`);
+  expect(targets.filter((target) => MAINTAINER_PAGE.test(target))).toEqual([]);
+});
+
+// The dialog shows only the best results, so this reads the whole index.
+test('the search index has no page for maintainers', async () => {
+  const [chunk = ''] = fs.globSync('dist/assets/chunks/@localSearchIndexroot.*.js', { cwd: SITE });
+  const page = await openPage('');
+  const index = await page.evaluate<string>(
+    `import('${siteUrl}${path.relative('dist', chunk)}').then((module) => module.default)`,
+  );
+  const sections = Object.values((JSON.parse(index) as { documentIds: Record<string, string> }).documentIds);
+  expect(sections).toContain(`${BASE}docs/concepts.html#replicas-and-shards`);
+  expect(sections.filter((section) => MAINTAINER_PAGE.test(section))).toEqual([]);
+});
+
+test.each(['docs/internals/README.html', 'ARCHITECTURE.html', 'CONTRIBUTING.html', 'src/README.html'])(
+  '%s has the sidebar of the internals',
+  async (file) => {
+    const page = await openPage(file);
+    await page.getByRole('complementary').getByRole('link', { name: 'Registers' }).click();
+    await page.waitForURL(`${siteUrl}docs/internals/protocol/registers.html`);
+  },
+);
+
 test('a link to a file that is not a page leads to the repository', async () => {
   const page = await openPage('CONTRIBUTING.html');
   expect(await page.getByRole('link', { name: 'site workflow' }).getAttribute('href')).toBe(
@@ -116,7 +146,8 @@ test.each([
       // The default theme builds faster, because it has no Mermaid.
       fs.rmSync(path.join(root, 'site/.vitepress/theme'), { recursive: true });
       fs.symlinkSync(path.join(SITE, 'node_modules'), path.join(root, 'site/node_modules'));
-      fs.mkdirSync(path.join(root, 'docs'));
+      fs.mkdirSync(path.join(root, 'docs/internals'), { recursive: true });
+      fs.writeFileSync(path.join(root, 'docs/internals/README.md'), '# Internals\n');
       fs.writeFileSync(path.join(root, 'docs/README.md'), '# Documentation\n');
       fs.writeFileSync(path.join(root, 'README.md'), `# dht\n\n[A link](${target})\n`);
       await expect(run('npm', ['run', 'build'], { cwd: path.join(root, 'site'), env })).rejects.toThrow(
