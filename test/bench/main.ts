@@ -74,11 +74,11 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   },
   disks: () => {
     build();
-    return runHardwareBench(DISK_BENCH, values.write);
+    return runHardwareBench(DISK_BENCH);
   },
   network: () => {
     build();
-    return runHardwareBench(NETWORK_BENCH, values.write);
+    return runHardwareBench(NETWORK_BENCH);
   },
 };
 /** These check targets, and have a release suite of their own. */
@@ -104,8 +104,7 @@ index and disks need root.
   --drives 1,4      aging: the hosts to measure, by their drives: 1, 4 or both
   --short           aging: four months instead of a year
   --day 1.5         aging: seconds per day, at least 1; a busy machine needs more
-  --write           aging: update the chart in docs/reference/scale.md
-                    disks, network: update docs/reference/hardware.*
+  --write           aging: update the chart in docs/reference/performance.md
 
 ${COMPARE_USAGE}`;
 

@@ -34,7 +34,7 @@ export interface AgingOptions {
   readonly dayMs: number;
   /** A built checkout to measure instead of this one. */
   readonly checkout: string | undefined;
-  /** Whether to update the chart in the sizing guide. */
+  /** Whether to update the chart in docs/reference/performance.md. */
   readonly shouldWrite: boolean;
 }
 

@@ -1,11 +1,11 @@
-/** Compares dht with other S3 servers on this machine. docs/reference/performance.md describes the method. */
+/** Compares dht with other S3 servers on this machine. test/bench/README.md describes the method. */
 import { statfsSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import { dropPageCache } from '../page-cache.ts';
-import { readPublishedResults, renderDocuments } from './documents.ts';
+import { renderDocuments } from './documents.ts';
 import { measureRounds } from './measure.ts';
 import type { CompareOptions } from './options.ts';
-import { mergeResults, type Results } from './results.ts';
+import type { Results } from './results.ts';
 import { renderRunReport } from './run-report.ts';
 import { S3_PROFILE } from './systems.ts';
 import { renderSystems } from './tables.ts';
@@ -46,15 +46,7 @@ export async function runCompareBench(options: CompareOptions): Promise<void> {
   };
   console.log(renderRunReport(results));
   if (jsonFile !== undefined) writeFileSync(jsonFile, `${JSON.stringify(results, null, 2)}\n`);
-  if (shouldWrite) publish(results);
-}
-
-/** A large fill takes long, so cold runs add up system by system. */
-function publish(results: Results): void {
-  const { warm, cold } = readPublishedResults();
-  const next =
-    results.coldObjects === undefined ? { warm: results, cold } : { warm, cold: mergeResults(cold, results) };
-  for (const [file, text] of Object.entries(renderDocuments(next))) writeFileSync(file, text);
+  if (shouldWrite) for (const [file, text] of Object.entries(renderDocuments(results))) writeFileSync(file, text);
 }
 
 /** @param objectCount - Small objects that need room in addition to the workloads. */

@@ -47,7 +47,7 @@ export const COMPARE_USAGE = `Options of compare:
   --dht-args=WORDS        the same for this build only
   --baseline-args=WORDS   the same for the baseline only
   --cold N                fill each store with N objects, and drop the page cache before each row; needs root
-                          one round by default; with --write, runs of different systems add up to one table
+                          one round by default
   --json FILE             save the samples of all rounds
   --write                 update the results in docs/reference/performance*
 
@@ -71,8 +71,8 @@ export function parseCompareOptions(values: Values): CompareOptions {
   const workloads = selectWorkloads(createWorkloads(seed, coldObjects), values.rows.split(','));
   const systems = selectSystems(values);
   const isCustom = systems.some(({ kind, build }) => kind === 'baseline' || (build && formatSettings(build) !== ''));
-  if (values.write && (isCustom || values.rows !== 'published'))
-    throw new Error('--write needs the published rows, without a baseline or server arguments');
+  if (values.write && (isCustom || values.rows !== 'published' || coldObjects !== undefined))
+    throw new Error('--write needs the published rows, without --cold, a baseline or server arguments');
   return { systems, workloads, rounds, seconds, coldObjects, seed, jsonFile: values.json, shouldWrite: values.write };
 }
 

@@ -14,8 +14,8 @@ export interface Results {
   readonly coldObjects?: number | undefined;
   /** Determines the sizes of the seeded rows. */
   readonly seed?: string;
-  /** Of every dht system. Absent in the results of releases without profiles. */
-  readonly s3Profile?: string;
+  /** Of every dht system. */
+  readonly s3Profile: string;
   readonly systems: readonly SystemDescription[];
   readonly rows: readonly ResultRow[];
 }
@@ -113,29 +113,10 @@ export function listPairs({ systems }: Results): [system: string, other: string]
   );
 }
 
-/** Adds the systems of an earlier run that `results` lacks, if both runs had the same conditions and rows. */
-export function mergeResults(earlier: Results | null, results: Results): Results {
-  const describeConditions = ({ machine, rounds, seconds, coldObjects, s3Profile, rows }: Results): string =>
-    JSON.stringify([
-      machine,
-      rounds,
-      seconds,
-      coldObjects,
-      s3Profile,
-      rows.map(({ label, concurrency }) => [label, concurrency]),
-    ]);
-  if (earlier === null || describeConditions(earlier) !== describeConditions(results)) return results;
-  const measured = results.systems.filter(({ version }) => version !== null);
-  const systems = new Map([...earlier.systems, ...measured].map((system) => [system.name, system]));
-  const rows = results.rows.map((row, i) => ({ ...row, samples: { ...earlier.rows[i]?.samples, ...row.samples } }));
-  return { ...results, systems: [...systems.values()], rows };
-}
-
 export function formatValue(value: number): string {
   return value >= 99.95 ? Math.round(value).toLocaleString('en-US') : value.toFixed(value >= 9.995 ? 1 : 2);
 }
 
 export function describeRun({ rounds, seconds, machine, date, s3Profile }: Results): string {
-  const profile = s3Profile === undefined ? 'release 0.6.0, which had no S3 profiles' : `S3 profile ${s3Profile}`;
-  return `${rounds} ${rounds === 1 ? 'round' : 'rounds'} of ${seconds} s per row on ${machine}, ${date}, ${profile}`;
+  return `${rounds} ${rounds === 1 ? 'round' : 'rounds'} of ${seconds} s per row on ${machine}, ${date}, S3 profile ${s3Profile}`;
 }

@@ -5,11 +5,9 @@ import {
   formatValue,
   listPairs,
   summarize,
-  type Metric,
   type ResultRow,
   type Results,
   type Spread,
-  type Summary,
 } from './results.ts';
 
 interface Column {
@@ -18,32 +16,22 @@ interface Column {
   readonly format: (row: ResultRow) => string | null;
 }
 
+/** Renders throughput and memory. CPU times are only in the chart and the raw results. */
 export function renderTables(results: Results): string {
-  const reads = results.rows.flatMap(({ label, distinctReads }) =>
-    distinctReads === undefined ? [] : `${distinctReads} for ${label}`,
-  );
   const clients = { title: 'Clients', format: ({ concurrency }: ResultRow) => concurrency?.toString() ?? null };
   return [
     `${describeRun(results)}.`,
     renderRatios(results),
-    'The first line of each cell has the median operations per second (for memory: MiB), and the largest deviation ' +
-      "of a round. The second has the servers' CPU time per operation in ms, a slash, and the cores that they used.",
+    'Median operations per second (for memory: MiB), and the largest deviation of a round:',
     renderColumns(results, [clients, ...listSystemColumns(results)]),
     renderSystems(results.systems),
-    `Distinct reads: ${reads.join(', ')}.`,
   ].join('\n\n');
 }
 
-/** Renders one table for throughput and memory, and one for CPU time. */
-export function renderRatios(results: Results): string {
-  const columns = listRatioColumns(results, 'value');
+function renderRatios(results: Results): string {
+  const columns = listRatioColumns(results);
   if (columns.length === 0) return 'No pair of systems was measured.';
-  return [
-    'Ratios of throughput, where more is better, and of memory:',
-    renderColumns(results, columns),
-    "Ratios of the servers' CPU time per operation, where less is better:",
-    renderColumns(results, listRatioColumns(results, 'serverCpuMs')),
-  ].join('\n\n');
+  return `Ratios of throughput, where more is better, and of memory:\n\n${renderColumns(results, columns)}`;
 }
 
 export function renderSystems(systems: Results['systems']): string {
@@ -58,16 +46,16 @@ function listSystemColumns({ systems }: Results): Column[] {
     title: name,
     format: (row) => {
       const summary = summarize(row, name);
-      return summary === null ? null : formatSummary(summary);
+      return summary === null ? null : formatMedian(summary);
     },
   }));
 }
 
-function listRatioColumns(results: Results, metric: Metric): Column[] {
+function listRatioColumns(results: Results): Column[] {
   return listPairs(results).map(([system, other]) => ({
     title: `${system} / ${other}`,
     format: (row) => {
-      const ratio = compareSamples([row], system, other, metric);
+      const ratio = compareSamples([row], system, other, 'value');
       return ratio === null ? null : formatValue(ratio.median);
     },
   }));
@@ -80,11 +68,6 @@ function renderColumns({ rows }: Results, columns: readonly Column[]): string {
     return values.every((value) => value === null) ? [] : [[row.label, ...values.map((value) => value ?? '-')]];
   });
   return renderTable(['', ...columns.map(({ title }) => title)], cells);
-}
-
-function formatSummary(summary: Summary): string {
-  const { cpu } = summary;
-  return formatMedian(summary) + (cpu === null ? '' : `<br>${formatValue(cpu.ms)}/${cpu.cores.toFixed(1)}`);
 }
 
 /** Appends the largest deviation of a round. */

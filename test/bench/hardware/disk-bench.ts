@@ -45,7 +45,7 @@ interface Objects {
   readonly body: Buffer;
 }
 
-export const DISK_BENCH: HardwareBench<Id> = { name: 'disks', metrics: METRICS, measure };
+export const DISK_BENCH: HardwareBench<Id> = { metrics: METRICS, measure };
 
 async function measure(session: Session<Id>): Promise<void> {
   const { sandbox, key, program } = session;

@@ -1,13 +1,12 @@
-/** Runs a benchmark of modeled hardware on dht and MinIO. docs/reference/hardware.md describes the method. */
+/** Runs a benchmark of modeled hardware on dht and MinIO. test/bench/README.md describes the method. */
 import { randomBytes } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
 import type { SigningKey } from '../../support/sign-request.ts';
 import { readDhtVersion } from '../compare/builds.ts';
 import { checkMachine, describeMachine } from '../compare/compare-bench.ts';
 import type { S3Client, S3Request, S3Response } from '../compare/s3-client.ts';
 import { Sandbox } from '../compare/sandbox.ts';
 import { readMinioVersion, S3_PROFILE, type Program } from '../compare/systems.ts';
-import { missesTarget, readResults, renderDocuments, renderRun, type Metric } from './results.ts';
+import { missesTarget, renderRun, type Metric } from './results.ts';
 
 export const KIB = 1024;
 export const MIB = 1024 * KIB;
@@ -20,17 +19,13 @@ export interface Session<Id extends string> {
 }
 
 export interface HardwareBench<Id extends string> {
-  readonly name: string;
   readonly metrics: Readonly<Record<Id, Metric>>;
   /** Must record every metric for dht. */
   readonly measure: (session: Session<Id>) => Promise<void>;
 }
 
 /** Prints progress to stderr and the results to stdout. Sets the exit code to 1 if dht misses a target. */
-export async function runHardwareBench<Id extends string>(
-  bench: HardwareBench<Id>,
-  shouldWrite: boolean,
-): Promise<void> {
+export async function runHardwareBench<Id extends string>(bench: HardwareBench<Id>): Promise<void> {
   checkMachine();
   const [dhtVersion, minioVersion] = [readDhtVersion(), readMinioVersion()];
   const dht = await measureProgram(bench, 'dht');
@@ -45,9 +40,6 @@ export async function runHardwareBench<Id extends string>(
     })),
   };
   console.log(renderRun(run));
-  if (shouldWrite)
-    for (const [file, text] of Object.entries(renderDocuments({ ...readResults(), [bench.name]: run })))
-      writeFileSync(file, text);
   for (const { label } of run.rows.filter(missesTarget)) {
     console.error(`Missed the target: ${label}`);
     process.exitCode = 1;

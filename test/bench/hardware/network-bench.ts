@@ -34,7 +34,7 @@ const NODE_HOST = '127.0.0.2';
 const VERSIONED = 'versioned';
 const [SMALL, MEDIUM] = [randomBytes(4 * KIB), randomBytes(MIB)];
 
-export const NETWORK_BENCH: HardwareBench<Id> = { name: 'network', metrics: METRICS, measure };
+export const NETWORK_BENCH: HardwareBench<Id> = { metrics: METRICS, measure };
 
 async function measure(session: Session<Id>): Promise<void> {
   const { sandbox, key, program, record } = session;

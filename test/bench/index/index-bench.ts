@@ -1,6 +1,6 @@
 /**
  * Grows one data directory to tens of millions of empty objects, and measures a node with 1 GiB of memory at each size.
- * Targets are counts and CPU times, which depend little on other load. The results are in docs/reference/scale.md.
+ * Targets are counts and CPU times, which depend little on other load.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,4 @@
-/** Holds the costs of S3 requests to budgets.txt and round-trips.txt, which docs/reference/performance.md explains. */
+/** Holds the costs of S3 requests to budgets.txt and round-trips.txt, which test/bench/README.md explains. */
 import { expect, test } from '@jest/globals';
 import { reclaimLeakedChunks } from '../../support/chunk-pool.ts';
 import { checkTable, formatRoundTrips, formatTable, listChanges } from './budget-table.ts';

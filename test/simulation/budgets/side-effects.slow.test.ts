@@ -1,4 +1,4 @@
-/** Holds the side effects of workloads to the tables in side-effects/, which docs/reference/performance.md explains. */
+/** Holds the side effects of workloads to the tables in side-effects/, which test/bench/README.md explains. */
 import { expect, test } from '@jest/globals';
 import pMap from 'p-map';
 import type { ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';

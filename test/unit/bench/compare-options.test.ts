@@ -43,6 +43,7 @@ test.each([
   ['--systems dht,baseline', 'needs --baseline'],
   ['--baseline test', 'not a built checkout'],
   ['--write --rows all', '--write needs'],
+  ['--write --cold 500000', '--write needs'],
   ['--write --dht-args=A=1', '--write needs'],
 ])('rejects %s', (line, message) => {
   expect(() => parse(line)).toThrow(message);

@@ -2,18 +2,11 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from '@jest/globals';
 import { renderChart } from '../../bench/compare/chart.ts';
 import { readPublishedResults, renderDocuments } from '../../bench/compare/documents.ts';
-import {
-  formatValue,
-  mergeResults,
-  ONE_DRIVE,
-  summarize,
-  type ResultRow,
-  type Results,
-} from '../../bench/compare/results.ts';
+import { formatValue, ONE_DRIVE, summarize, type ResultRow, type Results } from '../../bench/compare/results.ts';
 import { createWorkloads, selectWorkloads } from '../../bench/compare/rows/workloads.ts';
 import { renderRunReport } from '../../bench/compare/run-report.ts';
 import { renderSummaryChart } from '../../bench/compare/summary-chart.ts';
-import { renderRatios, renderTables } from '../../bench/compare/tables.ts';
+import { renderTables } from '../../bench/compare/tables.ts';
 import { median } from '../../bench/median.ts';
 
 const ROW: ResultRow = {
@@ -73,13 +66,12 @@ test('values keep about three digits', () => {
   expect([0.567, 9.999, 18.64, 99.99, 7389.4].map(formatValue)).toEqual(['0.57', '10.0', '18.6', '100', '7,389']);
 });
 
-test('the tables show spread, ratio, CPU use, configuration and missing systems', () => {
+test('the tables show spread, ratio, configuration and missing systems', () => {
   const lines = splitLines(renderTables(RESULTS));
   expect(lines).toContain('| PUT | 0.25 |');
-  expect(lines).toContain('| PUT | 8 | 50.0±100%<br>3.00/0.2 | 200±15% | - |');
+  expect(lines).toContain('| PUT | 8 | 50.0±100% | 200±15% | - |');
   expect(lines).toContain('| Faster | 2.0 | no fsync |');
   expect(lines).toContain('| Missing | - | not measured: not on the PATH |');
-  expect(lines).toContain('Distinct reads: 640 for PUT.');
 });
 
 test('each dht system has its ratios and highlighted bars, and no system of a partial run is left out', () => {
@@ -92,26 +84,20 @@ test('each dht system has its ratios and highlighted bars, and no system of a pa
   const lines = splitLines(renderTables(results));
   expect(lines).toContain('| | Single / Rival | Coded / Rival |');
   expect(lines).toContain('| PUT 4 KiB | 0.50 | 1.50 |');
-  expect(lines).toContain('| PUT 4 KiB | 8 | 100<br>4.00/0.4 | 200<br>4.00/0.8 | 300<br>4.00/1.2 | 400<br>4.00/1.6 |');
+  expect(lines).toContain('| PUT 4 KiB | 8 | 100 | 200 | 300 | 400 |');
   const classes = [...renderChart(results).matchAll(/<rect class="(\w+)" x=/g)].map(([, name]) => name);
   expect(classes).toEqual(['baseline', 'other', 'baseline', 'other']);
 });
 
-test('CPU time has its own ratios, and a row that one system skipped has none', () => {
+test('memory has a ratio, and a row that one system skipped has none', () => {
   const samples = { dht: [{ value: 100, serverCpuMs: 6 }], Faster: [{ value: 200, serverCpuMs: 4 }] };
   const rows = [
     { label: 'PUT', concurrency: 1, samples },
     { label: 'Skipped', concurrency: 1, samples: { dht: samples.dht } },
     { label: 'Memory', samples: { dht: [{ value: 30 }], Faster: [{ value: 10 }] } },
   ];
-  const lines = splitLines(renderRatios({ ...RESULTS, rows }));
-  expect(lines.filter((line) => /^\| \w|^Ratios/.test(line))).toEqual([
-    expect.stringContaining('throughput'),
-    '| PUT | 0.50 |',
-    '| Memory | 3.00 |',
-    expect.stringContaining('CPU time'),
-    '| PUT | 1.50 |',
-  ]);
+  const [ratios = ''] = renderTables({ ...RESULTS, rows }).split('Median');
+  expect(splitLines(ratios).filter((line) => /^\| \w/.test(line))).toEqual(['| PUT | 0.50 |', '| Memory | 3.00 |']);
 });
 
 test('a run reports medians, ratios with their range, and the geometric mean of the published rows', () => {
@@ -134,19 +120,13 @@ test('a run reports medians, ratios with their range, and the geometric mean of 
 });
 
 test('the rows that are marked as published are those of the published results', () => {
-  const published = readPublishedResults().warm.rows.filter(({ concurrency }) => concurrency !== undefined);
+  const published = readPublishedResults().rows.filter(({ concurrency }) => concurrency !== undefined);
   const describe = ({ label, concurrency }: Omit<ResultRow, 'samples'>): string => `${label} x${concurrency}`;
   expect(selectWorkloads(createWorkloads(''), ['published']).map(describe)).toEqual(published.map(describe));
 });
 
-test('the warm and the cold results each name their S3 profile and configuration', () => {
-  const cold = { ...RESULTS, coldObjects: 3000, s3Profile: 'aws' };
-  const [, page = ''] =
-    Object.entries(renderDocuments({ warm: RESULTS, cold })).find(([file]) => file.endsWith('performance.md')) ?? [];
-  const sections = page.slice(page.indexOf('## Results')).split('### 3,000 objects');
-  expect(sections.map((text) => /S3 profile (\w+)/.exec(text)?.[1])).toEqual(['minio', 'aws']);
-  for (const text of sections) expect(splitLines(text)).toContain('| dht | 1.0 | fsync |');
-  expect(renderChart(RESULTS)).toContain('S3 profile minio');
+test('the tables and the chart name the S3 profile', () => {
+  for (const text of [renderTables(RESULTS), renderChart(RESULTS)]) expect(text).toContain('S3 profile minio');
 });
 
 test('bars and whiskers share a scale that starts at zero', () => {
@@ -193,18 +173,7 @@ test('the summary draws a loss as long as the same win, and names the profile an
 });
 
 test('the published summary has all of its bars', () => {
-  expect(renderSummaryChart(readPublishedResults().warm).match(/height="14"/g)).toHaveLength(27);
-});
-
-test('runs add up to one table, unless their conditions differ', () => {
-  const earlier = createRun([
-    ['dht', 100, ['Rival']],
-    ['Rival', 400],
-  ]);
-  const later = createRun([['Rival', 200]]);
-  expect(splitLines(renderRatios(mergeResults(earlier, later)))).toContain('| PUT 4 KiB | 0.50 |');
-  expect(mergeResults({ ...earlier, coldObjects: 3000 }, later)).toEqual(later);
-  expect(mergeResults({ ...earlier, s3Profile: 'aws' }, later)).toEqual(later);
+  expect(renderSummaryChart(readPublishedResults()).match(/height="14"/g)).toHaveLength(27);
 });
 
 test('the published documents match the published results', () => {

@@ -1,6 +1,5 @@
-import { readFileSync } from 'node:fs';
 import { expect, test } from '@jest/globals';
-import { missesTarget, readResults, renderDocuments, renderRun } from '../../bench/hardware/results.ts';
+import { missesTarget, renderRun } from '../../bench/hardware/results.ts';
 
 test.each([
   [{ dht: 2, max: 2, minio: 3 }, false],
@@ -18,9 +17,4 @@ test.each([
 test('the table marks a missed target and a missing value', () => {
   const text = renderRun({ description: '', rows: [{ label: 'GET', dht: 3, max: 2 }] });
   expect(text.replace(/ +/g, ' ')).toContain('| GET | 3 | - | at most 2, MISSED |');
-});
-
-test('the published pages match the published results', () => {
-  for (const [file, text] of Object.entries(renderDocuments(readResults())))
-    expect(readFileSync(file, 'utf8')).toBe(text);
 });
