@@ -19,15 +19,15 @@
  *   revoked/members/GROUP  present if the group, while it is disabled, denies its members everything
  *   revoked-sessions/ID    signed-out console sessions of an access key
  *   sso-sessions/HASH      the last sign-in of an OIDC subject, its console sessions and the list of its access keys
- *   revoked-token/HASH     a gateway token that release 0.3.0 revoked; it cannot become the root key
+ *   revoked-token/HASH     a revoked legacy gateway token; it cannot become the root key
  *   page-host/HASH         present once an object has been served without the sandbox under the host with this SHA-256
  *   snapshots/EPOCH        present once the restore from snapshots that created this epoch is complete
- *   provisioned/...        unused; written by release 0.3.0
+ *   provisioned/...        unused; may exist in an upgraded cluster
  *   declaration/revision   the highest revision of --declaration-file, and its conflicts
  *   fsck                   the results of `dht fsck`
  *   minio-conversion/state present if a MinIO volume was converted into the cluster; names the lost rules
  *   auth-required          present once the cluster has had a key; lists the revoked root keys
- *   auth-open              unused; written by releases up to 0.7.0, which read it after a rollback
+ *   auth-open              unused; the previous release reads it after a rollback
  *   root-key/MEMBER        the public key of a member's process, and the root key encrypted for it
  *   secret-state/MEMBER    the form in which a member's drive holds the cluster secret
  *   keyring                the wrapped master keys

@@ -1,4 +1,4 @@
-/** Holds back clients and background work until the objects of release 0.1 or 0.2 are migrated. */
+/** Holds back clients and background work until legacy objects (directory formats 1 and 2) are migrated. */
 import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';

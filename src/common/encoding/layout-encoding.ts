@@ -38,7 +38,7 @@ export const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leav
 const REBALANCING_FLAG = 1;
 const RECOVERIES_FLAG = 2;
 const SYSTEM_RESTORE_FLAG = 4;
-/** Flag in a member's state byte: a machine label follows. Layouts of release 0.2 never set it. */
+/** Flag in a member's state byte: a machine label follows. Stored layouts may lack it. */
 const MACHINE_FLAG = 0x80;
 /** In the phase byte: each recovery record ends with its lost share. */
 const LOST_SHARES_FLAG = 64;

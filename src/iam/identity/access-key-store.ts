@@ -257,7 +257,7 @@ function isUseDue(lastUsedMs: number | null, nowMs: number): boolean {
   return nowMs - (lastUsedMs ?? 0) >= LAST_USED_INTERVAL_MS;
 }
 
-/** Releases up to 0.7.0 omitted `userId` for a user whose ID is its name. */
+/** A stored record may omit `userId` if the user's ID is its name. */
 export function parseKey({ value }: Pick<Document, 'value'>): StoredKey {
   const stored = value as Omit<StoredKey, 'userId'> & Partial<StoredKey>;
   return { ...stored, userId: stored.userId ?? stored.user };

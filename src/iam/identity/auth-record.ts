@@ -2,7 +2,7 @@
 import type { Documents } from '../../documents/documents.ts';
 import { AUTH_REQUIRED_NAME } from '../../documents/reserved-names.ts';
 
-/** All property names are part of the stored format. A record of release 0.2 has only `root`. */
+/** All property names are part of the stored format. A record of the legacy object model has only `root`. */
 export interface AuthRecord {
   /** The ID of the root key that was last shared. */
   readonly root?: string;

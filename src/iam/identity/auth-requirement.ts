@@ -1,6 +1,7 @@
 /**
  * Tracks whether the cluster requires authentication, and which root keys it has revoked. The first root key or access
- * key stores the requirement in the cluster. It closes the nodes with --until-first-key, and those of release 0.7.0.
+ * key stores the requirement in the cluster. It closes the nodes with --until-first-key, and those of the previous
+ * release.
  *
  * A root key that the cluster has not seen before replaces the current one, which is revoked. Each node saves what it
  * has read, so that the revocations also hold after a restart without a quorum. Only `dht server` ever reinstates a

@@ -70,14 +70,14 @@ export class Groups extends Collection<GroupRecord> {
 
   /**
    * Disables a group as MinIO does: its members are denied everything until it is enabled. That is a separate record,
-   * because release 0.7.0 cannot export a group with an unknown field.
+   * because the previous release cannot export a group with an unknown field.
    */
   async denyMembers(name: string): Promise<void> {
     await this.#documents.write(toMembersRevocation(name), {}, { kind: 'none' }, { freesSpace: true });
     await this.modify(name, (group) => ({ ...group, isDisabled: true }));
   }
 
-  /** Only enabling a group ends `denyMembers`. A deletion, or a node of release 0.7.0, leaves its record behind. */
+  /** Only enabling a group ends `denyMembers`. A deletion, or a node of the previous release, leaves its record. */
   async #write(name: string, isDisabled: boolean | undefined, write: () => Promise<GroupRecord>): Promise<GroupRecord> {
     const clear = (): Promise<boolean> => this.#documents.remove(toMembersRevocation(name), { kind: 'none' });
     if (isDisabled === true && (await this.read(name))?.isDisabled !== true) await clear();

@@ -17,7 +17,7 @@ const MASTER_KEY_CONTEXT = '\0vault';
 /** Occurs in neither base64 nor hex. */
 const KEY_ID_SEPARATOR = '~';
 
-/** What the first master key protects has the format of release 0.5.0, which knows no other. */
+/** What the first master key protects is stored without a key ID. */
 export const FIRST_KEY_ID = '';
 
 export interface MasterKey {

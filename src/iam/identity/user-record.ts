@@ -11,8 +11,8 @@ import { changeNames, changePolicies, type GroupChange } from './groups.ts';
 
 export interface UserRecord extends NamedRecord, Pick<User, 'grants' | 'mayCreateBuckets' | 'roles'> {
   /**
-   * Random. A user created by release 0.2 keeps the ID that it had: its name, followed by "~N" if it was the Nth user
-   * of that name. A stored record without an ID has its name as ID.
+   * Random. A user migrated from the legacy object model keeps the ID that it had: its name, followed by "~N" if it was
+   * the Nth user of that name. A stored record without an ID has its name as ID.
    */
   readonly id: string;
   readonly policies: readonly string[];
@@ -39,7 +39,7 @@ export interface UserChange extends GroupChange {
 
 export const MAX_GROUPS_PER_USER = 20;
 
-/** The names in stored records and configuration files, which date from release 0.3.0. */
+/** The names in stored records and configuration files. */
 export const STORED_ROLES = { viewer: 'see', operator: 'run', admin: 'own' } as const satisfies Record<Role, string>;
 
 interface StoredAccess {

@@ -134,7 +134,7 @@ const SETTINGS = {
   policy: string.nullable(),
   writtenPolicy: writtenPolicySchema.nullable().default(null),
   policyPrincipalIds: pairs.readonly().default([]),
-  // Files of release 0.4.0 and earlier have none. Their buckets get the default of the importing cluster.
+  // If a file has none, the bucket gets the default of the importing cluster.
   leadingSlash: z.enum(['literal', 'dropped', 'retained']).exactOptional(),
   hasDroppedSlash: z.literal(true).exactOptional(),
   publicAccessBlock: object({
@@ -226,7 +226,7 @@ export const exportedConfigSchema = z.strictObject({
     .optional(),
   kmsKeys: z.array(
     z.strictObject({
-      // A migrated key may have any name that release 0.2 accepted as an ID.
+      // A migrated key may have any name that the legacy object model accepts as an ID.
       name: string,
       isEnabled: boolean,
       createdMs: number,

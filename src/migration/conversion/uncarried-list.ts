@@ -25,7 +25,7 @@ const entrySchema = z.object({
   reason: z.string(),
   /** Set if this is the current version of a key with converted versions, which now reads as deleted. */
   hidesOlderVersion: z.literal(true).exactOptional(),
-  /** The same in a list of release 0.5.0, which added no placeholder. */
+  /** The same in a stored list whose conversion added no placeholder. */
   revealsOlderVersion: z.literal(true).exactOptional(),
 });
 export type UncarriedEntry = z.infer<typeof entrySchema>;

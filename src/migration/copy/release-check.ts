@@ -1,4 +1,4 @@
-/** Refuses dht servers before release 0.7.0, whose policies and listings the import would misread. */
+/** Refuses old dht servers, whose policies and listings the import would misread. */
 import { describeOldRelease } from '../../common/domain/http/old-release.ts';
 import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import { BRIEF_RETRY, retryTransient } from '../../common/s3-client/retry.ts';

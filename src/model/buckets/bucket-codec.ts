@@ -2,7 +2,7 @@
 import { NO_OPTIONAL_SETTINGS, newBucket, type BucketRecord, type BucketSettings } from './bucket.ts';
 import type { LifecycleRule } from './lifecycle-rules.ts';
 
-/** A record lacks the settings that were added after it was written. Releases up to 0.4.0 had no `leadingSlash`. */
+/** A record lacks the settings that were added after it was written, such as `leadingSlash`. */
 const DEFAULTS: BucketSettings = { ...newBucket(''), leadingSlash: 'unset' };
 const OMITTED = new Map<string, unknown>(Object.entries({ ...NO_OPTIONAL_SETTINGS, leadingSlash: 'unset' }));
 
@@ -13,7 +13,7 @@ export function decodeBucketRecord(value: unknown): BucketRecord {
   return { ...record, lifecycle: record.lifecycle.map(decodeLifecycleRule) };
 }
 
-/** Omits the optional settings that were never set. Release 0.7.0 knows `unset` only as an absent `leadingSlash`. */
+/** Omits the optional settings that were never set. The stored form of `unset` is an absent `leadingSlash`. */
 export function encodeBucketSettings<T extends Partial<BucketSettings>>(settings: T): Partial<T> {
   const lifecycle = settings.lifecycle && { lifecycle: settings.lifecycle.map(encodeLifecycleRule) };
   const entries = Object.entries({ ...settings, ...lifecycle }).filter(([name, value]) => OMITTED.get(name) !== value);
@@ -25,7 +25,7 @@ function encodeLifecycleRule({ ignored, ...rule }: LifecycleRule): LifecycleRule
   return { ...rule, ...ignored };
 }
 
-/** Release 0.2 stored a missing NoncurrentDays or DaysAfterInitiation as 0. Such an action must delete nothing. */
+/** A legacy bucket has 0 for a missing NoncurrentDays or DaysAfterInitiation. Such an action must delete nothing. */
 export function decodeLifecycleRule(rule: LifecycleRule): LifecycleRule {
   const { noncurrent, abortUploadsDays } = rule;
   let decoded = rule;

@@ -273,7 +273,7 @@ export class ScanPass {
     this.#result.dueMs = Math.min(this.#result.dueMs, finder?.nextDueMs ?? Infinity);
   }
 
-  /** A failed overwrite leaves a duplicate, as did a promotion in earlier releases. */
+  /** A failed overwrite leaves a duplicate. Old data may also have one from a promotion. */
   async #deduplicate({ name, head: { current } }: KeyContents, writtenMs: number): Promise<void> {
     const { lifecycle, transactions } = this.#deps;
     const { nowMs } = lifecycle.getTime();

@@ -49,7 +49,7 @@ export function encodePlaceholderHead(head: Head): RegisterWrite {
  * An unconverted record counts as a head without versions, so that it blocks neither listings nor its replacement.
  * Reads of the key must reject it with `requireValue`.
  *
- * Release 0.3.0 drops `isNullDeleted` from a head that it writes, and releases up to 0.5.0 drop `clientWrite`.
+ * A stored head may lack `isNullDeleted` and `clientWrite` even if they were set before its last write.
  */
 export function decodeHead(record: LiveRecord): Head {
   if (isUnconverted(record)) return EMPTY_HEAD;

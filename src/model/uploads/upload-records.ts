@@ -48,13 +48,13 @@ export interface UploadParameters {
   readonly protection: ObjectProtection;
   readonly encryption: Encryption | null;
   readonly checksum: { readonly algorithm: ChecksumAlgorithm; readonly type: ChecksumType } | null;
-  /** The request headers that policy conditions test. Missing for uploads created by releases up to 0.2. */
+  /** The request headers that policy conditions test. Missing for uploads of the legacy object model. */
   readonly conditionHeaders?: Readonly<Record<string, string>>;
   /** An If-Match or If-None-Match header, which MinIO's SDKs send here. It is checked when the upload is completed. */
   readonly precondition?: UploadPrecondition;
 }
 
-/** `parameters` is null if release 0.2 completed the upload. */
+/** `parameters` is null if the upload was completed under the legacy object model. */
 export interface StoredUpload extends UploadRow<UploadParameters | null> {
   /** When a download last needed this garbage, in Unix milliseconds. */
   readonly renewedMs?: number;
@@ -99,7 +99,7 @@ export interface PartRow extends PartContent {
 }
 
 export interface ManifestPart extends PartId, PartContent {
-  /** The name of the part's register, if it is not a part row: the parts of release 0.2 stay in place. */
+  /** The name of the part's register, if it is not a part row: legacy parts stay in place. */
   readonly register?: string;
 }
 
@@ -208,7 +208,7 @@ export function decodeManifest(id: string, bytes: Buffer): Manifest | null {
   return manifest.parts.every(isInPlace) ? manifest : null;
 }
 
-/** Binds the key of an encrypted part to its number. The salts of release 0.2 have no prefix. */
+/** Binds the key of an encrypted part to its number. The salts of AES-CTR data have no prefix. */
 export function getSaltPrefix(number: number): string {
   return `${number}.`;
 }

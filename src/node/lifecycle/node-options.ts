@@ -105,7 +105,7 @@ export interface NodeOptions {
   readonly ring: RingOptions;
   /** The values of `ring` and `weight` that the operator set. */
   readonly explicitRing?: Partial<RingOptions & { readonly weight: number }>;
-  /** The S3 profile that the start command implies in a cluster from before 0.7.0. If absent, none is stored. */
+  /** The S3 profile that the start command implies if the layout names none. If absent, none is stored. */
   readonly impliedProfile?: S3Profile;
   /** The code to offer if the cluster has outgrown its own. One data shard means full copies. */
   readonly plannedCode?: ErasureCode;

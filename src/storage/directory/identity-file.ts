@@ -23,9 +23,9 @@ import { readWithRetry } from '../io/unreadable.ts';
 import { isOlderCheckpoint } from '../maintenance/checkpoint-format.ts';
 import { parseSegmentName } from '../log/log-format.ts';
 
-/** The newest format version. A directory gets it with a layout that requires it, because release 0.7.0 refuses it. */
+/** The newest format version. It prevents a rollback, so a directory gets it only once a layout requires it. */
 export const FORMAT_VERSION = 14;
-/** The format version of any other directory. Release 0.7.0 accepts it, and earlier ones refuse it. */
+/** The format version of any other directory. Nodes below protocol version 13 refuse it. */
 export const UNGATED_FORMAT_VERSION = 13;
 /** The first format version whose index is in tables. */
 const INDEX_TABLES_FORMAT_VERSION = 12;
@@ -61,7 +61,7 @@ export interface Identity {
   readonly hasLog: boolean;
   /** Addresses of the members to contact after the node has taken a new ID. Otherwise empty. */
   readonly rejoinSeeds: readonly string[];
-  /** Addresses of the members, because a damaged log may have lost the layouts. Release 0.3.0 omits them. */
+  /** Addresses of the members, because a damaged log may have lost the layouts. An old file may lack them. */
   readonly members?: readonly string[] | undefined;
   /** Set once the node has been the only member left of a larger cluster. */
   readonly hasShrunk?: true | undefined;
@@ -70,11 +70,11 @@ export interface Identity {
   /** Likewise, set before the log first holds a layout with this minimum version. */
   readonly minVersion?: number;
   /**
-   * The format version of a directory of release 0.5.0 or earlier, until its index has been converted. That release
+   * The format version of a directory with checkpoint files, until its index has been converted. The old release
    * can still open the directory, and any tables in it are ignored.
    */
   readonly olderFormat?: number | undefined;
-  /** Set while the registers may hold the object model of release 0.1 or 0.2. */
+  /** Set while the registers may hold the legacy object model (formats 1 and 2). */
   readonly hasOlderObjects?: true | undefined;
   /** Set from a torn write until the inventory has set aside the files that the write may refer to. */
   readonly hasTornWrite?: true | undefined;
@@ -219,7 +219,7 @@ export function formatIdentity(identity: Identity): string {
 }
 
 function encodeFormat({ olderFormat, hasOlderObjects, minVersion, isCoded }: Identity): object {
-  // Release 0.3.0 sets `legacyFormat` to 1 or 2 until it has migrated the objects, and treats both alike.
+  // In these formats, `legacyFormat` is 1 or 2 until the objects are migrated. Both values mean the same.
   if (olderFormat !== undefined) return { format: olderFormat, ...(hasOlderObjects && { legacyFormat: 2 }) };
   return {
     format: hasOlderObjects ? OLDER_OBJECTS_FORMAT_VERSION : Math.max(UNGATED_FORMAT_VERSION, minVersion ?? 0),

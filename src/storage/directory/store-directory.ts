@@ -10,13 +10,13 @@
  *   durable-position how far the log of a single node has reached (see log-end-file.ts)
  *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
  *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)
- *   auth-mode        unused; written by releases up to 0.7.0
+ *   auth-mode        unused; may exist in an upgraded directory
  *   cluster-conflicts the bootstrap time, any fence and the removed members (see conflict-state.ts)
  *   cluster-conflicts-copy   the same, read if the first is damaged
  *   lost-keys        the registers that were last known to be lost (see lost-keys.ts)
  *   trusted-time     the last trusted time (see time-keeper.ts), also in trusted-time-copy
  *   backup-ID        the state at the start of a running backup (see backup-label.ts)
- *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
+ *   token-state      the legacy gateway tokens; only read
  *   salvaged/        damaged bytes that were set aside (see salvage-writer.ts); never deleted
  *   lock, lock.*     the directory lock (see common/domain/drives/lock-files.ts)
  *

@@ -111,7 +111,7 @@ function encodeDebt(debtBytes: number): Buffer {
   return bytes;
 }
 
-/** Release 0.6.0 stores the log's garbage first, and then how much of it to return. */
+/** A stored block may have the log's garbage first, and then how much of it to return. */
 function parseDebt(bytes: Buffer): number {
   return Math.min(bytes.readUIntBE(0, DEBT_FIELD_BYTES) - 1, bytes.readUIntBE(DEBT_FIELD_BYTES, DEBT_FIELD_BYTES));
 }

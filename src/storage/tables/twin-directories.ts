@@ -1,7 +1,7 @@
 /**
  * Keeps the two copies of each file in separate directories, and tracks which directory has which file.
  *
- *   NAME/     the home of the `.a` copies. Release 0.6.0 stored both copies here.
+ *   NAME/     the home of the `.a` copies. Format 12 may have both copies here.
  *   NAME-b/   the home of the `.b` copies
  *   NAME-a2/, NAME-b2/, ...   the successors of homes that could not be listed or changed
  *
@@ -75,7 +75,7 @@ export class TwinDirectories {
     this.#homes = { a: this.#createFolder('a', 1), b: this.#createFolder('b', 1) };
   }
 
-  /** In order of precedence. A `.b` file in the first one is from release 0.6.0, which may have run last. */
+  /** In order of precedence. A `.b` file in the first one is from an older release, which may have run last. */
   get #folders(): Folder[] {
     return [this.#homes.a, this.#homes.b, ...this.#retired];
   }

@@ -1,5 +1,5 @@
 /**
- * Decodes the index entries in the checkpoint files of releases 0.1 to 0.5.0. Field sizes are in bytes.
+ * Decodes the index entries in the checkpoint files of directory formats 1 to 4 and 11. Field sizes are in bytes.
  *
  *   compact (46)  ballot 13 | record position 6 | record length 2 | body distance 4 | body ID 16 | size 4 | kind 1
  *   full (78)     promised 13 | accepted 13 | version 13 | record position 6 | record length 4 | body position 6 |

@@ -1,5 +1,5 @@
 /**
- * The reserved register names of releases 0.1 and 0.2. Frozen: they are stored data.
+ * The reserved register names of directory formats 1 and 2. Frozen: they are stored data.
  *
  *   NUL bucket/NAME, user/NAME, key/ID, revoked-sessions/ID, deleted-user/NAME   documents
  *   NUL closed, NUL vault              the authentication requirement and the keyring

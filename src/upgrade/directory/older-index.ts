@@ -1,5 +1,5 @@
 /**
- * Converts the index of releases 0.1 to 0.5.0, which kept it in memory and in checkpoint files. The newest valid file
+ * Converts the index of directory formats 1 to 4 and 11, which keep it in checkpoint files. The newest valid file
  * is copied into new tables, and the store's recovery replays the log after it.
  *
  * The conversion takes effect when the store replaces the identity file. Until then, the old release can still open

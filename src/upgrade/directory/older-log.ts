@@ -1,4 +1,4 @@
-/** Reads a directory of releases 0.1 to 0.5.0 before its conversion, without a lock, a write or an index. */
+/** Reads a directory with checkpoint files before its conversion, without a lock, a write or an index. */
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Identity } from '../../storage/directory/identity-file.ts';
 import { recoverLog, type ApplyRecord, type ReplayStart } from '../../storage/directory/log-recovery.ts';
@@ -35,8 +35,8 @@ export async function scanOlderLog(
 }
 
 /**
- * Returns the advertised addresses of the cluster's members, including the node's own. Up to release 0.3.0, only the
- * layouts in the log have them. Disk errors propagate.
+ * Returns the advertised addresses of the cluster's members, including the node's own. If the identity file lacks them,
+ * only the layouts in the log have them. Disk errors propagate.
  */
 export async function readOlderMembers(disk: Disk, directory: string, identity: Identity): Promise<readonly string[]> {
   let members = identity.members ?? identity.rejoinSeeds;

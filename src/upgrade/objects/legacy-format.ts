@@ -1,7 +1,7 @@
 /**
- * Decodes the object model of directory formats 1 and 2 (releases 0.1 and 0.2), which kept system metadata as string
- * attributes under names that start with "!". Release 0.1 had only plain objects. Pure, and frozen: every name and
- * attribute here is stored data.
+ * Decodes the legacy object model (directory formats 1 and 2), which keeps system metadata as string
+ * attributes under names that start with "!". Its oldest directories have only plain objects. Pure, and frozen: every
+ * name and attribute here is stored data.
  */
 import { getBallotWallMs, HLC_STEPS_PER_MS } from '../../common/domain/registers/ballot.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
@@ -79,8 +79,8 @@ const TEXT_ATTRIBUTES = [
 ];
 
 /**
- * Every attribute, with a check of its value if a wrong one would hide the object or stop the migration. Release 0.1
- * had no attributes, and let clients use such names, so any other entry is user metadata.
+ * Every attribute, with a check of its value if a wrong one would hide the object or stop the migration. In the oldest
+ * directories, clients may have used such names, so any other entry is user metadata.
  */
 const ATTRIBUTES = new Map<string, (value: string) => boolean>([
   ...[...HEADER_NAMES, ...TEXT_ATTRIBUTES].map((name) => [name, () => true] as const),

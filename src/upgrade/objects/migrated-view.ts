@@ -1,5 +1,5 @@
 /**
- * Presents the read-only registers of release 0.1 or 0.2 as if they had been migrated, for `dht export`. The first
+ * Presents the read-only registers of the legacy object model as if they had been migrated, for `dht export`. The first
  * access to a key, a bucket or the keyring runs its migration on an overlay, so memory does not grow with the data.
  */
 import { LRUCache } from 'lru-cache';

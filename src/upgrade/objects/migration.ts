@@ -1,10 +1,10 @@
 /**
- * The one-time migration of the object model of releases 0.1 and 0.2.
+ * The one-time migration of the legacy object model (directory formats 1 and 2).
  *
  * One node runs the phases below through quorum operations and checkpoints its progress in a system record. Every step
  * is idempotent, so any node can resume after a crash, and two nodes that briefly both run it do no harm. No node
- * serves clients until the record says that the migration is done. Release 0.3.0 wrote the same record, so its
- * unfinished migration is resumed too. Source: protocol#data-of-release-02.
+ * serves clients until the record says that the migration is done. The record is a stored format: a migration that an
+ * older release began is resumed too. Source: protocol#data-of-release-02.
  */
 import pMap from 'p-map';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';

@@ -175,7 +175,7 @@ export class ObjectMigration {
     return await (record === null ? this.#moveVersion(name, newest, current, commit) : commit(current, null));
   }
 
-  /** Release 0.2 may have left a tombstone. If the check passes, only one above the fence can be a client's. */
+  /** The legacy data may have a tombstone. If the check passes, only one above the fence can be a client's. */
   async #fenceAbsentHead(name: string): Promise<Ballot> {
     const fence = await this.#deps.store.readFence(name);
     await this.#deps.checkKeysPending();

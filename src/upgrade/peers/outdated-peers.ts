@@ -1,5 +1,5 @@
 /**
- * Keeps a node from upgrading its directory while a peer from before release 0.7.0 is running. The two could not
+ * Keeps a node from upgrading its directory while a peer below protocol version 13 is running. The two could not
  * communicate, and the peer's release cannot open an upgraded directory. Source: protocol#outdated-peers.
  */
 import { parseAddress } from '../../common/domain/cluster/node-address.ts';
@@ -13,7 +13,7 @@ import { readOlderMembers } from '../directory/older-log.ts';
 /** A peer that has not completed a handshake by then counts as down. */
 export const HANDSHAKE_TIMEOUT_MS = 5_000;
 const MAX_LISTED_PEERS = 5;
-/** The directory formats that a release before 0.7.0 can open. */
+/** The directory formats that an outdated peer can open. */
 const EARLIER_FORMATS = [1, 2, 3, 4, 11, 12];
 const REFUSALS = [
   { code: 'DHT_ERR_PEER_VERSION', problem: 'a release before 0.7.0, or one with DHT_PROTOCOL_MAX=12, is running' },
@@ -53,7 +53,7 @@ export function listPeersToCheck(members: readonly string[], { host, seeds }: St
 }
 
 /**
- * Every release since 0.1 rejects a HELLO without a common version in the same way.
+ * Every release rejects a HELLO without a common version in the same way.
  *
  * @param callers - One for each transport that the peers may use, the likeliest first.
  * @throws DhtError DHT_ERR_PEER_VERSION if a peer is outdated, or DHT_ERR_PEER_UNAUTHENTICATED if it may be.

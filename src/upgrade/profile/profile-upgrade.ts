@@ -1,7 +1,7 @@
 /**
- * Gives a cluster from before 0.7.0 its S3 profile. Each member of such a cluster has behaved like the profile that its
- * start command implies, and names it in its HELLO. If all name the same one, it is stored. Otherwise the operator must
- * select one. Source: protocol#s3-profile.
+ * Stores the S3 profile of a cluster whose layout names none. Each member of such a cluster has behaved like the
+ * profile that its start command implies, and names it in its HELLO. If all name the same one, it is stored. Otherwise
+ * the operator must select one. Source: protocol#s3-profile.
  */
 import { EMPTY_UPDATE } from '../../cluster/layout/layout-update.ts';
 import type { MembershipDriver } from '../../cluster/membership/driver/membership-driver.ts';
@@ -23,7 +23,7 @@ const MAX_LISTED_MEMBERS = 3;
 export class ProfileUpgrade {
   readonly #own: S3Profile;
   readonly #getLayout: () => Layout | null;
-  /** From each node's latest HELLO. Null for a node of release 0.7.0, which names none. */
+  /** From each node's latest HELLO. Null for a node that names none. */
   readonly #profiles = new Map<NodeId, S3Profile | null>();
 
   constructor(self: NodeId, own: S3Profile, getLayout: () => Layout | null) {

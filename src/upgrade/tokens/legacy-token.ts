@@ -1,5 +1,5 @@
 /**
- * Reads what release 0.3.0 stored about its gateway token "first", which release 0.4.0 turned into the root key on
+ * Reads what is stored about the legacy gateway token "first", which an upgrade may have made the root key on
  * Kubernetes. These records may be the only evidence that such a key is revoked.
  */
 import { hash } from 'node:crypto';
@@ -24,7 +24,7 @@ const FINGERPRINT_DIGITS = 32;
 export class LegacyToken {
   readonly #deps: LegacyTokenDeps;
   readonly #records: DocumentCache<boolean>;
-  /** The fingerprints that release 0.3.0 saved on this node, possibly without having stored them in the cluster. */
+  /** The fingerprints in this node's `token-state`, which the cluster's records may lack. */
   #saved: readonly string[] | null = null;
 
   constructor(deps: LegacyTokenDeps) {
@@ -36,7 +36,7 @@ export class LegacyToken {
   }
 
   /**
-   * Whether the key is the token, and release 0.3.0 has revoked it. If the saved revocations are unreadable, it counts
+   * Whether the key is the token, and the token is revoked. If the saved revocations are unreadable, it counts
    * as revoked unless the cluster can be read.
    *
    * @throws DhtError if `freshness` is "current" and no quorum is available.
@@ -61,7 +61,7 @@ export class LegacyToken {
   }
 }
 
-/** Part of the stored format of release 0.3.0. */
+/** Part of the stored format. */
 export function computeTokenFingerprint({ id, secret }: Credential): string {
   return hash('sha256', `${id}:${hash('sha256', secret, 'hex')}`, 'hex').slice(0, FINGERPRINT_DIGITS);
 }

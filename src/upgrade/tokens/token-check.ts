@@ -1,7 +1,7 @@
 /**
- * Keeps an upgrade from opening a cluster that was protected by gateway tokens, which releases up to 0.3.0 read from a
- * file. Release 0.3.0 saved their fingerprints in `token-state`, and 0.2 only named them as the owners of buckets.
- * Without either trace, the cluster is protected because the old setting is rejected as unknown.
+ * Keeps an upgrade from opening a cluster that was protected by legacy gateway tokens. Such a cluster has their
+ * fingerprints in `token-state` or, with the legacy object model, only names them as the owners of buckets. Without
+ * either trace, the cluster is protected because the old setting is rejected as unknown.
  */
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -14,7 +14,7 @@ import { computeTokenFingerprint } from './legacy-token.ts';
 export interface TokenCheck {
   /** The node's own directory. */
   readonly directory: string;
-  /** Where the Kubernetes Secret is mounted. Charts 0.2 and 0.3.0 kept the tokens in it. */
+  /** Where the Kubernetes Secret is mounted. It may still hold the tokens. */
   readonly secretDirectory: string | null;
   readonly rootKey: Credential | null;
 }
@@ -22,7 +22,7 @@ export interface TokenCheck {
 const LAST_TOKEN_FORMAT = 3;
 const NO_TOKENS = '{"loaded":[],"revoked":[]}';
 const MAX_FILE_BYTES = 1024 * 1024;
-/** The owners in release 0.2 that are neither users nor tokens. */
+/** The owners in the legacy object model that are neither users nor tokens. */
 const BUILT_IN_OWNERS = ['root', 'anonymous', 'operator'];
 /** The owner of a bucket that a user has created since, on a node that finished earlier. */
 const RANDOM_USER_ID = /^[\da-f]{64}$/;
@@ -57,7 +57,7 @@ export async function checkGatewayTokens(disk: Disk, log: Log, check: TokenCheck
 }
 
 /**
- * For a node without a root key, once the records of release 0.2 are migrated. A deleted user's bucket counts too.
+ * For a node without a root key, once the legacy records are migrated. A deleted user's bucket counts too.
  *
  * @returns Why the node must not serve clients, if a token owns a bucket.
  * @throws DhtError if no quorum is available.

@@ -19,7 +19,7 @@ export interface BodyLimits {
   readonly inlineBytesMax: number;
   /** With an erasure code, a body of at least this size is stored as shards even if it is small. */
   readonly codedBytesMin: number;
-  /** The bodies that may be stored in the log: any of one stripe, or (for tests) as in earlier releases. */
+  /** The bodies that may be stored in the log: any of one stripe, or (for tests) only small ones. */
   readonly loggedBodies: 'stripes' | 'small' | 'small-copies';
   /** The unit of transfers, checksums and failover between replicas. */
   readonly chunkBytes: number;

@@ -3,7 +3,7 @@
  * upgrades and rollbacks. A new version only adds message kinds. If the negotiated version does not support a request,
  * the request fails as `not-sent`, and the caller must fall back or treat the peer as unreachable.
  *
- * The minimum is the version of the previous release, 0.7.0. The version gate (ports/version-gate.ts) guards a stored
+ * The minimum is the version of the previous release. The version gate (ports/version-gate.ts) guards a stored
  * format while the layout still admits members that would misread it.
  */
 

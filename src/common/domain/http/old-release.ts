@@ -1,4 +1,4 @@
-/** The CLI and the import do not support dht servers before release 0.7.0. */
+/** The CLI and the import refuse dht servers that are too old for them. */
 import * as z from 'zod';
 
 const oldDocumentSchema = z.object({
@@ -7,7 +7,7 @@ const oldDocumentSchema = z.object({
 
 /**
  * @param openApiDocument - The body of a server's /v1/openapi.json.
- * @returns The refusal of the server, or null unless the body is from a release of dht before 0.7.0.
+ * @returns The refusal of the server, or null unless the body is from an unsupported release of dht.
  */
 export function describeOldRelease(url: string, openApiDocument: Buffer): string | null {
   try {

@@ -92,7 +92,7 @@ export function translateWrite(
   return error ?? pairWithText(document ?? existing.document, text);
 }
 
-/** Whether an identity policy was translated by release 0.6.0 or earlier, whose Allow statements allow less. */
+/** Whether an identity policy is stored without the mark for MinIO's meaning, so that it allows less. */
 function lacksMinioMeaning({ document }: StoredPolicy): boolean {
   const allows = parseStoredIdentityPolicy(document).filter(({ isDeny }) => !isDeny);
   return allows.length > 0 && !allows.some(({ isMinio }) => isMinio);

@@ -17,7 +17,7 @@ export type BucketRef = Pick<Bucket, 'name' | 'id'>;
 
 const SCAN_PAGE_SIZE = 100;
 
-/** Returns the settings of a new bucket that should drop the slash, but may adopt what release 0.3.0 stored. */
+/** Returns the settings of a new bucket that should drop the slash, but may adopt heads without a bucket ID. */
 export async function planDroppingBucket(deps: KeyScanDeps, name: string): Promise<Partial<BucketSettings>> {
   const found = await inspectKeys(deps, { name, id: BUILT_IN_STAMP.id }).catch((error: unknown) => {
     if (error instanceof DhtError) return 'pending' as const;

@@ -1,6 +1,6 @@
 /**
- * Reads the AES-256-CTR data of release 0.2, which is not authenticated. SSE-C data cannot be re-encrypted without the
- * customer's key, so no migration can replace this reader.
+ * Reads the AES-256-CTR data of the legacy object model, which is not authenticated. SSE-C data cannot be re-encrypted
+ * without the customer's key, so no migration can replace this reader.
  */
 import { createDecipheriv, hash } from 'node:crypto';
 import { freeBuffer } from '../../../common/domain/bodies/body-memory.ts';
@@ -13,7 +13,7 @@ export interface CtrDecipher {
   update(ciphertext: Buffer): Buffer;
 }
 
-/** Release 0.2 used shorter salts than any later write. */
+/** AES-CTR data has shorter salts than any other. */
 export function isLegacySalt(salt: string): boolean {
   return salt.length < 2 * CIPHER_SALT_BYTES;
 }

@@ -1,5 +1,5 @@
 /**
- * A record without a value is a write of release 0.2 that the migration of the object model did not convert: one that
+ * A record without a value is a write of the legacy object model that the migration did not convert: one that
  * reached only a minority of the replicas, or one that a recovery took from a replica that had missed the conversion.
  */
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';

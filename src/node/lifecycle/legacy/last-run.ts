@@ -1,4 +1,4 @@
-/** Release 0.7.0 stored no trusted time, but its log and its capacity history show when it last ran. */
+/** If a directory has no trusted time, its log and its capacity history show when its node last ran. */
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { LocalStore } from '../../../storage/local-store.ts';
 import type { CapacityHistory } from '../../status/capacity/capacity-history.ts';

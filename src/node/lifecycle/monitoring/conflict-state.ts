@@ -12,7 +12,7 @@ const claimSchema = z.object({
   clusterId: z.string(),
   /** The address of that member. */
   peer: z.string(),
-  /** False only in a stored claim of release 0.4.0, which forgot the address of a removed member. */
+  /** False only in a stored claim whose sender forgets the address of a removed member. */
   pollsRemovedMembers: z.boolean(),
 });
 export type Claim = z.infer<typeof claimSchema>;
