@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { globSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { createProgram, runCommandLine } from '../../../../src/cli/commands/command-line.ts';
@@ -152,13 +152,17 @@ describe('dht', () => {
     expect(adapters.requests).toEqual([]);
   });
 
-  test('the CLI reference documents every exit code, command and flag', () => {
-    const files = globSync(path.resolve(import.meta.dirname, '../../../../docs/reference/cli*.md'));
-    const page = files.map((file) => readFileSync(file, 'utf8')).join('\n');
+  test('the CLI reference lists every exit code, command and global option', () => {
+    const page = readFileSync(path.resolve(import.meta.dirname, '../../../../docs/reference/cli.md'), 'utf8');
     for (const exitCode of Object.values(EXIT)) expect(page).toContain(`| ${exitCode} |`);
-    for (const command of COMMAND_NAMES) expect(page).toContain(`dht ${command}`);
+    for (const command of COMMAND_NAMES) expect(page).toContain(`\`dht ${command}\``);
+    for (const { long } of PROGRAM.options) expect(page).toContain(`\`${long}\``);
+  });
+
+  test('the help describes every option', () => {
     const commands = [PROGRAM, ...PROGRAM.commands.flatMap((command) => [command, ...command.commands])];
-    for (const { long } of commands.flatMap(({ options }) => options)) expect(page).toContain(long);
+    const undescribed = commands.flatMap(({ options }) => options).filter((it) => it.hidden || it.description === '');
+    expect(undescribed.map(({ flags }) => flags)).toEqual([]);
   });
 });
 
