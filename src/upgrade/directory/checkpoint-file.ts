@@ -1,6 +1,6 @@
 /**
- * Reads the checkpoint files of directory formats 1 to 4 and 11 (file versions 1 to 3), `<log position, 16
- * digits>.ckpt` in the log directory. Field sizes are in bytes.
+ * Reads the checkpoint files of directory formats 1 to 4 and 11 (file versions 1 to 3),
+ * `<log position, 16 digits>.ckpt` in the log directory. Field sizes are in bytes.
  *
  *   file        = header (64) block*                    the last block has type `end`
  *   header      = magic 8 | crc 4 | version 4 | key bits 4 | log position 8 | sequence 8 | nodeId 16 | zeros

@@ -36,7 +36,7 @@ export class LegacyToken {
   }
 
   /**
-   * Whether the key is the token, and the token is revoked. If the saved revocations are unreadable, it counts
+   * Whether the key is that token and has been revoked. If the saved revocations are unreadable, it counts
    * as revoked unless the cluster can be read.
    *
    * @throws DhtError if `freshness` is "current" and no quorum is available.
