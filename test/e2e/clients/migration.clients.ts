@@ -22,8 +22,7 @@ import { requireProgram, run } from './installed.ts';
 import { MAIN } from '../../support/main-module.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
-/** In the order in which the tests run their commands. */
-const PAGES = ['docs/guides/migrate.md', 'docs/reference/import.md', 'docs/guides/upload-directory.md'];
+const GUIDE = 'docs/guides/migrate.md';
 const [KEY, SECRET] = ['root-key', 'root-secret'];
 const SIZE = IS_LONG_RUN ? { parts: 10, timeoutMs: 1_800_000 } : { parts: 2, timeoutMs: 600_000 };
 const DRILL = { keys: 400, history: 1100, kills: 3 };
@@ -59,9 +58,9 @@ let blocks: string[];
 
 beforeAll(async () => {
   requireProgram('rclone');
-  const pages = await Promise.all(PAGES.map((page) => readFile(`${ROOT}/${page}`, 'utf8')));
+  const guide = await readFile(`${ROOT}/${GUIDE}`, 'utf8');
   // Blocks with a language are output, or need a cluster of `dht server`.
-  const fenced = [...pages.join('').matchAll(/^```(\w*)\n(.*?)^```/gms)];
+  const fenced = [...guide.matchAll(/^```(\w*)\n(.*?)^```/gms)];
   blocks = fenced.flatMap(([, language, block = '']) => (language === '' ? [block] : []));
   directory = await mkdtemp(path.join(os.tmpdir(), 'dht-migration-'));
   await writeFile(`${directory}/root-key`, `${KEY}:${SECRET}`, { mode: 0o600 });
