@@ -397,12 +397,12 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   'Objects and listings': [
     {
       subject: 'A key with a [leading slash](#keys-with-a-leading-slash)',
-      dht: 'Keeps the slash if the bucket was created under the [profile](s3-profiles.md) `aws`',
+      dht: 'Keeps the slash if the bucket was created under the [profile](#s3-profiles) `aws`',
       minio: 'Always drops the slash',
     },
     {
       subject: 'A `response-*` value that is not Latin-1',
-      dht: 'Rejected under the [profile](s3-profiles.md) `aws`',
+      dht: 'Rejected under the [profile](#s3-profiles) `aws`',
       minio: 'Sent as UTF-8',
     },
     {

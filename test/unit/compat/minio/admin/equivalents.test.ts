@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from '@jest/globals';
-import { MC_COMMANDS_PATH, renderMcCommands } from '../../../../../scripts/generate/mc-commands.ts';
+import { MC_COMMANDS_PATH, updateMcCommands } from '../../../../../scripts/generate/mc-commands.ts';
 import { findAdvice } from '../../../../../src/compat/minio/admin/equivalents.ts';
 
 // The targets are those that mc sends.
@@ -34,5 +34,6 @@ test.each([
 });
 
 test('the table in the documentation is current', () => {
-  expect(readFileSync(MC_COMMANDS_PATH, 'utf8')).toBe(renderMcCommands());
+  const page = readFileSync(MC_COMMANDS_PATH, 'utf8');
+  expect(page).toBe(updateMcCommands(page));
 });
