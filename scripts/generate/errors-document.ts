@@ -41,20 +41,9 @@ slowly, and 431 if they exceed 16 KiB.
 
 ## Errors of requests
 
-The entries use these terms:
-
-- A [node](../glossary.md#node) serves one drive. The nodes that store an object are its *replicas*, and a
-  [quorum](../glossary.md#quorum) is a majority of them.
-- A *seed* is a node whose address you give to a new node, in \`--join\` or \`dht join\`, so that it finds the cluster.
-- The \`Idempotency-Key\` is a header with which a \`/v1\` client can [retry a write](v1-api.md#retries) without
-  applying it twice. Its value should be a UUIDv7, which contains a timestamp. To generate a key "from the Date
-  response header", use the time in that header instead of the client's clock. If the client's clock is behind, even
-  a new key can look like a retry that is too old to check.
-- A [version token](v1-api.md#etags-and-version-tokens) identifies one write of an object in the \`/v1\` API.
-- An object's *name* in that API includes its bucket, as in \`BUCKET/KEY\`.
-- The [cluster secret](../glossary.md#cluster-secret) is the secret that all nodes share. The
-  [admin port](../glossary.md#admin-port) serves the admin API. [Vault](vault.md) can hold the encryption key.
-- [\`dht status\`](../operations/health.md) shows the cluster's health, and [\`dht fsck\`](fsck.md) checks its objects.
+A *seed* is a node whose address you give to a new node. The [\`/v1\` API](v1-api.md) explains object names, version tokens
+and the \`Idempotency-Key\`, and the [glossary](../glossary.md) the other terms. To generate a key "from the Date response
+header", put the time in that header into the UUIDv7, instead of the time of the client's clock.
 
 | Code | Status | Meaning and action |
 |---|---|---|
@@ -63,8 +52,6 @@ ${requestRows.join('\n')}
 ## Errors in a node's logs
 
 A node logs these when it cannot start, has to stop, or rejects a connection from another node, called a *peer*.
-A *member* is a node that has joined the cluster. The cluster remembers how far each member's data had advanced, so it
-can detect a data directory that was put back from a backup or snapshot.
 
 | Code | Meaning and action |
 |---|---|
