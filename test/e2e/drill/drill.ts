@@ -148,14 +148,14 @@ class Drill {
   /** The target has writes from after the snapshots, which replication refuses to overwrite. */
   async #resumeAfterSnapshots(): Promise<void> {
     await assert.rejects(this.#operator.run(VERIFY), /is held/);
-    await this.#operator.run(['resume-replication', 'Procedure', 0]);
+    await this.#operator.run(['replication', 'Resume replication', 0]);
     const output = await this.#operator.runCommand(`dht replication verify ${BUCKET}`, [4]);
     const keys = [...output.matchAll(/^(?:outdated|not-deleted) +(load\/\S+)/gm)].map(([, key = '']) => key);
     this.#options.report(`${keys.length} keys are newer at the target`);
     // Deleting an absent key changes nothing, and runs the block even if the load left no such key.
     for (const KEY of keys.length > 0 ? keys : ['absent'])
-      await this.#operator.run(['resume-replication', 'Procedure', 1], { KEY });
-    for (const index of [2, 3]) await this.#operator.run(['resume-replication', 'Procedure', index]);
+      await this.#operator.run(['replication', 'Resume replication', 1], { KEY });
+    for (const index of [2, 3]) await this.#operator.run(['replication', 'Resume replication', index]);
     await this.#repeatUntilClean(VERIFY);
   }
 

@@ -16,7 +16,7 @@ export interface Entry {
 export const SSE_C_PREFIX = 'sse-c/';
 export const CUSTOMER_KEY = { SSECustomerAlgorithm: 'AES256', SSECustomerKey: 'the customer key, 32 bytes long.' };
 
-/** The "Kept" column in docs/operations/offsite-restore.md. */
+/** Source: docs/operations/offsite-restore.md#what-a-restore-keeps. */
 export const OFFSITE_ATTRIBUTES = [
   ...['sha256', 'ContentLength', 'ContentType', 'CacheControl', 'ContentDisposition', 'ContentEncoding'],
   ...['ContentLanguage', 'ExpiresString', 'WebsiteRedirectLocation', 'Metadata', 'TagSet', 'ServerSideEncryption'],

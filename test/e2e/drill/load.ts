@@ -37,7 +37,7 @@ export class Load {
   }
 
   /**
-   * Checks the first two rows of the table in docs/operations/snapshot-restore.md, and returns a summary.
+   * Checks the guarantee at the top of docs/operations/snapshot-restore.md, and returns a summary.
    *
    * @throws AssertionError if a key has a state that it never had, or one that was replaced before the backup.
    */

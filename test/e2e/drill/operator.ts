@@ -8,7 +8,7 @@ import { text } from 'node:stream/consumers';
 import { readExamples, type Example } from '../clients/examples.ts';
 import { requireProgram } from '../clients/installed.ts';
 
-const GUIDES = ['snapshot-restore', 'offsite-restore', 'replication', 'resume-replication', 'addresses'] as const;
+const GUIDES = ['snapshot-restore', 'offsite-restore', 'replication', 'addresses'] as const;
 /** The sections whose blocks the drill does not run. Any other block that it leaves out fails the drill. */
 const SKIPPED_SECTIONS = ['Kubernetes'];
 const DHT = `"${process.execPath}" "${path.resolve(import.meta.dirname, '../../../bin/dht.js')}"`;

@@ -25,5 +25,5 @@ test('the reference lists the objects that each target cannot store', () => {
 
 test('the reference lists what each target does not preserve by itself', () => {
   const rows = EXPECTATIONS.map(([name, { losses }]) => [name, losses.join('; ') || 'nothing that the probe tests']);
-  expect(readTable('What dht works around').slice(1)).toEqual(rows);
+  expect(readTable('What a target does not preserve').slice(1)).toEqual(rows);
 });
