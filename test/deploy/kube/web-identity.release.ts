@@ -1,5 +1,5 @@
 /**
- * Follows docs/guides/service-accounts.md with the chart: a pod reaches its bucket with a projected service account
+ * Follows docs/guides/temporary-credentials.md with the chart: a pod reaches its bucket with a projected service account
  * token and the AWS SDK's default credential chain. Needs kubectl on the PATH.
  */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';

@@ -109,7 +109,8 @@ export class RealVault {
     await this.unseal();
     await this.call('POST', 'sys/mounts/transit', { type: 'transit' });
     await this.call('POST', 'transit/keys/dht', {});
-    const [, policy] = /<<'EOF'\n([^]+?)EOF/.exec(fs.readFileSync(`${ROOT}/docs/reference/vault.md`, 'utf8')) ?? [];
+    const guide = fs.readFileSync(`${ROOT}/docs/guides/protect-keys.md`, 'utf8');
+    const [, policy] = /<<'EOF'\n([^]+?)EOF/.exec(guide) ?? [];
     await this.call('POST', 'sys/policies/acl/dht', { policy });
     await this.issueToken();
   }
