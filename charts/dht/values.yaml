@@ -549,7 +549,7 @@ metrics:
     # -- Scrape timeout.
     scrapeTimeout: 10s
   prometheusRule:
-    # -- Creates a PrometheusRule with the alerts in docs/operations/alerts.md.
+    # -- Creates a PrometheusRule with the alerts in docs/operations/runbooks.md.
     enabled: false
     # -- PrometheusRule labels.
     labels: {}
@@ -561,8 +561,11 @@ metrics:
     disabled: []
     # -- Overrides of `for` and `severity`, keyed by alert name.
     overrides: {}
-    # -- Base URL of the runbooks. Each `runbook_url` is `<base>/<alert>.md`. If empty, alerts link to the chart's
-    # repository, if it has one.
+    # -- URL of a copy of docs/operations/runbooks.md. Each `runbook_url` is `<url>#<entry>`. If empty, alerts link to
+    # the chart's repository, if it has one.
+    runbookUrl: ""
+    # -- Base URL of your own runbooks, one for each alert. Each `runbook_url` is then `<base>/<alert>.md`. Overrides
+    # `runbookUrl`.
     runbookBaseUrl: ""
   dashboards:
     # -- Creates a ConfigMap per dashboard for the Grafana sidecar. The dashboards cover all releases, so enable this in

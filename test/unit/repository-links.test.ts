@@ -57,7 +57,7 @@ test('every alert links to its runbook in the repository', () => {
   };
   const alerts = groups.flatMap(({ rules }) => rules).filter(({ alert }) => alert !== undefined);
   expect(alerts.map(({ annotations }) => annotations?.['runbook_url'])).toEqual(
-    alerts.map(({ alert = '' }) => `${REPOSITORY}/blob/main/docs/operations/runbooks/${alert}.md`),
+    alerts.map(({ annotations }) => `${REPOSITORY}/blob/main/${annotations?.['runbook'] ?? ''}`),
   );
 });
 

@@ -14,6 +14,7 @@
 {{- with $override.for }}{{ $_ := set $rule "for" . }}{{ end }}
 {{- with $override.severity }}{{ $_ := set $rule.labels "severity" . }}{{ end }}
 {{- $_ := set $rule "labels" (merge $rule.labels $options.alertLabels) }}
+{{- with $options.runbookUrl }}{{ $_ := set $rule.annotations "runbook_url" (printf "%s#%s" . (splitList "#" $rule.annotations.runbook | last)) }}{{ end }}
 {{- with $options.runbookBaseUrl }}{{ $_ := set $rule.annotations "runbook_url" (printf "%s/%s.md" (trimSuffix "/" .) $rule.alert) }}{{ end }}
 {{- end }}
 {{- if not (and (hasKey $rule "alert") (has $rule.alert $options.disabled)) }}

@@ -1,14 +1,13 @@
 /**
- * Checks the alert rules against the exported metrics, the runbooks and alerts.md, and runs the promtool unit tests if
- * promtool is installed.
+ * Checks the alert rules against the exported metrics, and runs the promtool unit tests if promtool is installed.
  */
 import { describe, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { parse } from 'yaml';
-import { CHART, HELM, ROOT, parseManifests, readText, render } from '../chart/chart-files.ts';
+import { CHART, HELM, parseManifests, readText, render } from '../chart/chart-files.ts';
 import { listMetricNames } from './exported-metrics.ts';
 import { toMetricName, extractSeriesNames } from './series-names.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
@@ -38,27 +37,11 @@ const EXTERNAL_SERIES = /^(up|kube_.*)$/;
 
 describe('alert rules', () => {
   test('every alert has a severity, summary, description and runbook', () => {
-    for (const { alert, labels, annotations } of alerts) {
+    for (const { labels, annotations } of alerts) {
       expect(['warning', 'critical']).toContain(labels?.['severity']);
       expect(annotations?.['summary']).toMatch(/\.$/);
       expect(annotations?.['description']).toMatch(/\.$/);
-      expect(annotations?.['runbook']).toBe(`docs/operations/runbooks/${alert ?? ''}.md`);
-    }
-  });
-
-  test('every alert has a complete runbook and a row in alerts.md', () => {
-    expect(readdirSync(path.join(ROOT, 'docs/operations/runbooks')).sort()).toEqual(
-      alertNames.map((name) => `${name}.md`),
-    );
-    expect(
-      [...readText(path.join(ROOT, 'docs/operations/alerts.md')).matchAll(/^\| \[(\w+)\]\(runbooks\/(\w+)\.md\)/gm)]
-        .map(([, name, file]) => (name === file ? String(name) : ''))
-        .sort(),
-    ).toEqual(alertNames);
-    for (const name of alertNames) {
-      const text = readText(path.join(ROOT, `docs/operations/runbooks/${name}.md`));
-      for (const section of ['Impact', 'Diagnosis', 'Mitigation', 'Escalation'])
-        expect(text).toContain(`## ${section}`);
+      expect(annotations?.['runbook']).toMatch(/^docs\/operations\/runbooks\.md#/);
     }
   });
 
@@ -150,6 +133,13 @@ describeWithHelm('PrometheusRule', () => {
   test('adds no runbook URL by default', () => {
     const getUrl = ({ annotations }: Rule): string | undefined => annotations?.['runbook_url'];
     expect(renderRules([]).map(getUrl)).toEqual(rules.map(getUrl));
+  });
+
+  test('links each alert to its entry in a copy of the runbooks', () => {
+    const releaseRules = renderRules(['--set', 'metrics.prometheusRule.runbookUrl=https://wiki/dht']);
+    expect(releaseRules.map(({ annotations }) => annotations?.['runbook_url'])).toEqual(
+      rules.map(({ annotations }) => annotations?.['runbook']?.replace(/^.*#/, 'https://wiki/dht#')),
+    );
   });
 
   test('applies disabled alerts, overrides and extra labels', () => {

@@ -80,7 +80,7 @@ export type NodeJson = InferJson<typeof nodeSchema>;
 
 export const HEALTH_STATUSES = ['healthy', 'degraded', 'unavailable'] as const;
 
-/** Described in docs/operations/health.md. */
+/** Described in docs/operations/runbooks.md. */
 export const HEALTH_CAUSE_CODES = [
   'not-joined',
   'maintenance',

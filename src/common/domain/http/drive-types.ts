@@ -7,7 +7,7 @@ export const scrubSeconds = int
   .nullable()
   .describe('Projected duration of a full scrub pass. Null if not measured yet.');
 
-/** Described in docs/reference/health-causes.md. */
+/** Described in docs/operations/health.md#drive-states. */
 export const DRIVE_STATES = [
   'ok',
   'slow',

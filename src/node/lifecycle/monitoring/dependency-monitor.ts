@@ -35,7 +35,7 @@ export class DependencyMonitor {
     this.#deps = deps;
     this.#gauge = deps.meter.gauge({
       name: 'dht_dependency_unavailable',
-      help: '1 while this node cannot use a dependency that requests need. See docs/reference/dependencies.md.',
+      help: '1 while this node cannot use a dependency that requests need. See docs/operations/health.md.',
       labelNames: ['dependency'],
     });
     for (const dependency of DEPENDENCIES) this.#gauge.set(0, { dependency });

@@ -26,7 +26,7 @@ export function describeConflict({
     `stop the node at ${address}, move its data directory aside, and start it on an empty one with ` +
     `--join ${quoteArgument(peer)} ` +
     'or with the drive URLs of that cluster. Then copy any objects from the old one with "dht export". ' +
-    'See docs/operations/runbooks/DhtRingSplitBrain.md.';
+    'See docs/operations/runbooks.md#split-brain.';
   if (kind === 'fenced')
     return {
       health: 'unavailable',

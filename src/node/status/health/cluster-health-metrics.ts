@@ -66,7 +66,7 @@ function registerVerdictGauges(meter: Meter): (ring: RingView) => void {
   });
   const causeGauge = meter.gauge({
     name: 'dht_cluster_health_cause',
-    help: '1 for each reason why the cluster is not healthy. See docs/reference/health-causes.md.',
+    help: '1 for each reason why the cluster is not healthy. See docs/operations/runbooks.md.',
     labelNames: ['cause'],
   });
   const lostGauge = meter.gauge({

@@ -326,7 +326,7 @@ function checkSplitBrain(cluster: Cluster): HealthCause | null {
       summary: 'This cluster and a separate one contend for the address of a current or removed member.',
       nextStep:
         `Delete nothing. Run "dht status" on ${cluster.names.format(nodes)}, and see ` +
-        'docs/operations/runbooks/DhtRingSplitBrain.md.',
+        'docs/operations/runbooks.md#split-brain.',
     }),
   );
 }
