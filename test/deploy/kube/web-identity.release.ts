@@ -1,6 +1,6 @@
 /**
- * Follows docs/guides/temporary-credentials.md with the chart: a pod reaches its bucket with a projected service account
- * token and the AWS SDK's default credential chain. Needs kubectl on the PATH.
+ * Follows docs/guides/temporary-credentials.md with the chart: a pod reaches its bucket with a projected service
+ * account token and the AWS SDK's default credential chain. Needs kubectl on the PATH.
  */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import type { V1Pod } from '@kubernetes/client-node';
