@@ -33,6 +33,11 @@ export const UNTESTED_STEPS = [
   { start: 'docker build', reason: 'Loading an image depends on the distribution; DHT_TEST_IMAGE names a loaded one.' },
   { start: 'helm install monitoring', reason: 'The test cluster cannot download charts or pull images.' },
   { start: 'kubectl -n monitoring get secret', reason: 'Grafana comes from that chart.' },
+  {
+    start: `kubectl patch secret dht-cluster --type=json -p '[{"op":"remove","path":"/data/ENTRY"`,
+    reason: 'ENTRY is a placeholder. "Rotate the root key" runs the same command.',
+  },
+  { start: `printf '{"data":{"secret"`, reason: 'The release under test never loses its Secret.' },
 ] as const;
 
 /** upgrade.release.ts runs this section, because it needs the image of an old release. */

@@ -232,7 +232,7 @@ const TESTS: Record<Section, (next: NextBlock) => Promise<void>> = {
     await run(block, { POD: 'dht-2' });
     expect(await countHosts()).toBe(2);
     await expectEventually(async () => {
-      expect(JSON.stringify(await fetchRing())).toContain('kubernetes-volumes.md#move-a-pod-to-another-host');
+      expect(JSON.stringify(await fetchRing())).toContain('kubernetes-maintenance.md#move-a-pod-to-another-host');
     });
     await borrowHost('dht-2');
     await runUnderLoad(() => run(block, { POD: 'dht-2' }));

@@ -6,14 +6,7 @@ import { HELM, readText, ROOT } from '../chart/chart-files.ts';
 import { runInKubeContext } from './kube-context.ts';
 
 /** Sections are found by heading, so a heading with commands must be unique across these pages. */
-const GUIDE_PAGES = [
-  'kubernetes.md',
-  'kubernetes-testing.md',
-  'kubernetes-scaling.md',
-  'kubernetes-volumes.md',
-  'kubernetes-hosts.md',
-  'kubernetes-upgrade.md',
-];
+const GUIDE_PAGES = ['kubernetes.md', 'kubernetes-testing.md', 'kubernetes-scaling.md', 'kubernetes-maintenance.md'];
 const NAMESPACE_LABEL = 'dht-test-namespace';
 const TIMEOUT_MS = 600_000;
 

@@ -69,7 +69,7 @@ describe.each(images.split(','))('from %s', (image) => {
 
   test('the chart refuses while the old pods run, and names the procedure', async () => {
     await expect(helm('upgrade', RELEASE, CHART, '--reset-then-reuse-values')).rejects.toThrow(
-      'kubernetes-upgrade.md#upgrade-an-older-release',
+      'kubernetes-maintenance.md#upgrade-an-older-release',
     );
     expect(await helm('history', RELEASE, '--output', 'json')).not.toContain('"revision":2');
   });
