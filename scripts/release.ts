@@ -73,6 +73,13 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/e2e/minio-go/main.ts', '--suite', minioGoDir, '--tls'],
     ],
   },
+  applications: {
+    description: 'Spark with S3A, delta-rs and barman-cloud; needs Python 3, Java and PostgreSQL with pg_config',
+    checkPrerequisites: () => {
+      for (const program of ['python3', 'java', 'pg_config']) requireCommand(program, '--version');
+    },
+    commands: [[...JEST, 'clients/applications.release']],
+  },
   'long-forms': {
     description: 'the long form of the suites that CI runs without a cluster; needs root and the programs in .ci/run',
     checkPrerequisites: () => {

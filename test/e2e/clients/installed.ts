@@ -7,8 +7,7 @@ import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from
 import path from 'node:path';
 
 const CLIENTS_DIRECTORY = import.meta.dirname;
-const CACHE_DIRECTORY = path.resolve(CLIENTS_DIRECTORY, '../../../node_modules/.cache/s3-clients');
-const VENV_DIRECTORY = path.join(CACHE_DIRECTORY, 'python');
+export const CACHE_DIRECTORY = path.resolve(CLIENTS_DIRECTORY, '../../../node_modules/.cache/s3-clients');
 /** Working directory from which Node clients resolve their packages. */
 export const NODE_DIRECTORY = path.join(CACHE_DIRECTORY, 'node');
 const PROGRAMS = {
@@ -57,18 +56,14 @@ export function run(
   });
 }
 
-/** Returns the path of an executable in the virtual environment, installing requirements.txt first if needed. */
-export function requirePythonProgram(name: string): string {
-  const program = path.join(VENV_DIRECTORY, 'bin', name);
-  if (isInstalled('requirements.txt', VENV_DIRECTORY)) return program;
-  execFileSync('python3', ['-m', 'venv', VENV_DIRECTORY]);
-  execFileSync(path.join(VENV_DIRECTORY, 'bin/pip'), [
-    'install',
-    '--quiet',
-    '-r',
-    path.join(CLIENTS_DIRECTORY, 'requirements.txt'),
-  ]);
-  writeStamp('requirements.txt', VENV_DIRECTORY);
+/** Returns the path of an executable in the manifest's virtual environment, which is installed first if needed. */
+export function requirePythonProgram(name: string, manifest = 'requirements.txt'): string {
+  const venv = path.join(CACHE_DIRECTORY, path.parse(manifest).name);
+  const program = path.join(venv, 'bin', name);
+  if (isInstalled(manifest, venv)) return program;
+  execFileSync('python3', ['-m', 'venv', venv]);
+  execFileSync(path.join(venv, 'bin/pip'), ['install', '--quiet', '-r', path.join(CLIENTS_DIRECTORY, manifest)]);
+  writeStamp(manifest, venv);
   return program;
 }
 
