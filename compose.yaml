@@ -1,4 +1,4 @@
-# A three-node cluster on a single host; see docs/reference/node.md.
+# A three-node cluster on a single host; see docs/operations/deployment.md#clusters-of-dht-node.
 # To survive a host failure, run each node on a separate host.
 x-node: &node
   build: .

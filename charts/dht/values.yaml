@@ -48,7 +48,7 @@ cluster:
   # -- Weight with which a node joins: a number, or `auto` for the usable GiB of its volume. Empty follows the cluster.
   weight: ""
   # -- S3 defaults of a new cluster: `minio` or `aws`. Empty means `minio`. For an existing cluster, run
-  # `dht topology profile` first. See docs/reference/s3-profiles.md.
+  # `dht topology profile` first. See docs/reference/minio-differences.md#s3-profiles.
   s3Profile: ""
   # -- Tokens (virtual nodes) per node on the hash ring.
   tokens: 16
@@ -226,7 +226,7 @@ declaration:
 # receivers in networkPolicy.extraEgress.
 webhooks: []
 
-# -- Kafka, AMQP and NATS targets for bucket notifications, as in docs/reference/message-brokers.md. Only for those
+# -- Kafka, AMQP and NATS targets for bucket notifications, as in docs/guides/notifications.md#message-brokers. Only for those
 # without credentials. With a NetworkPolicy, also allow the brokers in networkPolicy.extraEgress.
 brokers: []
 # -- Existing Secret whose key `brokers.json` has a JSON array of further brokers, which may have credentials. Restart
@@ -284,7 +284,7 @@ website:
 oidc:
   kubernetes:
     # -- Lets pods exchange a projected service account token for temporary credentials. Adds the provider
-    # `kubernetes`. See docs/guides/service-accounts.md.
+    # `kubernetes`. See docs/guides/temporary-credentials.md#kubernetes-service-accounts.
     enabled: false
     # -- Audience that the projected tokens must have. Must differ from that of the Kubernetes API.
     audience: dht
@@ -300,7 +300,7 @@ oidc:
     - 443
 
 vault:
-  # -- URL of a Vault or OpenBao server whose transit engine can hold the encryption keys. See docs/reference/vault.md.
+  # -- URL of a Vault or OpenBao server whose transit engine can hold the encryption keys. See docs/guides/protect-keys.md#vault.
   address: ""
   # -- Vault namespace.
   namespace: ""
@@ -451,7 +451,7 @@ serviceAccount:
   # -- ServiceAccount annotations.
   annotations: {}
 rbac:
-  # -- Creates the Role and RoleBinding of the nodes. docs/reference/kubernetes.md lists the permissions.
+  # -- Creates the Role and RoleBinding of the nodes. docs/operations/kubernetes.md lists the permissions.
   create: true
 
 networkPolicy:

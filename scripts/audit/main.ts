@@ -6,7 +6,7 @@ import { auditRelease } from './checks.ts';
 const USAGE = `Usage: npm run audit
 
 Fails if the packaged Node.js is outdated, if it or a shipped npm package has a known advisory, or if a source cannot be
-reached. See docs/reference/runtime.md.`;
+reached. See docs/guides/install.md#the-nodejs-runtime.`;
 
 parseToolArguments(USAGE, { options: {} });
 const findings = await auditRelease({

@@ -23,7 +23,7 @@ Runs the given generators, or all except screenshots.
   settings      docs/reference/settings.md and errors.md
   metrics       docs/reference/metrics.md
   differences   the differences from MinIO in docs/reference/minio-differences.md
-  mc            docs/reference/mc-commands.md
+  mc            docs/reference/minio-differences.md#mc-commands
   dashboards    the Grafana dashboards in the chart
   links         the chart's and the alerts' links to "repository" in package.json
   chart         the values table in the chart's README

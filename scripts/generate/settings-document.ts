@@ -45,7 +45,8 @@ const SECTIONS: readonly Section[] = [
   {
     title: 'Vault',
     keys: /^vault/,
-    introduction: 'These settings let [Vault](vault.md) protect the keys with which dht encrypts objects.',
+    introduction:
+      'These settings let [Vault](../guides/protect-keys.md#vault) protect the keys with which dht encrypts objects.',
   },
   { title: 'Buckets and S3', keys: /^(buckets|declaration|s3|cors|staleUpload|lifecycle|website)/ },
   { title: 'Notifications', keys: /^(webhooks|brokers|event)/ },
@@ -53,7 +54,8 @@ const SECTIONS: readonly Section[] = [
     title: 'Kubernetes',
     keys: /^(kubernetes|leavePolicy|reapAfter)/,
     introduction:
-      'The Helm chart sets these for you. For the Secrets that they name, see [Secrets](kubernetes.md#secrets).',
+      'The Helm chart sets these for you. For the Secrets that they name, see ' +
+      '[Secrets](../operations/kubernetes.md#secrets).',
   },
   {
     title: 'Request limits and shutdown',
@@ -122,7 +124,7 @@ and also reads MinIO's variables. If you set something in both ways, dht's setti
 - If the drives are given as [URLs](../glossary.md#drive-url), it derives the cluster's addresses from them. It then
   rejects \`--host\`, \`--port\`, \`--advertise\`, \`--join\`, \`--bootstrap-expect\` and
   \`--insecure-transport\`.
-- MinIO's variables for CORS origins and stale uploads [take precedence](s3-profiles.md#overrides).
+- MinIO's variables for CORS origins and stale uploads [take precedence](minio-differences.md#overrides).
 - It refuses to start if the root key, the erasure code, OpenID providers or notification targets are set in both ways.
 
 ${SECTIONS.map(formatSection).join('\n\n')}

@@ -133,7 +133,7 @@ export const settingsSchema = z.object({
   dataDir: setting(DIRECTORIES, './data', {
     help:
       'Data directory. This node stores its files in DIRECTORY/HOST_PORT/. With several directories, one node ' +
-      'runs per drive, on consecutive ports from --port and behind one gateway; see docs/operations/drives.md.',
+      'runs per drive, on consecutive ports from --port and behind one gateway; see docs/operations/deployment.md.',
   }),
   join: setting(SEED_ADDRESSES, [], {
     help: 'Addresses of nodes in the cluster to join. It is enough that one is reachable.',
@@ -161,7 +161,7 @@ export const settingsSchema = z.object({
     help:
       'If "dht server" refuses to convert a MinIO volume, it lists the problems and prints a digest. Set this ' +
       'to that digest to accept exactly those problems. It can stay set. See ' +
-      'docs/reference/minio-conversion.md.',
+      'docs/guides/minio-drop-in.md#conversion-details.',
     isEnvironmentOnly: true,
   }),
   minioFiles: setting(defineEnum('MODE', ['keep', 'delete', 'force-delete']), 'keep', {
@@ -169,7 +169,7 @@ export const settingsSchema = z.object({
       'For "dht server" on a volume of MinIO: "delete" deletes the original MinIO files of each key once it is ' +
       'converted, so that a nearly full volume fits. There is then no way back to MinIO. "force-delete" does the ' +
       'same, but skips the check that MinIO has shut down, so make sure yourself that it has. See ' +
-      'docs/reference/minio-conversion.md.',
+      'docs/guides/minio-drop-in.md#conversion-details.',
     isEnvironmentOnly: true,
   }),
   replicas: setting(integer(1, MAX_REPLICATION_FACTOR), 3, {
@@ -279,7 +279,7 @@ export const settingsSchema = z.object({
   vaultAddress: setting({ ...ORIGIN, allowedValues: 'a URL without a path, such as https://vault:8200' }, null, {
     help:
       'Vault or OpenBao server whose transit engine can hold the keys of SSE-S3 and SSE-KMS. Use the same Vault ' +
-      'settings on all nodes. See docs/reference/vault.md.',
+      'settings on all nodes. See docs/guides/protect-keys.md#vault.',
   }),
   vaultNamespace: setting(VAULT_PATH, null, { help: 'Vault namespace of the transit engine and the auth method.' }),
   vaultMount: setting(VAULT_PATH, 'transit', { help: 'Mount path of the transit engine.' }),
@@ -307,7 +307,8 @@ export const settingsSchema = z.object({
   s3Profile: setting(defineEnum('PROFILE', S3_PROFILES), DEFAULT_S3_PROFILE, {
     help:
       'Whether the cluster follows the defaults of MinIO or of AWS where they differ; see ' +
-      'docs/reference/s3-profiles.md. Applies only at bootstrap; change it later with "dht topology profile".',
+      'docs/reference/minio-differences.md#s3-profiles. Applies only at bootstrap; change it later with ' +
+      '"dht topology profile".',
   }),
   corsOrigins: setting(CORS_ORIGINS, null, {
     help: 'Origins whose scripts may use STS, and the buckets that have no CORS configuration.',
@@ -342,7 +343,7 @@ export const settingsSchema = z.object({
   brokers: setting(matching('JSON', /^\s*\[.*\]\s*$/s, 'a JSON array'), null, {
     help:
       'Message brokers for bucket notifications: a JSON array of {"type", "name", ...}, where the type is kafka, ' +
-      'amqp or nats. See docs/reference/message-brokers.md. Use the same value on all nodes.',
+      'amqp or nats. See docs/guides/notifications.md#message-brokers. Use the same value on all nodes.',
     isEnvironmentOnly: true,
   }),
   brokersFile: setting(FILE, null, { help: 'File of further message brokers, in the format of DHT_BROKERS.' }),
@@ -391,7 +392,7 @@ export const settingsSchema = z.object({
     help:
       'Directory at which --kubernetes-secret is mounted, so that a restart can read the root key without the ' +
       'Kubernetes API. If you give the Helm chart a Secret of your own, the node reads it from the same path with ' +
-      '"-supplied" appended. See docs/reference/kubernetes.md.',
+      '"-supplied" appended. See docs/operations/kubernetes.md.',
   }),
   kubernetesZone: setting(BOOLEAN, false, {
     help:
@@ -451,7 +452,7 @@ export const settingsSchema = z.object({
   diskReserve: setting(integer(64, 99_999_999, 'MIB'), null, {
     help:
       'Free space to keep on each file system for deletes and compaction, in MiB. With less free space, new uploads ' +
-      'fail with 507. The node raises the reserve if it needs more; see docs/reference/disk-space.md.',
+      'fail with 507. The node raises the reserve if it needs more; see docs/reference/file-systems.md#space-levels.',
     defaultText: '1024, or 8% of a volume below 12.5 GiB',
   }),
   metricsBuckets: setting(integer(0, 1000), 0, {

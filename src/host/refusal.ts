@@ -66,7 +66,7 @@ export function checkKmsKey(own: ExternalKeyId | null, actual: ExternalKeyId | n
   if (own === null || actual === null || own.fingerprint === actual.fingerprint) return null;
   return new RefusalError(
     `MINIO_KMS_SECRET_KEY is a different key than the cluster's KMS key "${actual.name}". Use the cluster's ` +
-      'current key. If it is lost, see docs/operations/lost-secrets.md#lost-kms-key',
+      'current key. If it is lost, see docs/operations/credentials.md#lost-kms-key',
   );
 }
 

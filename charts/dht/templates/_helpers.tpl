@@ -292,7 +292,7 @@ pods. Pods have no version label, and the StatefulSet's label changes before the
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "dht.fullname" .) | default dict -}}
 {{- $pods := (lookup "v1" "Pod" .Release.Namespace "").items -}}
 {{- if include "dht.hasOldPods" (dict "root" . "statefulSet" $live "pods" $pods) -}}
-{{- fail "\n\nPods of a release before 0.7.0 are running, and cannot be upgraded one at a time. Nothing has been changed. Stop all pods, and then repeat the upgrade. To do that without losing data, follow docs/operations/kubernetes-upgrade.md#upgrade-an-older-release\n" -}}
+{{- fail "\n\nPods of a release before 0.7.0 are running, and cannot be upgraded one at a time. Nothing has been changed. Stop all pods, and then repeat the upgrade. To do that without losing data, follow docs/operations/kubernetes-maintenance.md#upgrade-an-older-release\n" -}}
 {{- end -}}
 {{- end -}}
 
@@ -319,7 +319,7 @@ pods. Pods have no version label, and the StatefulSet's label changes before the
 {{- $sizes := list .spec.resources.requests.storage $.Values.persistence.size | toStrings -}}
 {{- /* Sizes in different units can be equal. */ -}}
 {{- if and (ne (first $sizes) (last $sizes)) (eq (trimAll "0123456789" (first $sizes)) (trimAll "0123456789" (last $sizes))) -}}
-{{- $errors = append $errors (printf "persistence.size must stay %s; see docs/operations/kubernetes-volumes.md#expand-volumes" (first $sizes)) -}}
+{{- $errors = append $errors (printf "persistence.size must stay %s; see docs/operations/kubernetes-maintenance.md#expand-volumes" (first $sizes)) -}}
 {{- end -}}
 {{- end -}}
 {{- $ports := list .Values.gateway.port .Values.console.port .Values.peer.port .Values.admin.port (default 9465 .Values.probes.port) | toStrings -}}

@@ -107,6 +107,6 @@ function formatHoldWarnings(names: readonly string[], showsNames: boolean): stri
       'not backed up, and lifecycle rules do not apply. In a rehearsal or a trial conversion, leave it held. ' +
       'If data was lost, copy it back first; check "dht replication restore BUCKET" with --dry-run, because it can ' +
       'bring back deleted objects. To resume, run "dht replication verify BUCKET" and ' +
-      '"dht replication resume BUCKET". See docs/operations/resume-replication.md.',
+      '"dht replication resume BUCKET". See docs/operations/replication.md#resume-replication.',
   ];
 }

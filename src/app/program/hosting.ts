@@ -141,7 +141,7 @@ function createKubernetesPlatform(settings: NodeSettings): DeploymentPlatform {
       const pod = `${statefulSet}-${ordinal ?? 'N'}`;
       return (
         `On Kubernetes, each pod has one volume. Evict the pod ${pod} before you delete its claim; ` +
-        'see docs/operations/kubernetes-volumes.md#replace-a-volume.'
+        'see docs/operations/kubernetes-maintenance.md#replace-a-volume.'
       );
     },
     describeRemoval: (member, members) => {

@@ -113,7 +113,7 @@ export function formatGauges(groups: readonly string[], source: GaugeSource): st
   const lines = groups
     .flatMap((group) => GROUPS[group]?.(figures) ?? [])
     .flatMap(([name, values]) => [
-      `# HELP ${name} As in MinIO. See docs/reference/minio-metrics.md.`,
+      `# HELP ${name} As in MinIO. See docs/reference/minio-differences.md#metrics.`,
       `# TYPE ${name} gauge`,
       ...toSamples(values).map(([labels, value]) => `${name}${formatLabels(labels)} ${value}`),
     ]);

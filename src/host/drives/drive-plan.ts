@@ -26,7 +26,7 @@ import { MANIFEST_FILE, type DriveContents } from '../../platform/runtime/disk/d
 const MAX_PORT = 65_535;
 const SINGLE_SERVER_REASON =
   `the directory holds the data of a single server, which this cluster may lack. ${KEEP_DRIVE_ADVICE}. ` +
-  'See docs/reference/addresses.md';
+  'See docs/operations/addresses.md';
 
 const nodeRecordSchema = z.object({
   port: z.number(),

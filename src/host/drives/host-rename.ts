@@ -22,7 +22,7 @@ import {
   type NodeRecord,
 } from './drive-plan.ts';
 
-const GUIDE = 'docs/reference/addresses.md';
+const GUIDE = 'docs/operations/addresses.md';
 /** Each interrupted rename adds one. */
 const MAX_ALIASES = 8;
 

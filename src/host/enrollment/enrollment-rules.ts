@@ -111,7 +111,7 @@ export function assessRename(
       `${foreign.map(({ name }) => name).join(', ')}: it has another cluster secret than this host's drives, and ` +
       'clusters cannot be merged. Correct its DNS record, or stop the host whose drives do not belong here, and ' +
       'restart it with its own drives or empty ones. If the hosts formed an empty cluster while these drives were ' +
-      'not mounted, keep these drives, and see docs/reference/addresses.md';
+      'not mounted, keep these drives, and see docs/operations/addresses.md';
     return { kind: 'wait', detail };
   }
   const contact = contacts.find(({ name }) => name === namesake);

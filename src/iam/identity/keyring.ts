@@ -344,7 +344,7 @@ export class Keyring {
         'The keyring is wrapped with a previous cluster secret. Temporarily add that secret as the second line ' +
           'of --cluster-secret-file. If the cluster had no secret, restore the previous root key. If the ' +
           'generated cluster-secret file may be corrupt, stop the node and run "dht salvage". If the secret is ' +
-          'lost, see docs/operations/lost-secrets.md.',
+          'lost, see docs/operations/credentials.md.',
       );
     // If this node started normally, the operator might go on to discard the only secret that unwraps the keyring.
     if (!isReadOnly && !this.isLoaded && isActiveKeyRevoked(stored, wrappingKeys()))

@@ -59,7 +59,7 @@ function describeFailure(line: string, kmsKey: StaticKey | null): string {
   return (
     'the cluster secret is encrypted with a KMS key, but MINIO_KMS_SECRET_KEY ' +
     `${kmsKey === null ? 'is not set' : 'is a different key'}. Nothing was changed. Set the cluster's key. If it is ` +
-    'lost, or for "dht node", see docs/operations/lost-secrets.md#lost-kms-key'
+    'lost, or for "dht node", see docs/operations/credentials.md#lost-kms-key'
   );
 }
 

@@ -5,7 +5,7 @@
  * rotation only moves forward: a node with an outdated secret file can neither remove the newer secret nor bring back a
  * revoked one. A revoked secret still unwraps the keyring on an old drive, so the master key is then replaced too.
  *
- * @see docs/reference/encryption.md#the-master-key
+ * @see docs/guides/encryption.md#the-keys
  */
 import type { Random } from '../../common/ports/random.ts';
 import { deriveKey, unwrap, wrap } from './key-wrapping.ts';

@@ -2,7 +2,7 @@
  * Ties the access keys of federated users to their last sign-in. The keys are in the ordinary store, but have no stored
  * user: each request takes its permissions from the subject's record (sso-sessions.ts).
  *
- * @see docs/reference/single-sign-on.md
+ * @see docs/guides/single-sign-on.md
  */
 import { isDeepStrictEqual } from 'node:util';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';

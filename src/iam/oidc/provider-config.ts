@@ -1,7 +1,7 @@
 /**
  * The format of --oidc-providers-file.
  *
- * @see docs/reference/single-sign-on.md
+ * @see docs/guides/single-sign-on.md
  */
 import * as z from 'zod';
 import { parseJsonSetting } from '../../common/domain/settings/json-setting.ts';

@@ -1,6 +1,6 @@
 /**
  * Replaces a lost system record at an operator's request, with the value that grants and deletes the least.
- * Source: docs/reference/lost-data.md.
+ * Source: docs/operations/lost-data.md.
  */
 import type { RecordDiscardJson } from '../../common/domain/http/lost-item-types.ts';
 import { getBallotWallMs, HLC_STEPS_PER_MS } from '../../common/domain/registers/ballot.ts';

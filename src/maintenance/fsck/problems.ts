@@ -1,4 +1,4 @@
-/** Classifies what a check observed. Pure. docs/reference/fsck.md describes the causes. */
+/** Classifies what a check observed. Pure. docs/operations/fsck.md describes the causes. */
 import { FSCK_STATUSES, type FsckFindingJson } from '../../common/domain/http/fsck-types.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';

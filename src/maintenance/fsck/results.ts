@@ -1,4 +1,4 @@
-/** Merges a completed run of `dht fsck` into the stored results. Pure. Source: docs/reference/fsck.md. */
+/** Merges a completed run of `dht fsck` into the stored results. Pure. Source: docs/operations/fsck.md. */
 import {
   MAX_LISTED_DAMAGE,
   type FsckReportJson,

@@ -26,7 +26,7 @@ import {
 import { MAX_BATCHED_VERSION_BYTES, type VersionBatches } from './version-batches.ts';
 
 const SLASH_OMISSION = 'the bucket in dht drops leading slashes; copy the object under a key without one';
-const REWRITE_HINT = '; if the source rewrote this version, see docs/reference/import.md#repeated-runs';
+const REWRITE_HINT = '; if the source rewrote this version, see docs/guides/migrate.md#repeated-runs';
 
 export interface BucketRun {
   readonly run: ImportRun;

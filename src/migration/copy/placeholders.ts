@@ -1,6 +1,6 @@
 /**
  * A placeholder is a delete marker in the place of a version that a conversion skips. Without it, the next older
- * version would be served as the current one. Source: docs/reference/minio-conversion.md.
+ * version would be served as the current one. Source: docs/guides/minio-drop-in.md#conversion-details.
  */
 import { PLACEHOLDER_ID_PREFIX, type ImportStateJson } from '../../common/domain/http/import-state.ts';
 import type { ListedVersion } from '../../common/s3-client/listing.ts';

@@ -34,7 +34,7 @@ interface Resource {
 const IF_DENIED: RuleOptions = { lostIf: ['deny'] };
 const REPLICATION = 's3:PutReplicationConfiguration';
 
-/** As listed in docs/reference/policies.md. A unit test compares them with the checks of the S3 API. */
+/** As listed in docs/guides/policies.md. A unit test compares them with the checks of the S3 API. */
 const STRICTER_RULES: readonly StricterRule[] = [
   ['reading by version ID', 's3:GetObject', ['s3:GetObjectVersion'], IF_DENIED],
   // MinIO obeys a Deny of this action too.

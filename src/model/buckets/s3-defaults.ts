@@ -2,7 +2,7 @@
  * What the S3 API does where MinIO and AWS differ, unless a request or a bucket specifies it. The defaults can change
  * while a node runs. They never reinterpret what is stored: buckets and policies record their outcome when written.
  *
- * @see docs/reference/s3-profiles.md
+ * @see docs/reference/minio-differences.md#s3-profiles
  */
 import type { S3Profile } from '../../common/domain/cluster/s3-profile.ts';
 import type { BucketSettings, CorsRule } from './bucket.ts';

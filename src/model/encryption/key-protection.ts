@@ -1,7 +1,7 @@
 /**
  * Decides whether a drive alone would yield the key of new SSE-S3 or SSE-KMS data (I44).
  *
- * @see docs/reference/encryption.md#when-encryption-is-rejected
+ * @see docs/guides/encryption.md#when-encryption-is-rejected
  */
 import { isCoveredBy, type KmsKeys } from './kms-keys.ts';
 import type { ManagedKey } from './object-cipher.ts';

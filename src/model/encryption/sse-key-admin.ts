@@ -1,4 +1,4 @@
-/** What an operator does with the SSE key, and is told about it. Source: docs/reference/encryption.md. */
+/** What an operator does with the SSE key, and is told about it. Source: docs/guides/encryption.md. */
 import type { SseKeyJson } from '../../common/domain/http/encryption-types.ts';
 import { isKeyUnavailable } from './key-service-client.ts';
 import type { KmsKeys } from './kms-keys.ts';

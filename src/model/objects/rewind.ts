@@ -1,6 +1,6 @@
 /**
  * Returns the keys under a prefix to their state at an earlier time, by adding versions and delete markers. It is
- * stateless: each call handles one page of the version listing. See docs/reference/rewind.md.
+ * stateless: each call handles one page of the version listing. See docs/guides/versioning.md#rewind-a-bucket.
  */
 import pMap from 'p-map';
 import { REWIND_OUTCOMES, type RewindOutcome } from '../../common/domain/http/bucket-types.ts';

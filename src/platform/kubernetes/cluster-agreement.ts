@@ -64,7 +64,7 @@ const POLLS_PER_EVENT = 600;
 const MISSING_SECRET_ADVICE =
   'A first installation continues once all pods have started. Otherwise restore the Secret from a backup, or accept ' +
   'the loss of encrypted objects and access keys by writing a new "secret" entry. ' +
-  'See docs/reference/kubernetes.md#lost-secret';
+  'See docs/operations/kubernetes.md#lost-secret';
 
 export class ClusterAgreement {
   readonly #deps: ClusterAgreementDeps;

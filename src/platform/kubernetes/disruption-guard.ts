@@ -72,7 +72,7 @@ const BROKEN_AFTER_MS = 30_000;
 const MIN_EVENT_INTERVAL_MS = 10_000;
 /** Kubernetes deletes an event after an hour. */
 const REPEATED_EVENT_INTERVAL_MS = 600_000;
-const DRAIN_GUIDE = 'docs/operations/kubernetes-hosts.md#if-the-drain-waits';
+const DRAIN_GUIDE = 'docs/operations/kubernetes-maintenance.md#if-the-drain-waits';
 const SCALE_DOWN_GUIDE = 'docs/operations/kubernetes-scaling.md#undo-a-scale-down';
 
 export class DisruptionGuard {

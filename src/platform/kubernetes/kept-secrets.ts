@@ -57,7 +57,7 @@ export class KeptSecrets {
     if (!this.#isClusterSecretDeleted) return null;
     return (
       `The Secret ${this.#options.secret} has been deleted, and only the running pods have its keys. Keep them ` +
-      'running, and recreate it with "helm upgrade". See docs/reference/kubernetes.md#lost-secret.'
+      'running, and recreate it with "helm upgrade". See docs/operations/kubernetes.md#lost-secret.'
     );
   }
 

@@ -1,4 +1,4 @@
-/** The format of a declaration file. All property names are public. Source: docs/reference/declarations.md. */
+/** The format of a declaration file. All property names are public. Source: docs/guides/declarations.md. */
 import { hash } from 'node:crypto';
 import {
   isAlias,

@@ -71,7 +71,8 @@ export class ProfileUpgrade {
     const list = (profile: S3Profile): string => abbreviateList(this.#listMembers(profile), MAX_LISTED_MEMBERS);
     return (
       `The cluster has no S3 profile, and its members differ: minio on ${list('minio')}; aws on ${list('aws')}. ` +
-      'Run "dht topology profile minio" or "dht topology profile aws"; see docs/reference/s3-profiles.md. ' +
+      'Run "dht topology profile minio" or "dht topology profile aws"; ' +
+      'see docs/reference/minio-differences.md#s3-profiles. ' +
       'Until then, new buckets ignore public ACLs, and the profile aborts no idle uploads.'
     );
   }

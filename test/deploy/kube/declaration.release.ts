@@ -1,6 +1,6 @@
 /**
  * Follows the Helm sections of docs/guides/declarations.md, docs/guides/application-bucket.md and
- * docs/reference/notifications.md. Needs kubectl on the PATH.
+ * docs/guides/notifications.md. Needs kubectl on the PATH.
  */
 import {
   GetObjectCommand,

@@ -2,7 +2,7 @@
  * Closes requests whose access is revoked while they are in flight. Otherwise a client could start an upload, send the
  * body slowly for days, and complete the write long after losing access.
  *
- * @see docs/reference/authorization.md
+ * @see docs/guides/authorization.md
  */
 import type { HttpRequest, HttpResponse } from '../../../common/ports/http-exchange.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';

@@ -5,7 +5,7 @@
  * would reveal a correct guess. To protect legitimate users at the attacker's address, attempts are delayed before they
  * are rejected, and a connection that has already authenticated with the key is exempt until its next failure.
  *
- * @see docs/reference/s3-authentication.md#failed-sign-ins
+ * @see docs/reference/authentication.md#failed-sign-ins
  */
 import type { HttpRequest, HttpSocket } from '../../../common/ports/http-exchange.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';

@@ -4,7 +4,7 @@
  * the console is elsewhere or has no session (page-hosts.ts). cross-site.ts keeps a browser's Basic
  * credentials from it.
  *
- * @see docs/reference/sandbox.md
+ * @see docs/guides/websites.md#scripts-on-the-s3-port
  */
 import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { isUnauthenticated } from '../../../iam/access/principal.ts';

@@ -3,7 +3,7 @@
  * to act as. Without it, or with the role "oidc/groups", the session has the permissions of the token's groups.
  * With the providers of `dht server`, RoleArn selects the provider, which determines the policies.
  *
- * @see STS API Reference, AssumeRoleWithWebIdentity; docs/reference/single-sign-on.md
+ * @see STS API Reference, AssumeRoleWithWebIdentity; docs/guides/single-sign-on.md
  */
 import { ACCOUNT_ID } from '../../../iam/access/account.ts';
 import { OidcError, type OidcFailure } from '../../../iam/oidc/oidc-error.ts';

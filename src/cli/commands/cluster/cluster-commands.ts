@@ -346,7 +346,7 @@ function formatReclaimableBytes(bytes: number): string[] {
 }
 
 export function formatS3Profile(profile: string | null): string {
-  return `S3 profile: ${profile ?? 'none yet; see docs/reference/s3-profiles.md#upgraded-clusters'}.`;
+  return `S3 profile: ${profile ?? 'none yet; see docs/reference/minio-differences.md#clusters-without-a-profile'}.`;
 }
 
 function formatMinioFiles(files: RingJson['minioFiles']): string[] {

@@ -99,7 +99,7 @@ export function registerTopologyCommands(program: Command, context: CommandConte
   topology
     .command('profile')
     .description('show or select the S3 defaults of all nodes')
-    .addArgument(new Argument('[name]', 'see docs/reference/s3-profiles.md').choices(S3_PROFILES))
+    .addArgument(new Argument('[name]', 'see docs/reference/minio-differences.md#s3-profiles').choices(S3_PROFILES))
     .action(async (profile: S3Profile | undefined) => {
       if (profile === undefined) return await showProfile(context);
       const result = await new NodeClient(context).call(SetS3Profile, { body: { profile } });

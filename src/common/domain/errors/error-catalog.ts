@@ -163,7 +163,7 @@ export const ERRORS = {
     title: 'The node has no secret for encrypting keys',
     remedy:
       'Access keys and encrypted objects need the cluster secret, which is missing or wrong on this node. Start all ' +
-      'nodes with the same --cluster-secret-file. If the secret is lost, see docs/operations/lost-secrets.md.',
+      'nodes with the same --cluster-secret-file. If the secret is lost, see docs/operations/credentials.md.',
   },
   DHT_ERR_NO_QUORUM: {
     status: 503,
@@ -260,7 +260,7 @@ export const ERRORS = {
     status: 500,
     retryable: false,
     title: "MinIO's volume cannot be converted or served",
-    remedy: 'The message says how to continue. See docs/reference/minio-conversion.md.',
+    remedy: 'The message says how to continue. See docs/guides/minio-drop-in.md#conversion-details.',
   },
   DHT_ERR_DATA_DIR_IN_USE: {
     status: 500,
@@ -311,7 +311,7 @@ export const ERRORS = {
     remedy:
       'It has either moved, or was started from a copy of a data directory. The message names that member and a ' +
       "second node. If the member has moved, restart either of the two with the other's current address in --join. " +
-      'If it is a copy, the rejection is correct. See docs/reference/addresses.md.',
+      'If it is a copy, the rejection is correct. See docs/operations/addresses.md.',
   },
   DHT_ERR_PEER_DUPLICATE: {
     status: 500,
@@ -319,7 +319,7 @@ export const ERRORS = {
     title: 'Two processes have the same node ID',
     remedy:
       'A data directory was copied. Stop the process that has the outdated copy. To tell which one that is, see ' +
-      'docs/reference/addresses.md.',
+      'docs/operations/addresses.md.',
   },
   DHT_ERR_PEER_UNAUTHENTICATED: {
     status: 500,

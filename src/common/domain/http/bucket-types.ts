@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { boolean, int, nextCursor, s3Actions, string, strings, timestamp, type InferJson } from './schema-parts.ts';
 
-/** @see docs/reference/rewind.md */
+/** @see docs/guides/versioning.md#rewind-a-bucket */
 export const REWIND_OUTCOMES = [
   'restored',
   'deleted',

@@ -1,4 +1,8 @@
-/** What a node needs from outside the cluster to serve requests. Source: docs/reference/dependencies.md. */
+/**
+ * What a node needs from outside the cluster to serve requests.
+ *
+ * Source: docs/operations/health.md#external-dependencies.
+ */
 
 /** In order of impact. The names are part of the status API, the metrics and the members' reports. */
 export const DEPENDENCIES = ['tls-certificate', 'kms-key', 'vault', 'notification-target', 'openid-provider'] as const;

@@ -1,4 +1,4 @@
-/** The messages of a request trace. Source: docs/reference/trace.md. */
+/** The messages of a request trace. Source: docs/operations/troubleshooting.md#trace-requests. */
 import * as z from 'zod';
 
 const headersSchema = z.record(z.string(), z.string());

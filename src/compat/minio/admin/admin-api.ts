@@ -2,7 +2,7 @@
  * The subset of MinIO's admin API that init scripts use. Every call requires an administrator's long-term access key,
  * unless it manages the caller's own keys, which the session of a federated user may also do.
  *
- * @see docs/guides/mc-admin.md
+ * @see docs/reference/minio-differences.md#mc-admin
  */
 import { hash } from 'node:crypto';
 import type { HttpListener, HttpRequest, HttpResponse } from '../../../common/ports/http-exchange.ts';

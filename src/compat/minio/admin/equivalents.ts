@@ -1,6 +1,6 @@
 /**
  * What replaces each `mc` command that dht does not serve. The error of an unsupported call quotes its row, and
- * `npm run generate -- mc` writes the table to docs/reference/mc-commands.md.
+ * `npm run generate -- mc` writes the table to docs/reference/minio-differences.md#mc-commands.
  */
 
 export interface Equivalent {
@@ -141,5 +141,5 @@ export const EQUIVALENTS: readonly Equivalent[] = [
 /** @param target - The path that follows the API version, with "?" and the query. */
 export function findAdvice(target: string): string {
   const advice = EQUIVALENTS.find(({ calls }) => calls.test(target))?.advice;
-  return (advice ?? 'See `dht help` and docs/reference/mc-commands.md').replaceAll('`', '"');
+  return (advice ?? 'See `dht help` and docs/reference/minio-differences.md#mc-commands').replaceAll('`', '"');
 }

@@ -1,6 +1,6 @@
 /**
  * Translates MINIO_NOTIFY_TYPE_SETTING[_NAME] into DHT_WEBHOOKS and DHT_BROKERS, with MinIO's defaults.
- * Source: docs/reference/message-brokers.md#minios-variables.
+ * Source: docs/guides/notifications.md#minios-variables.
  */
 import { brokerDefinitionSchema } from '../../../common/domain/targets/broker.ts';
 import {

@@ -1,6 +1,6 @@
 /**
  * Translates a policy that was written for MinIO into one with AWS's semantics, which is what every node enforces.
- * Source: docs/reference/policies.md, "Policies written for MinIO". test/e2e/minio-volume/policies.release.ts
+ * Source: docs/guides/policies.md, "Policies written for MinIO". test/e2e/minio-volume/policies.release.ts
  * compares the result with a real MinIO.
  */
 import { isDeepStrictEqual } from 'node:util';

@@ -261,7 +261,7 @@ export class ConfigurationCheck {
     const detail =
       `${this.#name} was started with --s3-profile ${s3Profile}, but the cluster has ${layout.s3Profile ?? 'none'}. ` +
       'The setting applies only at bootstrap; remove it. To change the cluster instead, see ' +
-      'docs/reference/s3-profiles.md.';
+      'docs/reference/minio-differences.md#s3-profiles.';
     return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
   }
 

@@ -117,7 +117,7 @@ class RestorePointAgreement {
         throw new DhtError(
           'DHT_ERR_SETTING_INVALID',
           `${getErrorMessage(error)}. The copy keeps the ports of its original. Stop that, or start the copy in a ` +
-            'network of its own. See docs/operations/backup-rehearsal.md',
+            'network of its own. See docs/operations/restore.md#rehearse-a-restore',
         );
       });
       for (const sleeper = new Sleeper(deps.clock); ; await sleeper.wait(POLL_MS)) {

@@ -1,4 +1,4 @@
-/** Gathers the disk space that holds no object from all members. Source: docs/reference/fsck.md. */
+/** Gathers the disk space that holds no object from all members. Source: docs/operations/fsck.md. */
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import type { UnusedSpaceJson } from '../../../common/domain/http/fsck-types.ts';
 import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';

@@ -55,7 +55,7 @@ export function adviseOnReplacement(context: AdviceContext, stopped: readonly st
   }
   // Kubernetes would recreate the pod of a member that has left.
   if (deployment?.manager?.kind === 'kubernetes')
-    return 'To replace a lost volume, see docs/operations/kubernetes-volumes.md#volume-loss.';
+    return 'To replace a lost volume, see docs/operations/kubernetes-maintenance.md#volume-loss.';
   if (deployment?.command === 'server')
     return 'To replace a permanently lost host, start "dht server" under its name with empty drives.';
   const target = deployment !== undefined && failed.length === 1 ? failed.join() : 'HOST:PORT';

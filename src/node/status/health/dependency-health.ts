@@ -23,11 +23,11 @@ const TEXTS: Readonly<Record<Dependency, { readonly summary: string; readonly re
   },
   'kms-key': {
     summary: 'The static KMS key is missing, so requests for the objects that it encrypts fail.',
-    remedy: "Restart with the cluster's MINIO_KMS_SECRET_KEY. If it is lost, see docs/operations/lost-secrets.md.",
+    remedy: "Restart with the cluster's MINIO_KMS_SECRET_KEY. If it is lost, see docs/operations/credentials.md.",
   },
   vault: {
     summary: 'Vault is unavailable, so requests for encrypted objects fail once the cached key has expired.',
-    remedy: 'Restore access to Vault; see docs/reference/vault.md.',
+    remedy: 'Restore access to Vault; see docs/guides/protect-keys.md#vault.',
   },
   'notification-target': {
     summary: 'A webhook or broker has too many undelivered events, so writes to their bucket fail.',

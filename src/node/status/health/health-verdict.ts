@@ -466,7 +466,8 @@ function checkFullMembers(cluster: Cluster): HealthCause | null {
     recipients.length === 0
       ? ''
       : ` The rebalance may wait for ${cluster.names.format(recipients)} to store more shards.`;
-  const advice = recipients.length === 0 ? '' : ' If a new node does not join, see docs/reference/placement.md.';
+  const advice =
+    recipients.length === 0 ? '' : ' If a new node does not join, see docs/operations/capacity.md#if-a-change-waits.';
   const effect = layout.members.length === 1 ? 'uploads fail' : 'new objects get fewer replicas';
   return checkReports(cluster, 'node-full', isFull, (nodes) => ({
     summary: `${formatSubject(cluster.names, nodes, 'is', 'are')} full, so ${effect}.${impact}`,

@@ -5,7 +5,7 @@ import { formatNames } from '../drive-names.ts';
 import type { HealthCause } from '../node-service.ts';
 import { countPlacedOutages } from './tolerance.ts';
 
-const PROCEDURE = 'docs/operations/kubernetes-volumes.md#move-a-pod-to-another-host';
+const PROCEDURE = 'docs/operations/kubernetes-maintenance.md#move-a-pod-to-another-host';
 
 /**
  * Returns the sorted names of the members on the host that one of them should leave, if there is one. An uneven spread

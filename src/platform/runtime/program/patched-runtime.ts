@@ -20,7 +20,8 @@ export function getRuntimeWarning(): string | null {
   if (isPatchedRuntime(process.versions.node)) return null;
   return (
     `Node.js ${process.versions.node} (${process.execPath}) may lack security fixes. Run bin/dht.js with Node.js ` +
-    `${MIN_PATCHED_VERSIONS.join(' or ')}, or a later release of the same major version; see docs/reference/runtime.md`
+    `${MIN_PATCHED_VERSIONS.join(' or ')}, or a later release of the same major version; ` +
+    'see docs/guides/install.md#the-nodejs-runtime'
   );
 }
 

@@ -73,7 +73,7 @@ export async function loadLocalSecret(
     throw new DhtError(
       'DHT_ERR_SETTING_INVALID',
       `the drive holds data, but no cluster secret. Nothing was changed. Set DHT_CLUSTER_SECRET_FILE as before, or ` +
-        `restore ${file}. If the secret is lost, see docs/operations/lost-secrets.md#lost-cluster-secret`,
+        `restore ${file}. If the secret is lost, see docs/operations/credentials.md#lost-cluster-secret`,
     );
   if (hasNodes || isJoining) {
     log.warn('No cluster secret', isJoining ? getJoinAdvice(file) : getClusterAdvice(file));

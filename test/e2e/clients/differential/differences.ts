@@ -138,7 +138,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       subject: "An Allow of `BUCKET/*` in a user's, key's or session's policy",
       dht:
         'Never allows deleting the bucket, or changing its policy, versioning, lifecycle or ' +
-        '[similar settings](policies.md#where-dht-allows-less-than-minio)',
+        '[similar settings](../guides/policies.md#where-dht-allows-less-than-minio)',
       minio: 'Covers every action on the bucket',
       // IAM User Guide, "Actions, resources, and condition keys for Amazon S3"
       tolerances: [
@@ -268,7 +268,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       subject:
         'A policy with `s3:LocationConstraint`, `aws:groups`, `ldap:*`, `BinaryEquals`, ' +
         'or a Deny whose `aws:PrincipalType` condition matches service accounts but not users; ' +
-        'a bucket policy with [a part that would have no effect](policies.md#policy-language)',
+        'a bucket policy with [a part that would have no effect](../guides/policies.md#policy-language)',
       dht: 'The policy is rejected',
       minio: 'Accepted',
       tolerances: [
@@ -283,12 +283,12 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: '`s3:signatureAge` of a browser form, or of a URL that is presigned with Signature Version 2',
-      dht: '[Has a value](../guides/policies.md#differences-from-aws), so a limit on it applies',
+      dht: '[Has a value](../guides/policies.md#policy-language), so a limit on it applies',
       minio: 'Absent',
     },
     {
       subject: 'Scripts in an HTML object',
-      dht: 'Run only after [`dht bucket sandbox`](sandbox.md)',
+      dht: 'Run only after [`dht bucket sandbox`](../guides/websites.md#scripts-on-the-s3-port)',
       minio: 'Run',
     },
   ],

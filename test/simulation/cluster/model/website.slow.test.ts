@@ -4,7 +4,6 @@ import { SimGateway, type SimRequest } from '../../budgets/sim-gateway.ts';
 import { between, pick } from '../../harness/sim-random.ts';
 import { runAtScale, type ScaleCluster } from '../../scale/scale-cluster.ts';
 
-/** From docs/reference/websites.md. */
 const PROPAGATION_MS = 5_000;
 const NODES = ['node:1', 'node:2', 'node:3'];
 const SITE = 'www.example.org';

@@ -56,7 +56,7 @@ interface Session {
 
 type Switch = (identities: Identities, isOn: boolean) => Promise<unknown>;
 
-/** From docs/reference/authorization.md. */
+/** From docs/guides/authorization.md. */
 const PROPAGATION_MS = 5_000;
 const FAULTS_MS = 45_000;
 const SESSION_LIFETIME_MS = 20_000;
