@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
-import * as esbuild from 'esbuild-wasm';
+import * as esbuild from 'esbuild';
 import { formatBundledLicenses } from '../scripts/licenses.ts';
 
 /** Limit on the gzipped size. */

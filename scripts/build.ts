@@ -15,10 +15,9 @@ if (!isBuildCurrent(digest)) {
   // The names of the chunks change with their contents.
   rmSync('dist', { recursive: true, force: true });
   // esbuild does not check types; `npm run lint` does.
-  const { build } = await import('esbuild-wasm');
+  const { build } = await import('esbuild');
   const { metafile } = await build({ ...BUNDLE_OPTIONS, absWorkingDir: ROOT });
   writeFileSync('dist/app-licenses.txt', formatBundledLicenses(Object.keys(metafile.inputs), ROOT));
-  // In the same process, the console's build finds esbuild already compiled.
   await import(new URL('../console/build.js', import.meta.url).href);
   writeFileSync(DIGEST_FILE, digest);
 }

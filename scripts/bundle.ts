@@ -1,5 +1,5 @@
 /** How `npm run build` bundles the program. Node takes longer to load its 1,000 modules than the server to start. */
-import type { BuildOptions, Plugin } from 'esbuild-wasm';
+import type { BuildOptions, Plugin } from 'esbuild';
 import manifest from '../package.json' with { type: 'json' };
 
 /** The packages that every server loads. The others are loaded from node_modules, on first use or for a binary. */

@@ -48,7 +48,7 @@ if (isGlobal && env._PACOTE_NO_PREPARE_ !== undefined) restoreGlobalDestination(
 const needsBuild =
   isGlobal || !['ci', 'install'].includes(env.npm_command) || !isThisClone(env.npm_config_local_prefix);
 
-if (needsBuild && !isInstalled('esbuild-wasm')) run(`npm ci --include=dev --include=optional ${NPM_FLAGS}`);
+if (needsBuild && !isInstalled('esbuild')) run(`npm ci --include=dev --include=optional ${NPM_FLAGS}`);
 // npm 10 deletes this link when it discards the Node.js packages of other platforms, which declare the same command.
 if (!isInstalled('.bin/node')) run(`npm rebuild ${NPM_FLAGS}`);
 // npm has put node_modules/.bin on the PATH, so this is the Node.js of the lock file.

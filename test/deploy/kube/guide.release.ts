@@ -4,7 +4,7 @@
  */
 import { afterAll, afterEach, beforeAll, expect } from '@jest/globals';
 import type { V1Container } from '@kubernetes/client-node';
-import { build } from 'esbuild-wasm';
+import { build } from 'esbuild';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { parse } from 'yaml';

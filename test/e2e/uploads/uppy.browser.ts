@@ -6,7 +6,7 @@ import path from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import aws4 from 'aws4';
-import { buildSync } from 'esbuild-wasm';
+import { buildSync } from 'esbuild';
 import { chromium, type Browser, type Page } from 'playwright-core';
 import { startDhtServer, type DhtServer } from '../clients/background-server.ts';
 import { BROWSER_PATH } from '../console/console-fixture.ts';
