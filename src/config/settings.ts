@@ -169,7 +169,7 @@ export const settingsSchema = z.object({
       'For "dht server" on a volume of MinIO: "delete" deletes the original MinIO files of each key once it is ' +
       'converted, so that a nearly full volume fits. There is then no way back to MinIO. "force-delete" does the ' +
       'same, but skips the check that MinIO has shut down, so make sure yourself that it has. See ' +
-      'docs/guides/minio-drop-in.md#conversion-details.',
+      'docs/guides/minio-drop-in.md#free-minios-space.',
     isEnvironmentOnly: true,
   }),
   replicas: setting(integer(1, MAX_REPLICATION_FACTOR), 3, {
