@@ -461,7 +461,7 @@ groups:
           severity: warning
         annotations:
           summary: "Objects are missing from the off-site copy."
-          description: "Bucket replication in {{ $labels.namespace }} keeps failing, or has skipped objects that it cannot replicate."
+          description: "Bucket replication in {{ or $labels.namespace $labels.job }} keeps failing, or has skipped objects that it cannot replicate."
           runbook: docs/operations/runbooks.md#the-off-site-copy-is-incomplete
       - alert: DhtOffsiteCopyUnverified
         expr: |
@@ -471,7 +471,7 @@ groups:
           severity: warning
         annotations:
           summary: "An off-site copy is not known to be complete."
-          description: "The scheduled verification in {{ $labels.namespace }} has found objects that a restore would miss, or has not finished for two days."
+          description: "The scheduled verification in {{ or $labels.namespace $labels.job }} has found objects that a restore would miss, or has not finished for two days."
           runbook: docs/operations/runbooks.md#the-off-site-copy-is-incomplete
       - alert: DhtDeclarationNotApplied
         expr: |
@@ -481,7 +481,7 @@ groups:
           severity: warning
         annotations:
           summary: "The declared buckets, users or policies are not in effect."
-          description: "A node in {{ $labels.namespace }} has a declaration that is invalid, outdated or in conflict with the cluster."
+          description: "A node in {{ or $labels.namespace $labels.job }} has a declaration that is invalid, outdated or in conflict with the cluster."
           runbook: docs/operations/runbooks.md#a-declaration-is-not-applied
       - alert: DhtDependencyUnavailable
         expr: |
@@ -501,7 +501,7 @@ groups:
           severity: warning
         annotations:
           summary: "A webhook or broker is not accepting events."
-          description: "Bucket notifications in {{ $labels.namespace }} keep failing. Events are kept, and writes fail once a bucket's backlog reaches its limit."
+          description: "Bucket notifications in {{ or $labels.namespace $labels.job }} keep failing. Events are kept, and writes fail once a bucket's backlog reaches its limit."
           runbook: docs/operations/runbooks.md#events-are-not-delivered
       - alert: DhtDataLost
         expr: |
@@ -511,7 +511,7 @@ groups:
           severity: critical
         annotations:
           summary: "Some stored data has no intact copy."
-          description: "At least {{ $value }} objects, parts or records in {{ $labels.namespace }} are lost. dht lost names them."
+          description: "At least {{ $value }} objects, parts or records in {{ or $labels.namespace $labels.job }} are lost. dht lost names them."
           runbook: docs/operations/runbooks.md#objects-are-lost-or-damaged
       - alert: DhtObjectsDamaged
         expr: |
@@ -521,7 +521,7 @@ groups:
           severity: critical
         annotations:
           summary: "dht fsck has found damaged object versions."
-          description: "{{ $value }} object versions in {{ $labels.namespace }} cannot be read completely."
+          description: "{{ $value }} object versions in {{ or $labels.namespace $labels.job }} cannot be read completely."
           runbook: docs/operations/runbooks.md#objects-are-lost-or-damaged
       - alert: DhtLifecycleBacklog
         expr: |
@@ -541,7 +541,7 @@ groups:
           severity: warning
         annotations:
           summary: "Bucket usage has not been measured for six hours."
-          description: "The published sizes and object counts of buckets in {{ $labels.namespace }}/{{ $labels.job }} are more than six hours old."
+          description: "The published sizes and object counts of buckets in {{ or $labels.namespace $labels.job }} are more than six hours old."
           runbook: docs/operations/runbooks.md#a-background-job-is-behind
   - name: dht-runtime
     rules:
