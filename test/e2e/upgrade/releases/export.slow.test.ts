@@ -2,6 +2,7 @@ import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
+import { scaled } from '../../../support/long-run.ts';
 import type { Contents } from './contents.ts';
 import { CURRENT, describeDrives, withFixture } from './current-release.ts';
 import { listFixtures } from './fixture-files.ts';
@@ -32,7 +33,11 @@ function readExportedFiles(directory: string): Record<string, string | undefined
   return files;
 }
 
-test.each(listFixtures())('dht export yields every version of $name, and changes nothing', (fixture) =>
+/** The short form exports every format from one node, and the oldest and the newest shards. */
+const isInShortForm = ({ name }: { readonly name: string }): boolean => /single|^0\.4\.0-coded|coded-format/.test(name);
+const FIXTURES = scaled(listFixtures().filter(isInShortForm), listFixtures());
+
+test.each(FIXTURES)('dht export yields every version of $name, and changes nothing', (fixture) =>
   withFixture(fixture, async (deployment) => {
     const before = describeDrives(deployment);
     const secret = fixture.topology.command === 'server' ? ['--cluster-secret-file', 'drive1/.dht/cluster-secret'] : [];

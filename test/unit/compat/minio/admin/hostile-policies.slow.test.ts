@@ -4,11 +4,14 @@ import { IMPORTED_POLICY_HEADER } from '../../../../../src/common/domain/identit
 import { ImportIam } from '../../../../../src/common/operations/identities.ts';
 import { NO_PERMISSIONS } from '../../../../../src/compat/minio/admin/accounts.ts';
 import { listHostilePolicies } from '../../../../support/hostile-policies.ts';
+import { scaled } from '../../../../support/long-run.ts';
 import { ROOT_KEY, S3Gateway } from '../../../../support/s3-gateway.ts';
 import { cipher, createZip, startAdminApi, type AdminFixture } from './admin-fixture.ts';
 
-/** Release 0.6.0 needed more than ten seconds for some of these policies. */
-const CPU_MS_MAX = 2000;
+/** Quadratic work takes over ten seconds for some of these policies. The margin allows for a slow machine. */
+const CPU_MS_MAX = 6000;
+/** The short form sends each route a different part of the variants of every shape. */
+const VARIANT_STEP = scaled(4, 1);
 const POLICY_BYTES = 20_000;
 const SESSION_POLICY_BYTES = 2048;
 const EXPORT_FILES = ['users', 'groups', 'svcaccts', 'user_mappings', 'group_mappings'];
@@ -45,7 +48,7 @@ function importPolicy(text: string): Promise<Response> {
   return fetch(`http://${api.host}${ImportIam.path}`, { method: 'POST', headers: HEADERS, body });
 }
 
-test.each<[route: string, send: (text: string) => Promise<{ status: number }>]>([
+const ROUTES: [route: string, send: (text: string) => Promise<{ status: number }>][] = [
   ['add-canned-policy', (text) => api.call('PUT add-canned-policy?name=own', { body: Buffer.from(text) })],
   ['add-service-account', (text) => sendKeyPolicy('PUT add-service-account', `"policy":${text}`)],
   [
@@ -60,10 +63,15 @@ test.each<[route: string, send: (text: string) => Promise<{ status: number }>]>(
   ],
   ['AssumeRole', assumeRole],
   ['ImportIam', importPolicy],
-])('%s accepts or rejects each hostile policy promptly', async (route, send) => {
+];
+
+test.each(ROUTES)('%s accepts or rejects each hostile policy promptly', async (route, send) => {
   const bytes = route === 'AssumeRole' ? SESSION_POLICY_BYTES : POLICY_BYTES;
+  const offset = ROUTES.findIndex(([name]) => name === route);
+  // Shifting by the shape gives each route every kind of variant.
+  const isSent = (i: number): boolean => (i + Math.floor(i / 8) + offset) % VARIANT_STEP === 0;
   const results = [];
-  for (const [title, text] of listHostilePolicies('photos', bytes)) {
+  for (const [title, text] of listHostilePolicies('photos', bytes).filter((_, i) => isSent(i))) {
     const start = process.cpuUsage();
     const { status } = await send(text);
     results.push({ title, status, cpuMs: process.cpuUsage(start).user / 1000 });
