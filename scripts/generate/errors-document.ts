@@ -41,9 +41,9 @@ slowly, and 431 if they exceed 16 KiB.
 
 ## Errors of requests
 
-A *seed* is a node whose address you give to a new node. The [\`/v1\` API](v1-api.md) explains object names, version tokens
-and the \`Idempotency-Key\`, and the [glossary](../glossary.md) the other terms. To generate a key "from the Date response
-header", put the time in that header into the UUIDv7, instead of the time of the client's clock.
+A *seed* is a node whose address you give to a new node. The [\`/v1\` API](v1-api.md) explains object names, version
+tokens and the \`Idempotency-Key\`, and the [glossary](../glossary.md) the other terms. To generate a key "from the
+Date response header", put the time in that header into the UUIDv7, instead of the time of the client's clock.
 
 | Code | Status | Meaning and action |
 |---|---|---|

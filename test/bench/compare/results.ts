@@ -118,5 +118,6 @@ export function formatValue(value: number): string {
 }
 
 export function describeRun({ rounds, seconds, machine, date, s3Profile }: Results): string {
-  return `${rounds} ${rounds === 1 ? 'round' : 'rounds'} of ${seconds} s per row on ${machine}, ${date}, S3 profile ${s3Profile}`;
+  const count = rounds === 1 ? '1 round' : `${rounds} rounds`;
+  return `${count} of ${seconds} s per row on ${machine}, ${date}, S3 profile ${s3Profile}`;
 }

@@ -4,9 +4,9 @@ import os from 'node:os';
 import path from 'node:path';
 import { run } from './installed.ts';
 
-const NOBODY = 65_534;
+const UNPRIVILEGED_ID = 65_534;
 /** PostgreSQL refuses to run as root. */
-const OWNER = process.getuid?.() === 0 ? { uid: NOBODY, gid: NOBODY } : null;
+const OWNER = process.getuid?.() === 0 ? { uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID } : null;
 
 export class Postgres implements AsyncDisposable {
   readonly directory = mkdtempSync(path.join(os.tmpdir(), 'dht-postgres-'));
