@@ -2,18 +2,17 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { DIFFERENCES } from '../../test/e2e/clients/differential/differences.ts';
+import { replaceMarkedSection } from './marked-section.ts';
 
 export const MINIO_GUIDE_PATH = path.resolve(import.meta.dirname, '../../docs/reference/minio-differences.md');
 
 /** Returns `guide` with its tables of differences regenerated. */
 export function updateDifferences(guide: string): string {
-  const [, before, after] = /^(.*<!-- differences: begin[^\n]*\n).*(<!-- differences: end -->.*)$/s.exec(guide) ?? [];
-  if (before === undefined || after === undefined) throw new Error('The guide has no markers for the differences.');
   const tables = Object.entries(DIFFERENCES).map(([title, differences]) => {
     const rows = differences.map(({ subject, dht, minio }) => `| ${subject} | ${dht} | ${minio} |\n`);
     return `| ${title} | dht | MinIO |\n|---|---|---|\n${rows.join('')}`;
   });
-  return [before, ...tables, after].join('\n');
+  return replaceMarkedSection(guide, 'differences', tables);
 }
 
 if (process.argv[1] === import.meta.filename)
