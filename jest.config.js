@@ -5,14 +5,11 @@
  * Node.js loads the tests and only strips their types; `npm run lint` checks them.
  */
 import { availableParallelism } from 'node:os';
-import path from 'node:path';
+import { COMPILE_CACHE, HEAP_FLAGS } from './test/support/jest/node-settings.ts';
 
-// The tests start hundreds of processes from the TypeScript sources. Caching halves the CPU time of each start.
-process.env.NODE_COMPILE_CACHE ??= path.join(import.meta.dirname, 'node_modules/.cache/node-compile-cache');
-
-// The workers inherit these flags. Without them, the buffers of simulated nodes cause a full garbage collection several
-// times per second, which takes a third of a simulation's CPU time.
-process.execArgv.push('--external-memory-accounted-in-global-limit', '--initial-old-space-size=256');
+// The workers inherit both.
+process.env.NODE_COMPILE_CACHE ??= COMPILE_CACHE;
+process.execArgv.push(...HEAP_FLAGS);
 
 const SLOW = '\\.slow\\.test\\.ts$';
 

@@ -1,8 +1,9 @@
 /** `npm run test:release -- mutation`: checks that the tests fail for every mutant in `*.mutants.ts`. See README.md. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { COMPILE_CACHE, HEAP_FLAGS } from '../../test/support/jest/node-settings.ts';
 import { applyMutant, type Mutant } from './mutant.ts';
 
 interface JestReport {
@@ -33,10 +34,11 @@ async function loadMutants(): Promise<Mutant[]> {
 
 function runTests(testFile: string, mutant: Mutant | null): TestResult {
   const nodeArgs = ['--import', import.meta.resolve('./register.ts'), 'node_modules/jest/bin/jest.js'];
-  const jestArgs = ['--runInBand', '--forceExit', '--json', '--runTestsByPath'];
-  const { stdout, stderr, error } = spawnSync(process.execPath, [...nodeArgs, ...jestArgs, testFile], {
+  // Without --roots, Jest spends more time on listing all test files than on running a typical one.
+  const jestArgs = ['--runInBand', '--forceExit', '--json', `--roots=${dirname(testFile)}`, '--runTestsByPath'];
+  const { stdout, stderr, error } = spawnSync(process.execPath, [...HEAP_FLAGS, ...nodeArgs, ...jestArgs, testFile], {
     cwd: ROOT,
-    env: { ...process.env, DHT_MUTANT: JSON.stringify(mutant) },
+    env: { ...process.env, NODE_COMPILE_CACHE: COMPILE_CACHE, DHT_MUTANT: JSON.stringify(mutant) },
     encoding: 'utf8',
     timeout: TIMEOUT_MS,
     killSignal: 'SIGKILL',
