@@ -6,9 +6,7 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { isMap, isScalar, parseDocument, type Node, type Pair, type YAMLMap } from 'yaml';
 import { CHART, readText } from '../../test/deploy/chart/chart-files.ts';
-
-const BEGIN = '<!-- values: begin -->';
-const END = '<!-- values: end -->';
+import { replaceMarkedSection } from './marked-section.ts';
 
 export interface DocumentedValue {
   readonly key: string;
@@ -46,8 +44,7 @@ export function updateValuesTable(readme: string): string {
   const rows = listDocumentedValues().map(
     ({ key, default: text, help }) => `| \`${key}\` | \`${text.replaceAll('|', '\\|')}\` | ${help ?? ''} |`,
   );
-  const table = ['| Key | Default | Description |', '|---|---|---|', ...rows].join('\n');
-  return `${readme.slice(0, readme.indexOf(BEGIN) + BEGIN.length)}\n${table}\n${readme.slice(readme.indexOf(END))}`;
+  return replaceMarkedSection(readme, 'values', ['| Key | Default | Description |', '|---|---|---|', ...rows]);
 }
 
 if (process.argv[1] === import.meta.filename) {
