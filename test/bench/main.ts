@@ -142,6 +142,8 @@ const unknown = selected.filter((name) => BENCHES[name] === undefined);
 if (unknown.length > 0) exitWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
 const isSelected = (name: string): boolean =>
   selected.length > 0 ? selected.includes(name) : !ONLY_BY_NAME.includes(name);
+if (values.write && !isSelected('compare') && !isSelected('aging'))
+  exitWithUsage(USAGE, '--write applies only to compare and aging');
 // Reject a wrong value before the other benchmarks have run.
 if (isSelected('compare')) readCompareOptions();
 if (selected.includes('disks') || selected.includes('index')) isolateMounts();

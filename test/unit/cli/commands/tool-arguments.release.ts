@@ -38,3 +38,11 @@ test.each(TOOLS)(
   },
   60_000,
 );
+
+test('npm run bench rejects --write for a benchmark that writes nothing', () => {
+  const { status, stderr } = spawnSync(process.execPath, ['test/bench/main.ts', 'code-costs', '--write'], {
+    cwd: ROOT,
+    encoding: 'utf8',
+  });
+  expect([status, stderr]).toEqual([2, expect.stringMatching(/^--write applies only to compare and aging/)]);
+});
