@@ -2,7 +2,7 @@
 # To survive a host failure, run each node on a separate host.
 x-node: &node
   build: .
-  image: dht:0.7.0
+  image: dht:0.8.0
   restart: unless-stopped
   stop_grace_period: 60s
 

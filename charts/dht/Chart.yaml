@@ -2,8 +2,8 @@ apiVersion: v2
 name: dht
 description: An S3-compatible, strongly consistent object store on a consistent-hashing ring
 type: application
-version: 0.7.0
-appVersion: "0.7.0"
+version: 0.8.0
+appVersion: "0.8.0"
 # The "-0" allows versions with a vendor suffix, such as 1.31.2-gke.1.
 kubeVersion: ">=1.29.0-0"
 keywords:
@@ -17,5 +17,11 @@ annotations:
   artifacthub.io/changes: |
     - kind: added
       description: Upgrades from every earlier chart. Before 0.7.0, all pods must be stopped first.
+    - kind: added
+      description: A Buckets dashboard and a quota alert. A PodMonitor or ServiceMonitor gets a token to see bucket names.
+    - kind: changed
+      description: The runbooks are one page. To link the alerts to your own copy, set metrics.prometheusRule.runbookUrl.
+    - kind: fixed
+      description: The NetworkPolicy allows DNS on OpenShift.
     - kind: removed
       description: The canary values, which had no effect. Remove them before the upgrade.

@@ -8,10 +8,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -35,10 +35,10 @@ metadata:
   name: dht-blocked-first
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   # Rounds up to the first pod, even during a scale-down to one pod. A count would be unmet while no pod is selected.
@@ -63,10 +63,10 @@ metadata:
   name: dht-blocked
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -89,10 +89,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 
@@ -106,10 +106,10 @@ metadata:
   name: dht-cluster
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -133,10 +133,10 @@ metadata:
   name: dht-declaration
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 
 ---
@@ -147,10 +147,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # Nodes read the desired replica count with get. They never list or watch StatefulSets.
@@ -229,10 +229,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -251,10 +251,10 @@ metadata:
   name: dht-console
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: console
 spec:
@@ -277,10 +277,10 @@ metadata:
   name: dht-headless
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: peer
 spec:
@@ -309,10 +309,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: gateway
 spec:
@@ -339,10 +339,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: node
   annotations:
@@ -421,7 +421,7 @@ spec:
               app.kubernetes.io/component: node
       containers:
         - name: dht
-          image: dht:0.7.0
+          image: dht:0.8.0
           imagePullPolicy: IfNotPresent
           # Run Node.js directly, because a shell or npm wrapper would swallow SIGTERM.
           command: ["node", "/opt/dht/bin/dht.js", "node"]

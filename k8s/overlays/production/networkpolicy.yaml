@@ -6,10 +6,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.7.0
+    helm.sh/chart: dht-0.8.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:

@@ -132,7 +132,7 @@ describeIfHelm('helm template', () => {
     ['needs expireDays', declareBucket({ lifecycle: [{ id: 'old' }] })],
     ['which the nodes write', { gateway: { auth: { rootKeySecret: 'dht-cluster' } } }],
     ['without quotes', { replicaCount: '5' }],
-    ['must not have a tag', { image: { repository: 'dht:0.7.0' } }],
+    ['must not have a tag', { image: { repository: 'dht:0.8.0' } }],
     ['nodePort requires', { gateway: { service: { nodePort: 30080 } } }],
     ['externalTrafficPolicy requires', { gateway: { service: { externalTrafficPolicy: 'Local' } } }],
     ['must all differ', { gateway: { port: 9080 } }],

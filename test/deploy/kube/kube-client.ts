@@ -21,7 +21,7 @@ export const SHORT_DELAYS =
 /** Returns why the chart cannot be installed from this machine, or null if it can. */
 export function findMissingPrerequisite(): string | null {
   if (HELM === null) return 'helm is not on the PATH';
-  if (IMAGE !== '' && !IMAGE_NAME.test(IMAGE)) return 'DHT_TEST_IMAGE must be a name with a tag, such as dht:0.7.0';
+  if (IMAGE !== '' && !IMAGE_NAME.test(IMAGE)) return 'DHT_TEST_IMAGE must be a name with a tag, such as dht:0.8.0';
   return null;
 }
 
