@@ -1,4 +1,4 @@
-/** Derives the archive's Prometheus rules and Grafana dashboards from the chart's, for use without Kubernetes. */
+/** Derives the Prometheus rules and Grafana dashboards of the npm package and the archives from those of the chart. */
 import * as fs from 'node:fs';
 import path from 'node:path';
 import { parse, stringify } from 'yaml';
@@ -66,4 +66,10 @@ function formatDashboard(json: string): string {
     return row !== 'Kubernetes';
   });
   return `${JSON.stringify(dashboard, null, 2)}\n`;
+}
+
+if (import.meta.main) {
+  const directory = path.resolve(import.meta.dirname, '../packaging/monitoring');
+  fs.rmSync(directory, { recursive: true, force: true });
+  writeMonitoringFiles(directory);
 }

@@ -14,7 +14,6 @@ import { REVISION_FILE } from '../src/platform/runtime/program/program-version.t
 import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
 import { formatLicenses } from './licenses.ts';
 import { listLockedRuntimes, readLockedPackages } from './locked-packages.ts';
-import { writeMonitoringFiles } from './monitoring-files.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '..');
 /** Windows has no launcher. */
@@ -88,7 +87,6 @@ function buildArchive(npmPackage: string, platform: string): string {
   fs.mkdirSync(path.join(directory, 'packaging/completions'));
   for (const [file, script] of completions)
     fs.writeFileSync(path.join(directory, 'packaging/completions', file), script);
-  writeMonitoringFiles(path.join(directory, 'packaging/monitoring'));
   // The service's user must be able to read the files, whatever their modes in the checkout.
   run('chmod', ['-R', 'u+w,go-w,a+rX', directory]);
   const exclusions = UNUSED_FILES.map((pattern) => `--exclude=${pattern}`);
@@ -111,6 +109,7 @@ const output = path.resolve(process.env['INIT_CWD'] ?? '', values.output);
 fs.mkdirSync(output, { recursive: true });
 
 run(process.execPath, ['scripts/build.ts']);
+run(process.execPath, ['scripts/monitoring-files.ts']);
 const completions = Object.entries(COMPLETION_FILES).map(
   ([shell, file]) => [file, run(process.execPath, ['bin/dht.js', 'completion', shell])] as const,
 );

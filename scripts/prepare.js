@@ -52,4 +52,4 @@ if (needsBuild && !isInstalled('esbuild')) run(`npm ci --include=dev --include=o
 // npm 10 deletes this link when it discards the Node.js packages of other platforms, which declare the same command.
 if (!isInstalled('.bin/node')) run(`npm rebuild ${NPM_FLAGS}`);
 // npm has put node_modules/.bin on the PATH, so this is the Node.js of the lock file.
-if (needsBuild) run('node scripts/build.ts');
+if (needsBuild) run('node scripts/build.ts && node scripts/monitoring-files.ts');

@@ -54,7 +54,7 @@ test('a platform without a patched runtime gets no archive', async () => {
   }
 });
 
-test('the npm package contains only the program', async () => {
+test('the npm package contains only the program, the systemd unit and the monitoring files', async () => {
   const files = (await run('tar', ['-tzf', NPM_PACKAGE], { cwd: directory })).trim().split('\n');
   // scripts/prepare.js explains the bundled dependency.
   expect(files.filter((file) => !/^package\/(dist\/.*\.js$|node_modules\/p-map\/)/.test(file)).sort()).toEqual(
@@ -62,7 +62,11 @@ test('the npm package contains only the program', async () => {
       ...['LICENSE', 'README.md', 'bin/dht', 'bin/dht.js'],
       ...['dist/app-licenses.txt', 'dist/console-licenses.txt', 'dist/console.html', 'dist/revision.txt'],
       ...['package.json', 'packaging/systemd/dht.env', 'packaging/systemd/dht.service'],
-    ].map((file) => `package/${file}`),
+      ...['packaging/monitoring/prometheus.yml', 'packaging/monitoring/rules.yaml'],
+      ...fs.readdirSync(`${ROOT}/charts/dht/files/dashboards`).map((name) => `packaging/monitoring/dashboards/${name}`),
+    ]
+      .map((file) => `package/${file}`)
+      .sort(),
   );
 });
 

@@ -71,10 +71,11 @@ test('a git dependency runs', async () => {
   await expectPutAndGet(path.join(project, 'node_modules/.bin/dht'));
 });
 
-test('a global installation from git runs', async () => {
+test('a global installation from git runs, and has the alert rules', async () => {
   const prefix = path.join(directory, 'global');
   await npm(directory, 'install', '--global', `--prefix=${prefix}`, GIT_URL);
   await expectPutAndGet(path.join(prefix, 'bin/dht'));
+  expect(fs.readFileSync(`${prefix}/lib/node_modules/dht/packaging/monitoring/rules.yaml`, 'utf8')).toContain('alert:');
 });
 
 test('npm pack in a fresh clone packs a program that runs, and fails if the build does', async () => {
