@@ -66,6 +66,8 @@ export class FailureDetector {
   readonly #contacts = new ContactTracker();
   #logPosition = 0;
   #lastPings: { readonly at: MonotonicMs; readonly logPosition: number } | null = null;
+  /** When this node last relied on the supervisor's heartbeats instead of its own pings. */
+  #lastQuietAt: MonotonicMs | null = null;
   #heartbeatNames: ReadonlySet<string> = new Set();
   #isBusy = false;
   /**
@@ -174,6 +176,7 @@ export class FailureDetector {
 
   /** A member whose heartbeat has stopped is suspected as soon as if no ping had been skipped. */
   recordHeartbeats(names: readonly string[], now: MonotonicMs): void {
+    if (this.isQuiet(this.#logPosition)) this.#lastQuietAt = now;
     const previous = this.#heartbeatNames;
     this.#heartbeatNames = new Set(names);
     for (const nodeId of this.#pingDetector.targetIds) {
@@ -187,8 +190,10 @@ export class FailureDetector {
 
   #sendDuePings(now: MonotonicMs, earlyMs = 0): void {
     const last = this.#lastPings;
-    if (last !== null && elapsedMs(last.at, now) + earlyMs < QUIET_PING_PERIOD_MS && this.isQuiet(this.#logPosition))
+    if (last !== null && elapsedMs(last.at, now) + earlyMs < QUIET_PING_PERIOD_MS && this.isQuiet(this.#logPosition)) {
+      this.#lastQuietAt = now;
       return;
+    }
     const targets = this.#pingDetector.takeDueTargets(now, earlyMs);
     if (targets.length > 0) this.#lastPings = { at: now, logPosition: this.#logPosition };
     for (const nodeId of targets) this.#pingMonitored(nodeId, now);
@@ -457,8 +462,11 @@ export class FailureDetector {
   /** Records the detection latency, unless the member announced its shutdown. */
   #recordDetection(nodeId: NodeId, now: MonotonicMs): void {
     const state = this.#deps.table.getState(nodeId);
-    const latencyMs = this.#contacts.getMsSinceContact(nodeId, now);
-    if (latencyMs !== null && state !== 'restarting' && state !== 'left') this.#deps.metrics.recordDetection(latencyMs);
+    const silentMs = this.#contacts.getMsSinceContact(nodeId, now);
+    if (silentMs === null || state === 'restarting' || state === 'left') return;
+    // A quiet node has no contact for a long time, although every member has a heartbeat.
+    const pingingMs = this.#lastQuietAt === null ? Infinity : elapsedMs(this.#lastQuietAt, now);
+    this.#deps.metrics.recordDetection(Math.min(silentMs, pingingMs));
   }
 
   #recordPeerPosition(peer: NodeId, { bootCount, position }: BootPosition): void {

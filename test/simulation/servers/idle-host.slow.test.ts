@@ -7,6 +7,7 @@ import { buildPut } from '../../support/builders.ts';
 import { put } from '../../support/conditional-writes.ts';
 import { ProcessGate } from '../harness/process-gate.ts';
 import { ProcessNetwork } from '../harness/process-network.ts';
+import { watchHistogram } from '../harness/sim-meter.ts';
 import type { NodePorts } from './server-machine.ts';
 import { ServerRun } from './server-run.ts';
 
@@ -17,6 +18,10 @@ const DETECTION_MS = 2_200;
 class IdleHost extends ServerRun {
   readonly #ports = new Map<number, NodePorts & { readonly gate: ProcessGate }>();
   costs = { timers: 0, messages: 0 };
+  readonly detectionSeconds: number[] = [];
+  readonly meter = watchHistogram('dht_failure_detector_detection_duration_seconds', (seconds) => {
+    this.detectionSeconds.push(seconds);
+  });
 
   wrapNodePorts({ clock, network }: NodePorts, port: number): NodePorts {
     const gate = new ProcessGate(this.sim.clock);
@@ -105,6 +110,15 @@ test.each([1, 2])('%i hung nodes are suspected as soon as with every ping sent',
     }
   }),
 );
+
+test('the reported detection time omits the period in which no ping was due', () =>
+  runIdleHost(async (host, [node]) => {
+    await host.sim.clock.sleep(MINUTE_MS / 4);
+    host.getGate(assertDefined(node, 'a node')).pause();
+    await host.sim.clock.sleep(DETECTION_MS);
+    expect(host.detectionSeconds).not.toEqual([]);
+    expect(Math.max(...host.detectionSeconds)).toBeLessThan(DETECTION_MS / 1000);
+  }));
 
 test('a late heartbeat alone makes no node a suspect', () =>
   runIdleHost(async (host, nodes) => {

@@ -19,6 +19,7 @@ import { TaskScope } from '../../../src/common/pacing/task-scope.ts';
 import type { ByteNetwork } from '../../../src/common/ports/byte-network.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';
 import type { Log } from '../../../src/common/ports/log.ts';
+import type { Meter } from '../../../src/common/ports/meter.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { parseServerArguments } from '../../../src/compat/minio/server/server-arguments.ts';
 import type { HostList } from '../../../src/compat/minio/server/server-drives.ts';
@@ -56,6 +57,8 @@ export type NodePorts = Pick<ServerProcess, 'clock' | 'network'>;
 
 export interface ServerWorld {
   readonly sim: Simulation;
+  /** Shared by all nodes. */
+  readonly meter?: Meter;
   readonly network: SimNetwork;
   readonly dns: Map<string, ServerMachine>;
   readonly indexes: IndexCoverage;
@@ -267,7 +270,7 @@ export class ServerMachine {
         log: log.child({ node: formatAddress(settings) }),
         random: random.fork(settings.dataDir),
         disk: new ProcessDisk(disk, gate),
-        meter: SIM_METER,
+        meter: this.#world.meter ?? SIM_METER,
         authorizeBootstrap: null,
         rules: ALL_RULES,
       },
