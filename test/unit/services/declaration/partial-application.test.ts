@@ -85,6 +85,7 @@ test.each<[string, object]>([
   ['a user who is listed twice', { users: [{ name: 'anna' }, ANNA] }],
   ['a key that is listed twice', { users: [ANNA, { ...ANNA, name: 'bert' }] }],
   ['a misspelled section', { users: undefined, usres: [ANNA] }],
+  ['a misspelled section without users', { groups: undefined, gruops: BASE.groups }],
   ['a user in another section', { users: undefined, groups: [...BASE.groups, ANNA] }],
   ['a user inside another user', { users: [{ name: 'bert', keys: [ANNA] }] }],
   ['a section that is no list', { users: null, groups: 'team' }],
