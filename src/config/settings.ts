@@ -150,9 +150,9 @@ export const settingsSchema = z.object({
   }),
   restore: setting(matching('ID', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), null, {
     help:
-      'Restore the cluster from volume snapshots of all nodes. Use the same ID on every node, and a new ID for each ' +
-      'restore. It takes effect once, so it can stay set. A node with this setting never bootstraps a cluster. See ' +
-      'docs/operations/snapshot-restore.md.',
+      'Restore the cluster from a file backup or volume snapshots of all nodes. Use the same ID on every node, and a ' +
+      'new ID for each restore. It takes effect once, so it can stay set. A node with this setting never bootstraps ' +
+      'a cluster. See docs/operations/restore.md.',
   }),
   restoreWithout: setting(SEED_ADDRESSES, [], {
     help: 'Names of the members that have no snapshot, which --restore then removes. Use the same list on every node.',
