@@ -155,6 +155,12 @@ describe('a byte quota', () => {
     expect(await put('c', 50)).toBe(STORED);
   });
 
+  test('rejects an object above it after the deletion of objects that the count lacks', async () => {
+    await createBucket({ bytes: 100 });
+    fixture.peer.quotas.release(await fixture.peer.buckets.get(BUCKET), { bytes: 80, objects: 1, metadataBytes: 0 });
+    expect([await put('a', 101), await put('a', 100)]).toEqual([FULL, STORED]);
+  });
+
   test('holds under concurrent writes, and releases the reservation of a failed write', async () => {
     await createBucket({ bytes: 100 });
     expect(await Promise.all(['a', 'b', 'c'].map((key) => put(key, 50)))).toEqual([STORED, STORED, FULL]);
