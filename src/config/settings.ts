@@ -438,9 +438,9 @@ export const settingsSchema = z.object({
   hashThreads: setting(integer(0, 64), null, {
     help:
       'Maximum byte threads of each process. They serve the S3 connections and the transfers between nodes, hash ' +
-      'and encrypt uploads, and recompute missing shards. They start when needed and exit when idle. With 0, the ' +
-      'main thread does that work. If this is not set, a process with fewer than three cores keeps its connections ' +
-      'on the main thread, where small requests cost less.',
+      'and encrypt uploads, and recompute missing shards. They start when needed, and exit once they have no work ' +
+      'or connections. With 0, the main thread does that work. If this is not set, a process with fewer than three ' +
+      'cores keeps its connections on the main thread, where small requests cost less.',
     defaultText: "the process's share of the cores minus 1, at most 4, and fewer with little memory",
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
