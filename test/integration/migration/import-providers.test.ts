@@ -198,3 +198,10 @@ test.each<[string, number, string, (request: S3Request) => boolean]>([
   expect(result).toMatchObject({ exitCode: 1, error: { message: expect.stringContaining('get new ones') } });
   expect(JSON.stringify(result)).not.toContain(source.temporaryKey.sessionToken);
 });
+
+test('asks for the reason of a bare 400, instead of taking an expired session for a missing SSE-C key', async () => {
+  const isRejected = ({ method, bucket }: S3Request): boolean => method === 'HEAD' || bucket === '';
+  await startSource(PLAIN, respond(isRejected, buildError(400, 'ExpiredToken', '')));
+  await put({ key: 'a' });
+  expect(await runWithSession()).toMatchObject({ error: { message: expect.stringContaining('get new ones') } });
+});
