@@ -8,6 +8,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 const TESTS = ['test/simulation/must-fail/s3-rules.test.ts'];
 /** For races that few seeds reach. */
 const RACE_TESTS = ['test/unit/model/transaction/races.test.ts'];
+const QUOTA_TESTS = ['test/unit/model/buckets/quotas.test.ts'];
 const BODY_IN_ROW_TESTS = ['test/unit/model/transaction/body-in-row.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -98,12 +99,15 @@ export const MUTANTS: readonly Mutant[] = [
       "yield* destroy(context, victim, refs, 'all')",
     ],
   ]),
-  ...createMutants('src/model/objects/objects.ts', TESTS, [
+  // The transaction reloads changed settings too, so only the quota shows the difference.
+  ...createMutants('src/model/objects/objects.ts', QUOTA_TESTS, [
     [
       'a slow upload uses the settings from before its body',
       'this.#run(authz, currentBucket, {',
       'this.#run(authz, bucket, {',
     ],
+  ]),
+  ...createMutants('src/model/objects/objects.ts', TESTS, [
     [
       'a copy inherits the protection of its source',
       'const put = { ...request,',

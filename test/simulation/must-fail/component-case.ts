@@ -56,9 +56,10 @@ export function testMutantCases(simulation: string, mutants: readonly Mutant[], 
     async (mutantName) => {
       const name = `${simulation}/${mutantName.toLowerCase().replaceAll(' ', '-')}`;
       const isApplied = applied?.name.endsWith(`: ${mutantName}`) === true;
-      const runCase = isApplied
-        ? await loadCase(name, () => searchCase(run, ({ violation }) => violation !== null))
-        : (readCase(name, MUTANT_CASE_ADVICE) as ComponentCase);
+      const read = (): ComponentCase => readCase(name, MUTANT_CASE_ADVICE) as ComponentCase;
+      // A search without a result must not fail the test, because that would count as killing the mutant.
+      const search = async () => (await findCase(run, ({ violation }) => violation !== null)) ?? read();
+      const runCase = isApplied ? await loadCase(name, search) : read();
       expect((await run(runCase)).violation).toBeNull();
     },
     CASE_TIMEOUT_MS,
@@ -66,9 +67,15 @@ export function testMutantCases(simulation: string, mutants: readonly Mutant[], 
 }
 
 async function searchCase(run: Run, isWanted: (report: ComponentReport) => boolean): Promise<ComponentCase> {
+  const runCase = await findCase(run, isWanted);
+  if (runCase === null) throw new Error(`None of ${SEEDS_MAX} seeds produced the case`);
+  return runCase;
+}
+
+async function findCase(run: Run, isWanted: (report: ComponentReport) => boolean): Promise<ComponentCase | null> {
   for (let seed = 1; seed <= SEEDS_MAX; seed++) {
     const report = await run(seed);
     if (isWanted(report)) return report.runCase;
   }
-  throw new Error(`None of ${SEEDS_MAX} seeds produced the case`);
+  return null;
 }

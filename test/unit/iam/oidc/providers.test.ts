@@ -383,6 +383,13 @@ describe('console sign-in', () => {
     expect(await signIn({}, claims, fetchUserInfo)).toMatch(expected);
   });
 
+  test("refuses a token's partial groups, which would override the complete ones of UserInfo", async () => {
+    const userInfo = { preferred_username: 'ann', groups: ['some', 'denied'] };
+    const claims = { ...OVERAGE, groups: ['some'] };
+    const result = await signIn({ nameClaim: 'preferred_username' }, claims, () => Promise.resolve(userInfo));
+    expect(result).toMatch(/group overage/);
+  });
+
   /** Returns the user's name, or the reason and message of the refusal. */
   function signIn(config: object, claims: object, fetchUserInfo: () => Promise<JsonObject>): Promise<string> {
     const fixture = new Fixture({ groupsClaim: 'groups', console: CONSOLE, ...config });
