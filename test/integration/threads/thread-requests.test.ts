@@ -293,8 +293,14 @@ test('a flood of connections that outpaces the thread locks out no other client'
   );
   clients.push(...flood);
   await Promise.all(flood.map((socket) => once(socket, 'connect')));
+  // The queue drains once the thread has started, so only its peak shows the limit.
+  const queued: number[] = [];
+  const sample = (): number => queued.push(slowThreads.running[0]?.userCounts.client ?? 0);
+  const sampler = setInterval(sample, 5);
   const { client, res } = await request(0);
-  expect(slowThreads.running[0]?.userCounts.client).toBeLessThanOrEqual(128);
+  clearInterval(sampler);
+  sample();
+  expect(Math.max(...queued)).toBeLessThanOrEqual(128);
   res.end();
   expect(await text(client)).toMatch(/^HTTP\/1.1 200/);
   await server.close(0);
