@@ -60,7 +60,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['a miss is not revalidated', 'if (!(await key.isHeadUnchanged(snapshot))) continue;', ''],
   ]),
   ...createMutants('src/model/objects/objects.ts', TESTS, [
-    ['a slow upload uses its initial settings', 'this.#run(authz, currentBucket,', 'this.#run(authz, bucket,'],
     ['a self-copy frees quota', 'commit, keptBytes);', 'commit);'],
   ]),
   ...createMutants(

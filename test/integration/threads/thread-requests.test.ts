@@ -130,6 +130,21 @@ describe('a sealed body', () => {
     sealing.abort();
   });
 
+  test('frees the stripes that wait when it is aborted', async () => {
+    await start();
+    const exchange = await request(BODY.length);
+    const sealing = startSealing(exchange);
+    exchange.client.write(BODY.subarray(0, CHUNK_BYTES));
+    (await sealing.advance()).stripes.flat().forEach(freeBody);
+    exchange.client.write(BODY.subarray(CHUNK_BYTES));
+    while (exchange.req.socket.bytesRead < MIB) await sleep(5);
+    await measureReadAhead(exchange);
+    const before = countThreadChunks(threads);
+    sealing.abort();
+    // At once, because the garbage collector would free them too.
+    expect(countThreadChunks(threads)).toBeLessThan(before);
+  });
+
   test('does not need the pool, which unfreed cells have exhausted', async () => {
     await start();
     const links = (await request(0)) && threads.running[0]?.root.links;
