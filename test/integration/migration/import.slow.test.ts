@@ -1093,6 +1093,20 @@ describe('dht import', () => {
         expect(await runImport([], withoutHiddenKeys)).toMatchObject({ exitCode: 0, copied: 1 });
       });
 
+      test('keeps reporting a problem that the listing does not reveal', async () => {
+        const identity = { 'x-amz-dht-last-modified': inYear(2001), 'x-amz-dht-etag': 'abc' };
+        const path = '/b?dht-import&versionId=null';
+        // The first and the last key of a page are read anyway.
+        for (const key of ['a', 'c']) await write(source, 'PUT', `/${key}`, 'data');
+        await write(source, 'PUT', path, 'data', { ...identity, 'x-amz-meta-k': 'old' });
+        await runImport([], withoutHiddenKeys);
+        await write(source, 'DELETE', path);
+        await write(source, 'PUT', path, 'data', { ...identity, 'x-amz-meta-k': 'new' });
+        const withOldListing = edit((page) => page.replace('>new<', '>old<'));
+        for (const client of [withoutHiddenKeys, withOldListing, withOldListing])
+          expect(await runImport([], client)).toMatchObject({ exitCode: 1, problems: [{ key: 'b' }] });
+      });
+
       test('sends no request for metadata that dht only spells differently', async () => {
         const metadata = { 'content-encoding': 'gzip, br', expires: '0', 'x-amz-meta-k': 'x' };
         await write(source, 'PUT', '?versioning', VERSIONING);
