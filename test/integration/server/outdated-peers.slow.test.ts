@@ -90,7 +90,13 @@ describe('a node with an earlier format', () => {
     await waitUntil(isReady, () => peer.stderr);
     let connections = 0;
     const proxy = createServer((socket) => {
-      if (connections++ === 0) socket.destroy();
+      if (++connections === 1) socket.destroy();
+      // The peer itself may also just close the connection, which would not look like another secret.
+      else if (connections === 2)
+        socket
+          .on('error', () => undefined)
+          .resume()
+          .end('This is not TLS.');
       else pipeline(socket, connect(port, HOST), socket, () => undefined);
     });
     await once(proxy.listen(0, HOST), 'listening');
