@@ -1,6 +1,6 @@
 /** Builds earlier releases. A rolling upgrade must work from 0.7.0, also if 0.6.0 created the cluster. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
@@ -12,7 +12,7 @@ const RELEASES = {
 };
 type Release = keyof typeof RELEASES;
 const ROOT = path.resolve(import.meta.dirname, '../../..');
-const SOURCES = ['bin', 'console', 'scripts', 'src', 'package.json', 'package-lock.json', 'tsconfig.json'];
+const SOURCES = ['bin', 'console', 'scripts', 'src', 'package.json', 'package-lock.json', 'tsconfig.json', '.npmrc'];
 
 /** @throws Error if this clone lacks the commit. */
 export function requireOldCommit(release: Release = '0.7.0'): void {
@@ -22,22 +22,20 @@ export function requireOldCommit(release: Release = '0.7.0'): void {
     throw new Error(`Commit ${commit} is missing. Run "git fetch --unshallow".`);
 }
 
-/** Returns the path of the old launcher. The build is cached, and uses the dependencies of this checkout. */
+/** Returns the path of the old launcher. The build is cached. */
 export function buildOldRelease(release: Release): string {
   const { commit, build } = RELEASES[release];
   if (build !== undefined) return path.resolve(build, 'bin/dht.js');
   requireOldCommit(release);
   const cache = process.env['XDG_CACHE_HOME'] ?? path.join(os.homedir(), '.cache');
   const directory = path.join(cache, 'dht', commit);
-  const marker = path.join(directory, 'complete');
-  const modules = path.join(directory, 'node_modules');
-  const isBuilt = existsSync(marker);
-  rmSync(isBuilt ? modules : directory, { recursive: true, force: true });
-  mkdirSync(directory, { recursive: true });
-  symlinkSync(path.join(ROOT, 'node_modules'), modules);
-  if (!isBuilt) {
+  const marker = path.join(directory, 'installed');
+  if (!existsSync(marker)) {
+    rmSync(directory, { recursive: true, force: true });
+    mkdirSync(directory, { recursive: true });
     const input = execFileSync('git', ['archive', commit, ...SOURCES], { cwd: ROOT, maxBuffer: 2 ** 28 });
     execFileSync('tar', ['-x', '-C', directory], { input });
+    execFileSync('npm', ['ci'], { cwd: directory, stdio: 'inherit' });
     execFileSync(process.execPath, ['scripts/build.ts'], { cwd: directory, stdio: 'inherit' });
     writeFileSync(marker, '');
   }
