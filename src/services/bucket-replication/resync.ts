@@ -222,9 +222,10 @@ export class Resync {
       const pauseMs = isClean ? 0 : getMinPauseMs(last);
       return last.pauseMs <= pauseMs ? null : { ...progress, last: { ...last, pauseMs } };
     })) as Progress | null;
-    // Otherwise the status and a restore would contradict a clean result.
-    if (isClean && stored !== null && (stored.gaps.count > 0 || stored.hasFailed))
-      await this.#deps.scope.withTimeout(this.runIfDue(bucket.name), MAX_CONFIRM_WAIT_MS);
+    // Otherwise the status and a restore would contradict a clean result. Until the first comparison has ended, the
+    // target's report counts the backfill as a gap.
+    if (isClean && stored !== null && (stored.gaps.count > 0 || stored.hasFailed || stored.last === undefined))
+      await this.#deps.scope.withTimeout(this.runIfDue(bucket.name), this.#deps.getSettleMs() + MAX_CONFIRM_WAIT_MS);
   }
 
   /** Records that a comparison has failed, if the error is the target's. Never rejects. */

@@ -494,6 +494,17 @@ describe('comparison', () => {
     expect(await readCopy(report)).toContain('not-replicable');
   });
 
+  test('a clean verification withdraws the report of a backfill whose comparison has not run yet', async () => {
+    await configure();
+    await put('a', 'a');
+    await deliver();
+    const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    jest.spyOn(source.replication.resync, 'runIfDue').mockResolvedValueOnce();
+    expect(await putConfig(rule(DELETES))).toMatchObject({ status: 200 });
+    expect(await readCopy(report)).not.toBeNull();
+    expect([await verify(), await readCopy(report)]).toEqual([[], null]);
+  });
+
   test('the delivery of an outdated copy removes it from the report', async () => {
     await configure();
     await put('a', 'old');
