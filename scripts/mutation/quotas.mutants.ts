@@ -23,6 +23,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a write relies on the space that another frees', 'combineAmounts(Math.min, replaced, reserved)', 'replaced'],
   ]),
   ...createMutants('src/model/buckets/quota-ledger.ts', TESTS, [
+    ['the usage can be negative', 'combineAmounts(Math.max, stored, NO_STORAGE)', 'stored'],
     ['the tolerance is too large', 'TOLERANCE = 0.1', 'TOLERANCE = 1'],
     ['a node keeps its share after an exchange', 'if (request.isExchange)', 'if (false)'],
     ['a reader takes the shares', 'if (request.isExchange)', 'if (true)'],

@@ -45,9 +45,12 @@ export class QuotaLedger {
     return this.#times.startedMs;
   }
 
-  get used(): StorageAmount {
-    const own = addAmounts(this.#base ?? NO_STORAGE, addAmounts(this.#history.net, this.#pending));
-    return this.#reports.values().reduce((sum, { net }) => addAmounts(sum, net), own);
+  /** Returns the usage once this node's writes in flight are stored, and have freed `credit`. */
+  getUsed(credit = NO_STORAGE): StorageAmount {
+    const own = addAmounts(this.#base ?? NO_STORAGE, addAmounts(this.#history.net, credit, -1));
+    const stored = this.#reports.values().reduce((sum, { net }) => addAmounts(sum, net), own);
+    // The sum is negative if objects that the base lacks have been deleted.
+    return addAmounts(combineAmounts(Math.max, stored, NO_STORAGE), this.#pending);
   }
 
   /**

@@ -501,10 +501,9 @@ export class QuotaReservation implements Write {
   #findExceeded(amount: StorageAmount): keyof StorageAmount | null {
     const { ledger, overwrites } = this.#deps;
     const max = getMaxAmount(this.#limits);
-    // The estimate is negative if objects that its count lacks have been deleted.
     const find = (used: StorageAmount): keyof StorageAmount | null =>
-      AMOUNT_KINDS.find((kind) => amount[kind] > 0 && Math.max(0, used[kind]) + amount[kind] > max[kind]) ?? null;
-    return find(ledger.used) && find(addAmounts(ledger.used, overwrites.sumCredits(this.#replaced?.name), -1));
+      AMOUNT_KINDS.find((kind) => amount[kind] > 0 && used[kind] + amount[kind] > max[kind]) ?? null;
+    return find(ledger.getUsed()) && find(ledger.getUsed(overwrites.sumCredits(this.#replaced?.name)));
   }
 
   /** Omits the usage, because a client that may write need not be allowed to list. */

@@ -158,7 +158,8 @@ describe('a byte quota', () => {
   test('rejects an object above it after the deletion of objects that the count lacks', async () => {
     await createBucket({ bytes: 100 });
     fixture.peer.quotas.release(await fixture.peer.buckets.get(BUCKET), { bytes: 80, objects: 1, metadataBytes: 0 });
-    expect([await put('a', 101), await put('a', 100)]).toEqual([FULL, STORED]);
+    expect([await put('a', 101), await putStream('a', source(11))]).toEqual([FULL, FULL]);
+    expect(await put('a', 100)).toBe(STORED);
   });
 
   test('holds under concurrent writes, and releases the reservation of a failed write', async () => {
