@@ -20,6 +20,11 @@ export const MUTANTS: readonly Mutant[] = [
       ['a pass counts after the layout has changed', '(syncedAt ?? -Infinity) < this.#layoutAt', 'false'],
     ],
   ),
+  ...createMutants(
+    'src/cluster/membership/failure-detector.ts',
+    ['test/simulation/servers/idle-host.slow.test.ts'],
+    [['the quiet period counts as detection time', 'Math.min(silentMs, pingingMs)', 'silentMs']],
+  ),
   ...createMutants('src/node/status/health/health-verdict.ts', TESTS, [
     ['a silent member is healthy', '  checkSilentMembers,\n', ''],
     ['a full member is healthy', '  checkFullMembers,\n', ''],
