@@ -40,6 +40,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(`${DIRECTORY}/resync.ts`, TESTS, [
     ['a new resync record is deleted', 'ageMs > ORPHAN_AGE_MS', 'true'],
+    ['a clean verification keeps the gap of a backfill', ' || stored.last === undefined', ''],
     ['a rejected report counts as published', 'if (rejection !== null)', 'if (false)'],
   ]),
   ...createMutants(

@@ -37,7 +37,11 @@ export async function expectComponentViolation(
 /** Asserts that a stored case violates no invariant, and that its run counts each of the events. */
 export async function expectSituation(name: string, events: readonly string[], run: Run): Promise<void> {
   const listMissing = ({ counts }: ComponentReport): string[] => events.filter((event) => (counts[event] ?? 0) === 0);
-  const runCase = await loadCase(name, () => searchCase(run, (candidate) => listMissing(candidate).length === 0));
+  const runCase = await loadCase(name, async () => {
+    const found = await findCase(run, (candidate) => listMissing(candidate).length === 0);
+    if (found === null) throw new Error(`None of ${SEEDS_MAX} seeds produced the case`);
+    return found;
+  });
   const report = await run(runCase);
   expect(report.violation).toBeNull();
   const missing = listMissing(report);
@@ -64,12 +68,6 @@ export function testMutantCases(simulation: string, mutants: readonly Mutant[], 
     },
     CASE_TIMEOUT_MS,
   );
-}
-
-async function searchCase(run: Run, isWanted: (report: ComponentReport) => boolean): Promise<ComponentCase> {
-  const runCase = await findCase(run, isWanted);
-  if (runCase === null) throw new Error(`None of ${SEEDS_MAX} seeds produced the case`);
-  return runCase;
 }
 
 async function findCase(run: Run, isWanted: (report: ComponentReport) => boolean): Promise<ComponentCase | null> {
