@@ -15,6 +15,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a write is refused despite a gap', 'state.hasGap || state.isComplete', 'state.isComplete'],
     ['a version that is kept is credited', 'this.add(this.#owed);', ''],
     ['an abort frees parts twice', '[own, ...others].reduce', '[own].reduce'],
+    ['a new quota is counted only once', 'if (this.#countMembers() > 1) scope.after', 'if (false) scope.after'],
     ['exchanges have no pause', 'if (pauseMs > 0)', 'if (false)'],
   ]),
   ...createMutants('src/model/buckets/overwrites.ts', TESTS, [

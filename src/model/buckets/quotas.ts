@@ -187,7 +187,10 @@ export class Quotas implements QuotaResponder {
 
   /** Counts a bucket whose quota was just set, so that the next write finds its present usage. Never rejects. */
   async countForNewQuota(name: string): Promise<void> {
-    await this.#deps.scope.withTimeout(this.#deps.recountUsage(name), NEW_QUOTA_WAIT_MS);
+    const { scope, recountUsage } = this.#deps;
+    // Until a node has seen the quota, its writes and deletes are in no ledger, and the first count may lack them.
+    if (this.#countMembers() > 1) scope.after(SETTINGS_CACHE.maxAgeMs, 'quota-count', () => recountUsage(name));
+    await scope.withTimeout(recountUsage(name), NEW_QUOTA_WAIT_MS);
   }
 
   /**

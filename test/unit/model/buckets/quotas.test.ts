@@ -465,6 +465,22 @@ describe('after a restart', () => {
 });
 
 describe('on two nodes', () => {
+  test.each([
+    ['delete', STORED],
+    ['upload', FULL],
+  ])('a new quota soon takes account of the %s of a node that had not seen it', async (request, result) => {
+    fixture = await StoreFixture.create();
+    const [a, b] = createCluster();
+    await fixture.run(put('a', 50, b));
+    await fixture.run(a.buckets.update(BUCKET, () => ({ quota: { bytes: 100, objects: null } })));
+    expect((await b.buckets.get(BUCKET)).quota).toBeNull();
+    await fixture.run<unknown>(
+      request === 'delete' ? b.objects.delete(authorizeOwner(BUCKET, 'a'), {}) : put('b', 50, b),
+    );
+    await fixture.advance(2 * MAX_CACHE_AGE_MS);
+    expect(await fixture.run(put('c', request === 'delete' ? 100 : 50, a))).toBe(result);
+  });
+
   test('writes far below the quota send no message, again after a measurement', async () => {
     await createBucket({ bytes: 1000 });
     const [a, b] = createCluster();
