@@ -228,7 +228,7 @@ export function buildFailureDetectionSummary(): readonly PanelBuilder[] {
       unit: 's',
       limit: 10,
       description:
-        'Time for which a member does not answer pings before the nodes that probe it mark it unreachable. ' +
+        'Time for which a member does not respond to pings before the nodes that probe it mark it unreachable. ' +
         'Typically 1 to 3 s. Data appears only after a failure.',
       queries: [
         query(quantile(0.5, 'dht_failure_detector_detection_duration_seconds'), 'p50'),

@@ -24,7 +24,7 @@ export interface MembershipMetrics {
   recordRefutation(): void;
   /** A member was marked down. */
   recordDown(): void;
-  /** A monitored member became unreachable, after `latencyMs` without an answer to pings. */
+  /** A monitored member became unreachable, after `latencyMs` without a response to pings. */
   recordDetection(latencyMs: number): void;
   recordJoinAttempt(result: JoinAttempt): void;
 }

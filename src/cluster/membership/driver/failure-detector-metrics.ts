@@ -57,7 +57,7 @@ export function registerFailureDetectorMetrics(
   });
   const detection = meter.histogram({
     name: 'dht_failure_detector_detection_duration_seconds',
-    help: 'Time for which a monitored member did not answer pings before this node marked it unreachable.',
+    help: 'Time for which a monitored member did not respond to pings before this node marked it unreachable.',
     buckets: DETECTION_BUCKETS_SECONDS,
   });
   registerDetectorGauges(meter, options, getSnapshot);
