@@ -260,7 +260,9 @@ describe('an overwrite at the limit', () => {
 
   test('is told apart from a new object at every step of a commit', async () => {
     for (let delay = 0; delay < 300; delay += 3) {
-      await createBucket({ bytes: 100 });
+      await createBucket({ bytes: 130 });
+      // Otherwise the usage's lower bound of zero would hide a credit that is too large.
+      await put('other', 30);
       await put('a', 30);
       const finishes = [await startPut('a', 30), await startPut('b', 30)];
       const writes = finishes.map((finish) => finish());
