@@ -32,6 +32,7 @@ const s3TestsDir = resolveClone('S3_TESTS_DIR');
 const minioGoDir = resolveClone('MINIO_GO_DIR');
 
 const JEST = ['node_modules/jest/bin/jest.js'];
+const LOCAL_PROJECTS = ['fast', 'install', 'slow', 'chaos', 'clients', 'browser'];
 const SWARM = ['test/simulation/harness/swarm-main.ts', '--from', 'random', '--jobs', '2'];
 const COMPONENT_SEEDS: Readonly<Record<Component, number>> = {
   registers: 1000,
@@ -85,13 +86,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
     checkPrerequisites: () => {
       requireRoot();
       requireCommand('mkfs.xfs', '-V');
+      requireCommand('systemd-analyze', '--version');
       requireCommand('prometheus', '--version');
       requireCommand('promtool', '--version');
       requireCommand('helm', 'version');
       if (BROWSER_PATH === null) throw new Error('Chromium is not installed.');
       (['aws', 'garage', 'mc', 'minio', 'rclone', 'restic', 'weed'] as const).forEach(requireProgram);
     },
-    commands: ['fast', 'slow', 'chaos', 'clients', 'browser'].map((project) => [...JEST, '--selectProjects', project]),
+    commands: LOCAL_PROJECTS.map((project) => [...JEST, '--selectProjects', project]),
     environment: { LONG_RUN: '1' },
   },
   'full-size': {

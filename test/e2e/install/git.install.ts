@@ -8,9 +8,16 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { scaled } from '../../support/long-run.ts';
 import { waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { run } from '../clients/installed.ts';
+
+interface Installation {
+  /** The directory of the package. */
+  readonly root: string;
+  readonly program: string;
+}
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 const directory = fs.realpathSync(fs.mkdtempSync(path.join(tmpdir(), 'dht-git-')));
@@ -63,29 +70,44 @@ async function expectPutAndGet(program: string): Promise<void> {
   }
 }
 
-test('a git dependency runs', async () => {
-  const project = path.join(directory, 'project');
-  fs.mkdirSync(project);
-  fs.writeFileSync(path.join(project, 'package.json'), '{}');
-  await npm(project, 'install', GIT_URL);
-  await expectPutAndGet(path.join(project, 'node_modules/.bin/dht'));
-});
+/** Each installs into an empty directory. */
+const INSTALLERS = {
+  'a global installation from git': (prefix: string) => installGlobally(directory, prefix, GIT_URL),
+  'a git dependency': async (project: string): Promise<Installation> => {
+    fs.writeFileSync(path.join(project, 'package.json'), '{}');
+    await npm(project, 'install', GIT_URL);
+    return { root: `${project}/node_modules/dht`, program: `${project}/node_modules/.bin/dht` };
+  },
+  'the result of npm pack in a fresh clone': async (prefix: string): Promise<Installation> => {
+    const clone = await createClone();
+    return await installGlobally(clone, prefix, `./${(await npm(clone, 'pack', '--silent')).trim()}`);
+  },
+};
 
-test('a global installation from git runs, and has the alert rules', async () => {
-  const prefix = path.join(directory, 'global');
-  await npm(directory, 'install', '--global', `--prefix=${prefix}`, GIT_URL);
-  await expectPutAndGet(path.join(prefix, 'bin/dht'));
-  expect(fs.readFileSync(`${prefix}/lib/node_modules/dht/packaging/monitoring/rules.yaml`, 'utf8')).toContain('alert:');
-});
+async function installGlobally(cwd: string, prefix: string, source: string): Promise<Installation> {
+  await npm(cwd, 'install', '--global', `--prefix=${prefix}`, source);
+  return { root: `${prefix}/lib/node_modules/dht`, program: `${prefix}/bin/dht` };
+}
 
-test('npm pack in a fresh clone packs a program that runs, and fails if the build does', async () => {
-  const clone = path.join(directory, 'clone');
+async function createClone(): Promise<string> {
+  const clone = fs.mkdtempSync(path.join(directory, 'clone-'));
   await git('clone', repository, clone);
-  const file = (await npm(clone, 'pack', '--silent')).trim();
-  const prefix = path.join(directory, 'packed');
-  await npm(clone, 'install', '--global', `--prefix=${prefix}`, `./${file}`);
-  await expectPutAndGet(path.join(prefix, 'bin/dht'));
+  return clone;
+}
 
+// Each variant installs all development dependencies. The first needs the most of scripts/prepare.js.
+test.each(Object.entries(INSTALLERS).slice(0, scaled(1, Infinity)))(
+  '%s runs, and has the alert rules',
+  async (_, install) => {
+    const { root, program } = await install(fs.mkdtempSync(path.join(directory, 'installation-')));
+    await expectPutAndGet(program);
+    expect(fs.readFileSync(`${root}/packaging/monitoring/rules.yaml`, 'utf8')).toContain('alert:');
+  },
+);
+
+test('npm pack fails if the build does', async () => {
+  const clone = await createClone();
+  fs.symlinkSync(path.join(ROOT, 'node_modules'), path.join(clone, 'node_modules'));
   fs.appendFileSync(path.join(clone, 'src/app/main.ts'), "import './missing.ts';\n");
   await expect(npm(clone, 'pack')).rejects.toThrow('missing.ts');
 });

@@ -1,6 +1,7 @@
 /**
  * Runs the commands of the README and the development cluster's guide as written, in a copy of the checkout and on the
  * default ports, which must be free. As for a reader, the later sections rely on the installation in the first.
+ * The short form uses the checkout's packages instead of running `npm ci` twice more.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,30 +10,14 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { ServerRegistry } from '../../../src/platform/runtime/network/server-registry.ts';
-import { listRunnableBlocks } from '../../deploy/kube/guide-coverage.ts';
 import { listCodeBlocks } from '../../deploy/kube/guide.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 import { waitUntil } from '../../support/program.ts';
 import { run } from '../clients/installed.ts';
+import { QUICK_START, readBlocks, README, ROOT } from './readme-blocks.ts';
 
-const ROOT = path.resolve(import.meta.dirname, '../../..');
-const README = path.join(ROOT, 'README.md');
 /** Includes `npm ci` and the build. */
 const START_TIMEOUT_MS = 240_000;
-
-const QUICK_START = 'Quick start without Kubernetes';
-const KUBERNETES_SECTIONS = [
-  '1. Install with Helm',
-  '2. Put and get over HTTP',
-  '3. Watch it in Grafana',
-  '4. Load it with k6',
-  '5. Kill a pod',
-];
-
-const blocks = [README, path.join(ROOT, 'docs/development-cluster.md')]
-  .flatMap((file) => listCodeBlocks(file))
-  .filter(({ language }) => language !== 'text');
-const readBlocks = (section: string): string[] =>
-  blocks.flatMap(({ heading, text }) => (heading === section ? text : []));
 
 const cwd = fs.realpathSync(fs.mkdtempSync(path.join(tmpdir(), 'dht-readme-')));
 const env = {
@@ -44,6 +29,7 @@ const env = {
 beforeAll(() => {
   const ignored = ['.git', 'node_modules', 'dist', 'release', 'data', 'store'].map((name) => path.join(ROOT, name));
   fs.cpSync(ROOT, cwd, { recursive: true, filter: (source) => !ignored.includes(source) });
+  if (!IS_LONG_RUN) fs.symlinkSync(path.join(ROOT, 'node_modules'), path.join(cwd, 'node_modules'));
 });
 afterAll(() => fs.rmSync(cwd, { recursive: true, force: true }));
 
@@ -59,7 +45,8 @@ async function runBlocks(
   readyText: string,
   check: (stdout: string) => Promise<void> | void,
 ): Promise<void> {
-  const terminal = spawn('bash', ['-ec', `exec 2>&1\n${start}`], { cwd, env, detached: true });
+  const script = IS_LONG_RUN ? start : start.replaceAll('npm ci', 'true');
+  const terminal = spawn('bash', ['-ec', `exec 2>&1\n${script}`], { cwd, env, detached: true });
   const closed = once(terminal, 'close');
   let log = '';
   terminal.stdout.on('data', (chunk: Buffer) => (log += chunk.toString()));
@@ -77,23 +64,6 @@ async function runBlocks(
     await closed;
   }
 }
-
-test('every code block is run here, by the test of the Kubernetes guide, or by CI itself', () => {
-  const twice = (section: string): string[] => [section, section];
-  expect(blocks.map(({ heading }) => heading)).toEqual([
-    ...twice('dht'),
-    ...KUBERNETES_SECTIONS,
-    ...twice(QUICK_START),
-    ...twice('Start five nodes'),
-    ...twice('The Chord exercise'),
-  ]);
-  expect(listRunnableBlocks().map(({ text }) => text)).toEqual(
-    expect.arrayContaining(KUBERNETES_SECTIONS.flatMap(readBlocks)),
-  );
-  expect(readBlocks('dht')).toEqual([readBlocks('Start five nodes')[0], 'npm ci && npm test\n']);
-  const ciScript = ['run', 'lib.sh'].map((file) => fs.readFileSync(path.join(ROOT, '.ci', file), 'utf8')).join('');
-  for (const command of [/^ .*npm ci\b/m, /^ *npm test\b/m]) expect(ciScript).toMatch(command);
-});
 
 test('the quick start leads to an object in the console', () =>
   runBlocks(readBlocks(QUICK_START), 'Serving clients', async (stdout) => {
