@@ -64,17 +64,28 @@ install_k6() {
   has k6 || conda_install k6 k6:k6
 }
 
+# Makes the tooling's scripts compile without inlining and debug information, and with fewer garbage collections and
+# threads in the compiler. That takes a third of the CPU time, and the cluster is still fast enough.
+use_quick_go_builds() {
+  # shellcheck disable=SC2329
+  go() { GOGC=400 GOFLAGS="${GOFLAGS:-} '-gcflags=all=-l -dwarf=false -c=1'" command go "$@"; }
+  export -f go
+}
+
 # Compiles the cluster tooling with the CPU time that the steps leave unused. It starts and installs no service, and may
 # fail: the steps build whatever is missing. With the tooling's own flags, `go list -export` fills Go's build cache.
 start_precompiling() {
   uses_cluster_tooling && has go && has chrt || return 0
-  # shellcheck disable=SC2016
-  timeout 3000 chrt --idle 0 bash -c '
-    "$1/tools" helm
-    [ ! -x "$2/bin/devkube" ] || exit
-    export CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false -mod=readonly"
-    for module in "$1" "$1/coredns"; do go -C "$module" list -export -deps . >/dev/null; done
-  ' precompile "$kube" "$kube_state" </dev/null >"$reports/precompile.log" 2>&1 &
+  (
+    use_quick_go_builds
+    # shellcheck disable=SC2016
+    exec timeout 4000 chrt --idle 0 bash -c '
+      "$1/tools" helm
+      [ ! -x "$2/bin/devkube" ] || exit
+      export CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false -mod=readonly"
+      for module in "$1" "$1/coredns"; do go -C "$module" list -export -deps . >/dev/null; done
+    ' precompile "$kube" "$kube_state"
+  ) </dev/null >"$reports/precompile.log" 2>&1 &
   precompiler=$!
   trap stop_precompiling EXIT
 }
@@ -120,7 +131,7 @@ build_image() {
 
 # Starts the tooling's cluster unless it is running.
 start_cluster() {
-  "$kube/up"
+  (use_quick_go_builds && "$kube/up")
   build_image
 }
 
