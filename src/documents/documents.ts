@@ -28,7 +28,8 @@ export interface Document {
 }
 
 export type DocumentCondition =
-  { readonly kind: 'none' | 'absent' } | { readonly kind: 'version'; readonly versions: readonly Ballot[] };
+  | { readonly kind: 'none' | 'absent' }
+  | { readonly kind: 'version'; readonly versions: readonly Ballot[] };
 
 /** Holds until the document is written or deleted. */
 export function ifUnchanged({ version }: Document): DocumentCondition {

@@ -60,9 +60,11 @@ export interface DeleteRequest extends WriteIdentity {
 }
 
 export type ConditionalWriteFailure =
-  { readonly kind: 'precondition-failed'; readonly current: Ballot | null } | WriteFailure;
+  | { readonly kind: 'precondition-failed'; readonly current: Ballot | null }
+  | WriteFailure;
 export type PutOutcome =
-  { readonly kind: 'stored'; readonly isCreated: boolean; readonly receipt: WriteReceipt } | ConditionalWriteFailure;
+  | { readonly kind: 'stored'; readonly isCreated: boolean; readonly receipt: WriteReceipt }
+  | ConditionalWriteFailure;
 export type DeleteOutcome = { readonly kind: 'deleted'; readonly wasPresent: boolean } | ConditionalWriteFailure;
 
 /** The operations of a simulated client. */

@@ -301,7 +301,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   ],
 };
 
-/** Node modules that do no I/O. eslint.config.js restricts which of their exports may be used. */
+/** Node modules that do no I/O. oxlint.config.ts restricts which of their exports may be used. */
 const PURE_MODULES: ReadonlySet<string> = new Set(
   [
     'assert',
@@ -318,7 +318,7 @@ const PURE_MODULES: ReadonlySet<string> = new Set(
   ].map((name) => `node:${name}`),
 );
 
-/** Requests and responses are streams. eslint.config.js allows only type imports from node:http. */
+/** Requests and responses are streams. oxlint.config.ts allows only type imports from node:http. */
 const API_MODULES: ReadonlySet<string> = new Set(['node:http', 'node:stream', 'node:stream/promises']);
 
 /** The simulator may also import these Node modules and test support files. */
@@ -358,9 +358,9 @@ function checkImport({ file, specifier }: Import): string | null {
     if (to === from || (to !== undefined && MAY_IMPORT[from].includes(to))) return null;
     return `${file}: ${from} may import ${MAY_IMPORT[from].join(', ') || 'nothing'}, not ${specifier}`;
   }
-  // eslint.config.js limits this import to BlockList and the address validators, which do no I/O.
+  // oxlint.config.ts limits this import to BlockList and the address validators, which do no I/O.
   if (file === 'src/iam/access/ip-range.ts' && specifier === 'node:net') return null;
-  // eslint.config.js limits this import to types.
+  // oxlint.config.ts limits this import to types.
   if (file === 'src/common/ports/http-exchange.ts' && specifier === 'node:http') return null;
   // It reads only `isMainThread`.
   if (file === 'src/common/domain/bodies/body-memory.ts' && specifier === 'node:worker_threads') return null;

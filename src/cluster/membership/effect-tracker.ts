@@ -14,7 +14,8 @@ import type { MembershipEffect } from './membership-effect.ts';
 import type { CallFailureKind, OutgoingRequest } from './membership-event.ts';
 
 export type RequestResult<K extends OutgoingRequest['kind']> =
-  { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyByRequest[K] } | RequestFailure;
+  | { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyByRequest[K] }
+  | RequestFailure;
 
 export interface RequestFailure {
   readonly kind: 'none';

@@ -81,7 +81,8 @@ export interface AccessRule {
 
 /** The admin role bypasses the authorization of S3 actions, so a route that requires it must state its effects. */
 export type StatedEffects =
-  { readonly permission: Exclude<RequiredPermission, 'admin'> } | Required<Pick<AccessRule, 'effects'>>;
+  | { readonly permission: Exclude<RequiredPermission, 'admin'> }
+  | Required<Pick<AccessRule, 'effects'>>;
 
 export interface OperationDeclaration extends AccessRule {
   /** The `operation` field of the audit log, and the OpenAPI operation ID. */
@@ -139,7 +140,8 @@ type PathInput<O extends Operation> = Readonly<Record<ParameterNames<O['route']>
 /** A client passes the parsed values, such as booleans and numbers, and may omit those with a default. */
 type QueryInput<Query> = {
   readonly [Name in keyof z.input<Query>]:
-    z.output<Query>[Name & keyof z.output<Query>] | (undefined & z.input<Query>[Name]);
+    | z.output<Query>[Name & keyof z.output<Query>]
+    | (undefined & z.input<Query>[Name]);
 };
 type BodyInput<Body> =
   undefined extends z.input<Body>

@@ -82,11 +82,13 @@ export type DataClaims =
 
 /** Whether a node may bootstrap its installation's cluster. */
 export type BootstrapAuthorization =
-  { readonly kind: 'authorized' } | { readonly kind: 'denied'; readonly detail: string };
+  | { readonly kind: 'authorized' }
+  | { readonly kind: 'denied'; readonly detail: string };
 
 /** The zone label of a host, which is '' if the host has none. */
 export type HostZone =
-  { readonly kind: 'known'; readonly zone: string } | { readonly kind: 'unknown'; readonly detail: string };
+  | { readonly kind: 'known'; readonly zone: string }
+  | { readonly kind: 'unknown'; readonly detail: string };
 
 /** Methods never reject and always complete within a bounded time. */
 export interface ClusterInfo {

@@ -56,7 +56,8 @@ const manifestSchema = z.object({
 export type DriveManifest = z.infer<typeof manifestSchema>;
 
 export type Inspection = { readonly directory: string } & (
-  ({ readonly kind: 'readable' } & DriveContents) | { readonly kind: 'unreadable'; readonly detail: string }
+  | ({ readonly kind: 'readable' } & DriveContents)
+  | { readonly kind: 'unreadable'; readonly detail: string }
 );
 
 export type DriveDecision =
@@ -79,7 +80,9 @@ interface NodeFinding {
 
 /** What a drive alone reveals. `unknown` may hide a node's data; `unusable` does not. */
 type Finding =
-  NodeFinding | { readonly kind: 'empty' } | { readonly kind: 'unknown' | 'unusable'; readonly reason: string };
+  | NodeFinding
+  | { readonly kind: 'empty' }
+  | { readonly kind: 'unknown' | 'unusable'; readonly reason: string };
 
 /** Returns null if the text is absent or malformed. */
 export function parseManifest(text: string | null): DriveManifest | null {

@@ -61,7 +61,8 @@ export type NodeCommand =
   | { readonly kind: 'drain' | 'close-gateway' | 'stop' };
 
 export type DriveOutcome =
-  { readonly drive: SupervisedDrive | null } | { readonly code: ErrorCode; readonly detail: string };
+  | { readonly drive: SupervisedDrive | null }
+  | { readonly code: ErrorCode; readonly detail: string };
 
 /** According to a quorum. `unknown` if there is none, or the node has yet to store its key. */
 export type RootKeyVerdict = 'current' | 'revoked' | 'unknown';

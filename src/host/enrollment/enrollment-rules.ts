@@ -90,7 +90,8 @@ export interface PendingRename {
 }
 
 export type RenameVerdict =
-  { readonly kind: 'proceed' } | { readonly kind: 'wait' | 'refuse'; readonly detail: string };
+  | { readonly kind: 'proceed' }
+  | { readonly kind: 'wait' | 'refuse'; readonly detail: string };
 
 /**
  * Decides whether the drives may take this host's name. Of the hosts that are down, it waits only for the namesake.

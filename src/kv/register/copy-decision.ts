@@ -36,7 +36,8 @@ export function decideCopy(state: AcceptorState, ballot: Ballot, rules: Rules): 
 
 /** `skip`: nothing to do. `write-back`: re-propose the current value with a ballot higher than `above`. */
 export type RepairDecision =
-  { readonly kind: 'copy' | 'already-higher' | 'skip' } | { readonly kind: 'write-back'; readonly above: Ballot };
+  | { readonly kind: 'copy' | 'already-higher' | 'skip' }
+  | { readonly kind: 'write-back'; readonly above: Ballot };
 
 /** Decides how to handle a record received through anti-entropy, hinted handoff or another repair. */
 export function decideRepair(

@@ -22,7 +22,9 @@ export interface SentProposal {
 }
 
 export type RetryDecision =
-  { readonly kind: 'applied'; readonly op: OpResult } | { readonly kind: 'not-applied' } | { readonly kind: 'unknown' };
+  | { readonly kind: 'applied'; readonly op: OpResult }
+  | { readonly kind: 'not-applied' }
+  | { readonly kind: 'unknown' };
 
 const NOT_APPLIED: RetryDecision = { kind: 'not-applied' };
 const UNKNOWN: RetryDecision = { kind: 'unknown' };

@@ -88,7 +88,8 @@ export interface RangeSyncTask {
   readonly requiredReplies: number;
   /** A further condition for each page that was copied from `sources`. If it fails, the sync is partial. */
   readonly confirm?:
-    ((entries: readonly MergedEntry[], sources: readonly PeerTarget[]) => Promise<boolean>) | undefined;
+    | ((entries: readonly MergedEntry[], sources: readonly PeerTarget[]) => Promise<boolean>)
+    | undefined;
   /** Called with the last key of each page but the last, as long as no key was skipped. */
   readonly onPage?: (key: ObjectKey) => void;
 }

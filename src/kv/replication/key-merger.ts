@@ -48,7 +48,9 @@ export interface MergedKey {
 
 /** `superseded`: a newer layout is in effect. `failed`: too few nodes replied. */
 export type FillOutcome =
-  { readonly kind: 'filled' } | { readonly kind: 'superseded' } | { readonly kind: 'failed'; readonly detail: string };
+  | { readonly kind: 'filled' }
+  | { readonly kind: 'superseded' }
+  | { readonly kind: 'failed'; readonly detail: string };
 
 export class KeyMerger {
   /** By the end of the range. Empty unless the listing skips unavailable ranges. */

@@ -140,7 +140,8 @@ export interface Observation {
 }
 
 export type ChangeDecision =
-  { readonly kind: 'serve'; readonly state: ConversionState; readonly warning: string | null } | Refusal;
+  | { readonly kind: 'serve'; readonly state: ConversionState; readonly warning: string | null }
+  | Refusal;
 
 /** Decides whether a converted cluster may serve although MinIO has run, and returns the state to record if so. */
 export function decideChange(state: ConversionState, seen: Observation, accepted: string | null): ChangeDecision {

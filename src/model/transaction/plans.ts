@@ -89,7 +89,8 @@ export interface AddOperation {
    * from the source, and no data is rewritten.
    */
   readonly source?:
-    { readonly versionId: string | null; readonly version: ObjectVersion; readonly isShared: boolean } | undefined;
+    | { readonly versionId: string | null; readonly version: ObjectVersion; readonly isShared: boolean }
+    | undefined;
   /** The shared content stays unencrypted, even if the bucket now has default encryption. */
   readonly keepsEncryption?: boolean;
 }

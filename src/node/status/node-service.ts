@@ -47,10 +47,12 @@ export type RepairView = RingView['repair'];
 export type ExplainView = ExplanationJson;
 
 export type JoinOutcome =
-  { readonly kind: 'joined' } | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };
+  | { readonly kind: 'joined' }
+  | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };
 
 export type LeaveOutcome =
-  { readonly kind: 'leaving' } | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };
+  | { readonly kind: 'leaving' }
+  | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };
 
 export type RecoverOutcome =
   | { readonly kind: 'recovered'; readonly epoch: number }

@@ -19,7 +19,8 @@ export interface DialerDeps {
 }
 
 export type DialResult = { readonly isStale: boolean } & (
-  { readonly stream: ByteStream } | { readonly stream: null; readonly error: unknown }
+  | { readonly stream: ByteStream }
+  | { readonly stream: null; readonly error: unknown }
 );
 
 const ADDRESS_TTL_MS = 5_000;

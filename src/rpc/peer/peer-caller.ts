@@ -18,7 +18,8 @@ export type CallFailure =
   | { readonly kind: 'wrong-node'; readonly detail: string };
 
 export type CallOutcome<K extends RequestKind> =
-  { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyOf<K> } | CallFailure;
+  | { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyOf<K> }
+  | CallFailure;
 
 /**
  * Returns the call's reply, or null if the call failed or the reply is not of the given kind. A caller that must know

@@ -98,7 +98,8 @@ export function passMessage(message: PeerMessage, envelope: Envelope): Required<
 }
 
 export type DecodeOutcome =
-  { readonly kind: 'message'; readonly message: PeerMessage } | { readonly kind: 'malformed'; readonly detail: string };
+  | { readonly kind: 'message'; readonly message: PeerMessage }
+  | { readonly kind: 'malformed'; readonly detail: string };
 
 /** Decodes a frame that has already been validated against `FRAME_LIMITS`. */
 export function decodeMessage(frame: Frame): DecodeOutcome {

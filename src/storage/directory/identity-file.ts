@@ -89,7 +89,8 @@ export interface Identity {
    * is being restored, it stays until the other members cannot need this one's `restorePoint`.
    */
   readonly backup?:
-    { readonly id: string; readonly labelFileId?: string; readonly restorePoint?: RestorePoint } | undefined;
+    | { readonly id: string; readonly labelFileId?: string; readonly restorePoint?: RestorePoint }
+    | undefined;
   /** When the last good backup began, in Unix milliseconds. */
   readonly lastBackupMs?: number | undefined;
 }

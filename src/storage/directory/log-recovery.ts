@@ -85,7 +85,9 @@ export interface BatchBytes {
 }
 
 export type LogRecoveryOutcome =
-  RecoveredLog | { readonly kind: 'unsupported-version'; readonly version: number } | LogCorruption;
+  | RecoveredLog
+  | { readonly kind: 'unsupported-version'; readonly version: number }
+  | LogCorruption;
 
 export interface LogCorruption {
   readonly kind: 'corrupt';

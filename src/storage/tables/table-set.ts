@@ -43,7 +43,8 @@ const RUN_ENTRY_BYTES = 1024;
 const VERIFY_PAUSE_MS = 50;
 
 export type TableSetOpening =
-  { readonly kind: 'opened'; readonly tables: TableSet; readonly state: Buffer } | OpenFailure;
+  | { readonly kind: 'opened'; readonly tables: TableSet; readonly state: Buffer }
+  | OpenFailure;
 
 type GetState = () => Promise<readonly Buffer[]>;
 

@@ -52,7 +52,8 @@ export const HELM: string | null =
   ) ?? null;
 
 export type RenderResult =
-  { readonly kind: 'rendered'; readonly text: string } | { readonly kind: 'failed'; readonly message: string };
+  | { readonly kind: 'rendered'; readonly text: string }
+  | { readonly kind: 'failed'; readonly message: string };
 
 /** Runs `helm template` for the given release and namespace. */
 export function render(release: string, namespace: string, args: readonly string[], chart = CHART): RenderResult {

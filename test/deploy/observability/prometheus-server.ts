@@ -25,7 +25,8 @@ export interface Series {
 }
 
 type ApiResponse<T> =
-  { readonly status: 'success'; readonly data: T } | { readonly status: 'error'; readonly error: string };
+  | { readonly status: 'success'; readonly data: T }
+  | { readonly status: 'error'; readonly error: string };
 
 export class PrometheusServer {
   readonly url: string;

@@ -34,7 +34,9 @@ export type Capability =
 export type ApiFault = 'hang' | 400 | 403 | 404 | 410 | 500 | null;
 
 export type LinkFault =
-  { readonly kind: 'blocked' } | { readonly kind: 'reset' } | { readonly kind: 'slow'; readonly delayMs: number };
+  | { readonly kind: 'blocked' }
+  | { readonly kind: 'reset' }
+  | { readonly kind: 'slow'; readonly delayMs: number };
 
 export type CorruptionKind = 'body-bit-flip' | 'missing-body' | 'truncated-log' | 'log-bit-flip';
 

@@ -44,7 +44,8 @@ export type S3ReadResult =
   | S3Failure;
 
 export type S3WriteResult =
-  S3Result<{ readonly etag: string | null; readonly versionId: string | null }> | { readonly kind: 'conflict' };
+  | S3Result<{ readonly etag: string | null; readonly versionId: string | null }>
+  | { readonly kind: 'conflict' };
 
 export interface ObjectVersion {
   readonly key: string;

@@ -4,7 +4,7 @@
  * reruns every Nth full-node seed and compares the trace digests to detect nondeterminism.
  */
 import { spawn } from 'node:child_process';
-// eslint-disable-next-line @typescript-eslint/no-restricted-imports -- Picks the first seed, outside any simulation.
+// oxlint-disable-next-line no-restricted-imports -- Picks the first seed, outside any simulation.
 import { randomInt } from 'node:crypto';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import {

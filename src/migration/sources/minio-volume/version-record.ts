@@ -32,7 +32,7 @@ const NO_FIELDS: Fields = new Map();
 /** @throws MinioDamageError */
 export function readRecord(body: Buffer): VersionRecord {
   const reader = new PackReader(body);
-  // prettier-ignore
+  // oxfmt-ignore
   const record: VersionRecord = {
     Type: 0, ID: '', MTime: 0n, DDir: '', EcAlgo: 0, EcM: 0, EcN: 0, EcBSize: 0, EcIndex: 0, EcDist: [], CSumAlgo: 0,
     PartNums: [], PartSizes: [], Size: 0, MetaSys: NO_FIELDS, MetaUsr: NO_FIELDS,

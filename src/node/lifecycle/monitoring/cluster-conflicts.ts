@@ -49,7 +49,8 @@ export interface ClusterConflictsOptions {
 
 /** How this process got its layout. Unlike the saved time of the bootstrap, `at` is immune to a clock step. */
 type Origin =
-  { readonly kind: 'no-layout' | 'loaded-or-joined' } | { readonly kind: 'bootstrapped'; readonly at: MonotonicMs };
+  | { readonly kind: 'no-layout' | 'loaded-or-joined' }
+  | { readonly kind: 'bootstrapped'; readonly at: MonotonicMs };
 
 /** `first` keeps the report stable, and `latest` names the member most likely to be up. */
 interface Claims {

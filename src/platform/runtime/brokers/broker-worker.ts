@@ -24,7 +24,8 @@ export interface SendRequest {
 
 /** The confirmation or rejection of a message or, without a sequence number, the failure of the session. */
 export type SendReply =
-  { readonly sequence: number; readonly error: string | null } | { readonly sequence: null; readonly error: string };
+  | { readonly sequence: number; readonly error: string | null }
+  | { readonly sequence: null; readonly error: string };
 
 const HEARTBEAT_INTERVAL_MS = 1_000;
 const DEFAULT_TLS: BrokerTls = { ca: null, cert: null, key: null, skipVerify: false };

@@ -33,7 +33,8 @@ export interface NodeNetworkOptions {
   readonly pipes?: PipeEndpoint | undefined;
   /** Has another process listen, and hand over the connections. Resolves to a function that closes the port. */
   readonly openPort?:
-    ((host: string, port: number, onConnection: (socket: net.Socket) => void) => Promise<() => void>) | undefined;
+    | ((host: string, port: number, onConnection: (socket: net.Socket) => void) => Promise<() => void>)
+    | undefined;
   /** Called after each DNS lookup. */
   readonly onLookup?: (result: LookupResult) => void;
   /** Maximum concurrent incoming TLS handshakes (see connection-slots.ts). Unlimited by default. */

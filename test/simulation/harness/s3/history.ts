@@ -3,7 +3,7 @@
  * for a head or a bucket record. The chosen values of a head are the order in which its key's changes took effect, so
  * the checker need not search for a linearization. A *tick* is a logical time that orders all recorded steps.
  */
-// eslint-disable-next-line @typescript-eslint/no-restricted-imports -- It does no I/O and is deterministic.
+// oxlint-disable-next-line no-restricted-imports -- It does no I/O and is deterministic.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { Registers, StagedBody, UpdateRequest } from '../../../../src/common/domain/registers/register-update.ts';

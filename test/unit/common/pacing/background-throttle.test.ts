@@ -26,14 +26,14 @@ function simulateRate(seconds: readonly (readonly [clientMs: number, neighborSlo
 
 describe('background streaming rate', () => {
   test('doubles every second while clients are unaffected', () => {
-    expect(simulateRate([[4, 0], [4, 0], [3, 0]])).toBe(8 * INITIAL_RATE); // prettier-ignore
+    expect(simulateRate([[4, 0], [4, 0], [3, 0]])).toBe(8 * INITIAL_RATE); // oxfmt-ignore
   });
 
   test('falls when client latency exceeds the baseline', () => {
-    expect(simulateRate([[10, 0], [40, 0], [40, 0]])).toBeLessThan(2 * INITIAL_RATE); // prettier-ignore
+    expect(simulateRate([[10, 0], [40, 0], [40, 0]])).toBeLessThan(2 * INITIAL_RATE); // oxfmt-ignore
   });
 
   test('falls when a neighboring node reports increased client latency', () => {
-    expect(simulateRate([[4, 0], [4, 3], [4, 3]])).toBe(INITIAL_RATE / 2); // prettier-ignore
+    expect(simulateRate([[4, 0], [4, 3], [4, 3]])).toBe(INITIAL_RATE / 2); // oxfmt-ignore
   });
 });

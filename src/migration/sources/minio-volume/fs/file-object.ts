@@ -90,7 +90,7 @@ export async function loadKey(
     if (status?.isLink === true) return createUnreadableKey(key, LINK);
     if (status?.kind !== (isFolder ? 'directory' : 'file')) return null;
     if (entry.listingError !== undefined) throw entry.listingError;
-    // eslint-disable-next-line no-unreachable-loop -- One entry shows that it is not empty.
+    // oxlint-disable-next-line no-unreachable-loop -- One entry shows that it is not empty.
     if (isFolder) for await (const _name of listInKeyOrder(drive, path)) return null;
     if (entry.key.length > MAX_KEY_BYTES || !isUtf8(Buffer.from(entry.key, 'latin1')))
       return createUnreadableKey(key, BAD_NAME);

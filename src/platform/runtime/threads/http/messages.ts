@@ -27,7 +27,8 @@ export type ServerCommand =
   | { readonly kind: 'close' };
 
 export type ConnectionCommand =
-  { readonly kind: 'destroy' | 'destroy-soon' } | { readonly kind: 'write'; readonly text: string };
+  | { readonly kind: 'destroy' | 'destroy-soon' }
+  | { readonly kind: 'write'; readonly text: string };
 
 export interface RequestHead {
   readonly kind: 'request';

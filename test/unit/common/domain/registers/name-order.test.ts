@@ -24,8 +24,9 @@ describe('object key order', () => {
   });
 
   test('sorts surrogate pairs after all other code units', () => {
-    expect(compareNames('\uffff', '\u{10000}')).toBeLessThan(0);
-    expect('\uffff' < '\u{10000}').toBe(false);
+    const [single, pair] = ['\uffff', '\u{10000}'];
+    expect(compareNames(single, pair)).toBeLessThan(0);
+    expect(single < pair).toBe(false);
   });
 
   test('the upper bound of a prefix is the smallest string above every key with that prefix', async () => {
