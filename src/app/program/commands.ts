@@ -1,3 +1,4 @@
+import { runCommandLine, toCommandFailure } from '../../cli/commands/command-line.ts';
 import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import { SETTINGS } from '../../config/settings.ts';
 import { readAuthorities } from '../../compat/minio/server/certs-directory.ts';
@@ -33,8 +34,6 @@ const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
 
 export async function runCommand(): Promise<void> {
   hideArgument('--token');
-  // Imported lazily, so that `dht node` does not load the CLI's dependencies.
-  const { runCommandLine, toCommandFailure } = await import('../../cli/commands/command-line.ts');
   const clock = new NodeClock();
   const random = new NodeRandom();
   const terminal = new ProcessTerminal();

@@ -18,8 +18,7 @@ import { createByteThreads } from './process-threads.ts';
 import { logStartupFailure, setUpProcess } from './run-node.ts';
 import { serve } from './serve.ts';
 
-/** Returns false if this process has no supervisor. */
-export function runDrives(directories: readonly string[]): boolean {
+export function runDrives(directories: readonly string[]): void {
   let nodes: DriveNodes | undefined;
   const send = connectToParent((message, connection) => {
     const command = message as ProcessCommand;
@@ -27,7 +26,6 @@ export function runDrives(directories: readonly string[]): boolean {
     if (command.kind === 'start') nodes ??= new DriveNodes(directories, command.settings, (report) => send?.(report));
     nodes?.handle(command, connection);
   });
-  return send !== null;
 }
 
 class DriveNodes {
