@@ -87,7 +87,7 @@ export async function requestWithRetry(
 
 export class BackgroundLoad {
   readonly #url: string;
-  /** Digest of the last acknowledged write, by key. */
+  /** Digest of the last acknowledged write by key, unless a later write has an unknown outcome. */
   readonly acknowledged = new Map<string, string>();
   #isRunning = true;
   readonly #workers: readonly Promise<void>[];
@@ -119,11 +119,15 @@ export class BackgroundLoad {
       await this.#measure(async () => {
         const put = await requestWithRetry('PUT', `${this.#url}/v1/objects/${name}`, body, RETRY_TIMEOUT_MS, () => {
           this.#retries += 1;
+        }).catch((error: unknown) => {
+          this.acknowledged.delete(name);
+          throw error;
         });
         if (put.status > 201) throw new Error(`PUT ${name}: ${put.status} ${put.body.toString()}`);
         this.acknowledged.set(name, sha256Hex(body));
       });
       await this.#measure(async () => {
+        if (!this.acknowledged.has(name)) return;
         const get = await requestWithRetry('GET', `${this.#url}/v1/objects/${name}`, null, RETRY_TIMEOUT_MS, () => {
           this.#retries += 1;
         });
