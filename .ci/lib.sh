@@ -76,6 +76,8 @@ use_quick_go_builds() {
 # fail: the steps build whatever is missing. With the tooling's own flags, `go list -export` fills Go's build cache.
 start_precompiling() {
   uses_cluster_tooling && has go && has chrt || return 0
+  # For prepare_cluster, which must not take apt's lock.
+  (for program in buildah debootstrap jq; do apt_install $program $program; done)
   (
     use_quick_go_builds
     # shellcheck disable=SC2016
