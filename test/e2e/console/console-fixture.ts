@@ -13,12 +13,17 @@ const ROOT_KEY_ENVIRONMENT: Environment = {
   DHT_ROOT_SECRET_KEY: ROOT_CREDENTIALS.secret,
 };
 const BROWSER_PATHS = ['/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'];
+/** Needs far less CPU time than the whole browser. It lacks the PDF viewer, which the console does not use. */
+const HEADLESS_SHELL_PATH = '/usr/bin/chromium-headless-shell';
 const START_TIMEOUT_MS = 90_000;
 const UI_TIMEOUT_MS = 30_000;
 
 /** Path of the Chromium executable, or null if none is installed. */
-export const BROWSER_PATH: string | null =
-  [process.env['DHT_TEST_BROWSER'] ?? '', ...BROWSER_PATHS].find((path) => path !== '' && existsSync(path)) ?? null;
+export const BROWSER_PATH = findBrowser(BROWSER_PATHS);
+
+function findBrowser(paths: readonly string[]): string | null {
+  return [process.env['DHT_TEST_BROWSER'] ?? '', ...paths].find((path) => existsSync(path)) ?? null;
+}
 
 export class ConsoleFixture {
   readonly cluster: RealCluster;
@@ -48,7 +53,8 @@ export class ConsoleFixture {
     environment = ROOT_KEY_ENVIRONMENT,
   ): Promise<ConsoleFixture> {
     const cluster = await RealCluster.create();
-    const browser = await chromium.launch({ executablePath: BROWSER_PATH ?? '', args: ['--no-sandbox'] });
+    const executablePath = findBrowser([HEADLESS_SHELL_PATH, ...BROWSER_PATHS]) ?? '';
+    const browser = await chromium.launch({ executablePath, args: ['--no-sandbox', '--disable-gpu'] });
     const fixture = new ConsoleFixture(cluster, browser, await reservePorts(nodeCount), flags, environment);
     try {
       for (let i = 0; i < nodeCount; i++) {
@@ -133,13 +139,14 @@ export async function upload(page: Page, files: readonly TestFile[]): Promise<vo
 
 /** Returns the accessibility violations that axe-core reports for the page. */
 export async function findA11yViolations(page: Page): Promise<readonly string[]> {
-  await page.evaluate(AXE_CORE_SOURCE);
+  if (!(await page.evaluate(() => 'axe' in globalThis))) await page.evaluate(AXE_CORE_SOURCE);
   return await page.evaluate(async () => {
     interface AxeResults {
       readonly violations: readonly { readonly id: string; readonly nodes: readonly { readonly html: string }[] }[];
     }
-    const { axe } = globalThis as unknown as { readonly axe: { run(): Promise<AxeResults> } };
-    const { violations } = await axe.run();
+    const { axe } = globalThis as unknown as { readonly axe: { run(options: object): Promise<AxeResults> } };
+    // Otherwise, axe-core also builds a selector for each element that passes.
+    const { violations } = await axe.run({ resultTypes: ['violations'] });
     return violations.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).join(' ')}`);
   });
 }
