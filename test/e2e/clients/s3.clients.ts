@@ -8,10 +8,10 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { installNodePackages, NODE_DIRECTORY, requirePythonProgram, requireProgram, run } from './installed.ts';
 import { runWithLostResponses } from './lost-responses.ts';
 import { S3Cluster } from './s3-cluster.ts';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { IS_LONG_RUN, scaled } from '../../support/long-run.ts';
 
 /** Large enough for a multipart upload. The boto3 and AWS SDK scripts test 100 MB objects separately. */
-const LARGE_BYTES = 30_000_000;
+const LARGE_BYTES = scaled(17_000_000, 30_000_000);
 const SETUP_TIMEOUT_MS = 600_000;
 const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32-FO', 'CRC32C', 'CRC32C-FO', 'CRC64NVME', 'SHA1', 'SHA256'];
 const SHORT_RUN_ALGORITHMS = { http: ['CRC32-FO', 'SHA256'], https: ['CRC32C'] };
@@ -101,7 +101,7 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     expect(await aws(1, 'sync', '--no-progress', files, `s3://${bucket}/files`)).toBe('');
     await aws(1, 'cp', '--no-progress', `s3://${bucket}/files/large`, `s3://${bucket}/files/copy`);
     await aws(0, 'mv', '--no-progress', `s3://${bucket}/files/copy`, `s3://${bucket}/moved`);
-    expect(await aws(1, 'ls', `s3://${bucket}/`)).toMatch(/PRE files\/\n.* 30000000 moved\n$/);
+    expect(await aws(1, 'ls', `s3://${bucket}/`)).toMatch(new RegExp(`PRE files/\n.* ${LARGE_BYTES} moved\n$`));
     await aws(1, 'sync', '--no-progress', `s3://${bucket}/files`, downloadDirectory);
     await expectSameContent(files, downloadDirectory);
     await aws(0, 'rb', '--force', `s3://${bucket}`);
@@ -122,9 +122,9 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     };
     await s3cmd(0, 'mb', 's3://s3cmd');
     await s3cmd(0, 'sync', `${files}/`, 's3://s3cmd/files/');
-    expect(await s3cmd(1, 'ls', 's3://s3cmd/files/')).toMatch(/ 30000000 +s3:\/\/s3cmd\/files\/large\n/);
+    expect(await s3cmd(1, 'ls', 's3://s3cmd/files/')).toMatch(new RegExp(` ${LARGE_BYTES} +s3://s3cmd/files/large\n`));
     await s3cmd(1, 'cp', 's3://s3cmd/files/large', 's3://s3cmd/copy');
-    expect(await s3cmd(0, 'info', 's3://s3cmd/copy')).toContain('File size: 30000000');
+    expect(await s3cmd(0, 'info', 's3://s3cmd/copy')).toContain(`File size: ${LARGE_BYTES}`);
     await s3cmd(1, 'sync', 's3://s3cmd/files/', `${downloadDirectory}/`);
     await expectSameContent(files, downloadDirectory);
     await s3cmd(0, 'rb', '--recursive', '--force', 's3://s3cmd');

@@ -1,4 +1,7 @@
-/** Replication, verification, restore and import with every target, across a slow link on which requests fail. */
+/**
+ * Replication, verification, restore and import with every target, across a slow link on which requests fail. The short
+ * form uses each target in only some of the tests.
+ */
 import { hash } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -133,7 +136,7 @@ test.concurrent(
 );
 
 const DESTINATIONS = [
-  ...NAMES.map((name) => [name, 'unversioned'] as const),
+  ...scaled<readonly TargetName[]>(['Google'], NAMES).map((name) => [name, 'unversioned'] as const),
   ...scaled<readonly TargetName[]>(['SeaweedFS'], ['SeaweedFS', 'MinIO', 'AWS']).map(
     (name) => [name, 'versioned'] as const,
   ),
@@ -221,47 +224,50 @@ async function putAccepted(target: Endpoint, bucket: string, list: readonly Samp
   return accepted;
 }
 
-test.concurrent.each(NAMES)('%s: an import copies what the server stores', async (name) => {
-  const bucket = `import-${name.toLowerCase()}`;
-  const { direct, remote, link } = await connect(name, bucket);
-  const accepted = await putAccepted(direct, bucket, samples.PORTABLE_SAMPLES);
-  const isStandIn = 'temporaryKey' in direct;
-  const { id, secret, sessionToken } = isStandIn && name === 'AWS' ? direct.temporaryKey : direct.key;
-  // A stand-in lists only its own buckets.
-  const args = [
-    'import',
-    '--from',
-    remote.url,
-    '--from-region',
-    remote.region,
-    ...(isStandIn ? [] : ['--bucket', bucket]),
-  ];
-  const DHT_IMPORT_KEY = [id, secret, sessionToken ?? []].flat().join(':');
-  const { exitCode, stdout, stderr } = await runCli(servers.fresh, args, { DHT_IMPORT_KEY });
-  expect(exitCode === 0 ? '' : stdout + stderr).toBe('');
+test.concurrent.each(scaled<readonly TargetName[]>(['MinIO', 'AWS', 'Garage'], NAMES))(
+  '%s: an import copies what the server stores',
+  async (name) => {
+    const bucket = `import-${name.toLowerCase()}`;
+    const { direct, remote, link } = await connect(name, bucket);
+    const accepted = await putAccepted(direct, bucket, samples.PORTABLE_SAMPLES);
+    const isStandIn = 'temporaryKey' in direct;
+    const { id, secret, sessionToken } = isStandIn && name === 'AWS' ? direct.temporaryKey : direct.key;
+    // A stand-in lists only its own buckets.
+    const args = [
+      'import',
+      '--from',
+      remote.url,
+      '--from-region',
+      remote.region,
+      ...(isStandIn ? [] : ['--bucket', bucket]),
+    ];
+    const DHT_IMPORT_KEY = [id, secret, sessionToken ?? []].flat().join(':');
+    const { exitCode, stdout, stderr } = await runCli(servers.fresh, args, { DHT_IMPORT_KEY });
+    expect(exitCode === 0 ? '' : stdout + stderr).toBe('');
 
-  const [served, imported] = [await describeBucket(direct, bucket), await describeBucket(servers.fresh, bucket)];
-  expect(Object.keys(imported).sort()).toEqual(accepted.map(({ key }) => key).sort());
-  // Where the server returns something other than what was uploaded, either value is correct.
-  const errors = Object.entries(describeSamples(accepted)).flatMap(([key, sent]) =>
-    Object.keys({ ...sent, ...imported[key] })
-      .map((field) => ({
-        key,
-        field,
-        sent: sent[field],
-        served: served[key]?.[field],
-        imported: imported[key]?.[field],
-      }))
-      .filter((values) => values.imported !== values.sent && values.imported !== values.served),
-  );
-  expect(errors).toEqual([]);
-  if (name === 'AWS') {
-    const { headers } = await callS3(servers.fresh, { method: 'PUT', bucket, key: 'new' });
-    expect(headers[SSE]).toBe('AES256');
-  }
-  expect(link.counts.failures).toBeGreaterThan(0);
-  expect(link.userAgents).not.toContain('');
-});
+    const [served, imported] = [await describeBucket(direct, bucket), await describeBucket(servers.fresh, bucket)];
+    expect(Object.keys(imported).sort()).toEqual(accepted.map(({ key }) => key).sort());
+    // Where the server returns something other than what was uploaded, either value is correct.
+    const errors = Object.entries(describeSamples(accepted)).flatMap(([key, sent]) =>
+      Object.keys({ ...sent, ...imported[key] })
+        .map((field) => ({
+          key,
+          field,
+          sent: sent[field],
+          served: served[key]?.[field],
+          imported: imported[key]?.[field],
+        }))
+        .filter((values) => values.imported !== values.sent && values.imported !== values.served),
+    );
+    expect(errors).toEqual([]);
+    if (name === 'AWS') {
+      const { headers } = await callS3(servers.fresh, { method: 'PUT', bucket, key: 'new' });
+      expect(headers[SSE]).toBe('AES256');
+    }
+    expect(link.counts.failures).toBeGreaterThan(0);
+    expect(link.userAgents).not.toContain('');
+  },
+);
 
 test.concurrent('SeaweedFS: an import does not trust a version listing of several pages', async () => {
   const bucket = 'skipped';
@@ -289,7 +295,7 @@ function toNativeCopy(sample: Sample): Sample {
   return { ...sample, headers };
 }
 
-test.concurrent.each(['Garage', 'Google', 'R2'] as const)(
+test.concurrent.each(scaled(['R2'] as const, ['Garage', 'Google', 'R2'] as const))(
   '%s: the copies that 0.7.0 made are restored',
   async (name) => {
     const bucket = `native-${name.toLowerCase()}`;

@@ -3,6 +3,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, jest, test } from '@jest/globals';
 import { KEEP_DRIVE_ADVICE } from '../../../src/common/domain/drives/drive-confirmation.ts';
+import { scaled } from '../../support/long-run.ts';
 import { directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 
@@ -44,22 +45,27 @@ async function waitForReadiness({ program, adminUrl }: Server, pattern: RegExp):
   );
 }
 
-test.each([
+const COMMANDS: [command: string, drives: number, mib: number][] = [
   ['node', 1, 272],
-  ['server drive', 1, 272],
   ['server drive{1...2}', 2, 576],
-])('dht %s is live but not ready during a build, and warns once about memory', async (command, drives, neededMib) => {
-  writeFileSync(`${directory}/building`, '');
-  const server = await start(command);
-  const { program, url, adminUrl } = server;
-  await waitForReadiness(server, new RegExp(`^503(.*building the index){${drives}}`, 's'));
-  for (const probe of [`${adminUrl}/startupz`, `${adminUrl}/livez`, `${url}/minio/health/live`])
-    expect([probe, (await fetch(probe)).status]).toEqual([probe, 200]);
-  expect((await fetch(`${url}/minio/health/ready`)).status).toBe(503);
-  rmSync(`${directory}/building`);
-  await waitForReadiness(server, /^200/);
-  expect(program.stderr.match(/200 MiB are available.*/g)).toEqual([expect.stringContaining(`${neededMib} MiB`)]);
-});
+  ['server drive', 1, 272],
+];
+
+test.each(COMMANDS.slice(0, scaled(2, 3)))(
+  'dht %s is live but not ready during a build, and warns once about memory',
+  async (command, drives, neededMib) => {
+    writeFileSync(`${directory}/building`, '');
+    const server = await start(command);
+    const { program, url, adminUrl } = server;
+    await waitForReadiness(server, new RegExp(`^503(.*building the index){${drives}}`, 's'));
+    for (const probe of [`${adminUrl}/startupz`, `${adminUrl}/livez`, `${url}/minio/health/live`])
+      expect([probe, (await fetch(probe)).status]).toEqual([probe, 200]);
+    expect((await fetch(`${url}/minio/health/ready`)).status).toBe(503);
+    rmSync(`${directory}/building`);
+    await waitForReadiness(server, /^200/);
+    expect(program.stderr.match(/200 MiB are available.*/g)).toEqual([expect.stringContaining(`${neededMib} MiB`)]);
+  },
+);
 
 test('a node without room for the build exits, and says how much it needs', async () => {
   writeFileSync(`${directory}/full`, '');

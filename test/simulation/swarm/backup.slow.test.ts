@@ -11,7 +11,6 @@ const SINGLE_NODE_SEEDS = [9, 11, 7];
 const CASES = scaled<readonly (readonly [code: string, seed: number])[]>(
   [
     ['none', 9],
-    ['none', 11],
     ['2+1', 6],
   ],
   Array.from({ length: 40 }, (_, i) => [i % 2 === 0 ? 'none' : '2+1', i + 1] as const),

@@ -12,10 +12,10 @@ import { IS_LONG_RUN, scaled } from '../../support/long-run.ts';
 
 const HARNESS_DIRECTORY = path.resolve(import.meta.dirname, '../harness');
 /** About 45 seeds inject every kind of fault; only the long form has enough margin to assert that. */
-const SEEDS = scaled(12, 150);
+const SEEDS = scaled(4, 150);
 const JOBS = scaled(1, 2);
 /** To check determinism, every Nth seed runs twice and the digests of the two traces are compared. */
-const REPEAT_EVERY = scaled(12, 20);
+const REPEAT_EVERY = scaled(4, 20);
 const SWARM_TIMEOUT_MS = 900_000;
 
 /** Runs a simulator script and returns its exit code and stdout lines. */

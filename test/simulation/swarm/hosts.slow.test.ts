@@ -1,6 +1,7 @@
 /** `npm run test:release -- swarm` runs many more seeds. */
 import { expect, test } from '@jest/globals';
 import type { Rules } from '../../../src/common/domain/rules.ts';
+import { scaled } from '../../support/long-run.ts';
 import { HOST_FAULTS, type HostFault } from '../harness/hosts/host-plan.ts';
 import { runHostSimulation } from '../harness/hosts/host-run.ts';
 import { expectComponentViolation, expectSituation } from '../must-fail/component-case.ts';
@@ -22,18 +23,25 @@ test(
   CASE_TIMEOUT_MS,
 );
 
-test.each<[keyof Rules, HostFault, RegExp]>([
+type RuleCase = [keyof Rules, HostFault, RegExp];
+
+/** These wait in vain for a recovery. full-cluster.slow.test.ts disables the same rules in a shorter scenario. */
+const TIMEOUT_CASES: RuleCase[] = [
+  ['sweepUnsettled', 'stale drive', /^I38: .* the layout is stable/],
+  ['repairWhenFull', 'stale drive', /^I38: .* the cluster is healthy/],
+];
+
+test.each<RuleCase>([
   ['countDomains', 'host loss with a slow drive', /^I35: .* would not survive/],
   ['relieveSlowDisk', 'slow drive', /^I36: the slow drive gets more than its share/],
   ['statusCountsData', 'stale drive', /^I37: the status claims/],
   ['listWithoutShards', 'drive pulled in a rebuild', /^I37: a listing fails/],
   ['syncWithQuorum', 'restart with a dead drive', /^I38: .* the status counts the losses to spare/],
-  ['sweepUnsettled', 'stale drive', /^I38: .* the layout is stable/],
-  ['repairWhenFull', 'stale drive', /^I38: .* the cluster is healthy/],
   ['removalChecksSpace', 'dead drive in a full cluster', /^I38: .* has filled up/],
   ['fenceSecondCluster', 'wiped first machine', /^I39: a second cluster acknowledges a write/],
   ['keepLastAddress', 'failing lookups', /^I36: .* fails/],
   ['reportFailedDials', 'failing lookups', /^I37: the status is healthy, but a write fails/],
+  ...scaled([], TIMEOUT_CASES),
 ])(
   'without %s, an invariant fails: %s',
   async (rule, fault, expected) => {

@@ -1,4 +1,5 @@
 import { expect, test } from '@jest/globals';
+import { scaled } from '../../support/long-run.ts';
 import { INDEX_EVENTS } from '../harness/checkers/indexes.ts';
 import { runComponent, type ComponentRun } from '../harness/component-swarm.ts';
 import { INDEX_FAULTS } from '../harness/index-damage.ts';
@@ -21,7 +22,7 @@ async function runServers(): Promise<ComponentRun> {
   return { violation: await run.run(grow), counts: run.indexes.counts };
 }
 
-test.each<[string, () => Promise<ComponentRun>, readonly string[]]>([
+const WORKLOADS: [string, () => Promise<ComponentRun>, readonly string[]][] = [
   ['swarm', runSwarm, WITH_FAULTS],
   ['damage', () => runComponent('damage', SEED), [...WITH_FAULTS, 'index repairedBlocks']],
   ['s3-ring', () => runComponent('s3-ring', SEED), WITH_FAULTS],
@@ -29,7 +30,9 @@ test.each<[string, () => Promise<ComponentRun>, readonly string[]]>([
   ['hosts', () => runComponent('hosts', SEED), INDEX_EVENTS],
   ['sessions', () => runComponent('sessions', SEED), INDEX_EVENTS],
   ['servers', runServers, INDEX_EVENTS],
-])(
+];
+
+test.each(WORKLOADS.slice(0, scaled(3, Infinity)))(
   'the %s workload flushes, merges and evicts',
   async (_, run, events) => {
     const { violation, counts } = await run();

@@ -5,6 +5,7 @@ import { ROOT } from '../../bench/compare/builds.ts';
 import { measureRounds } from '../../bench/compare/measure.ts';
 import { COMPARE_FLAGS, parseCompareOptions } from '../../bench/compare/options.ts';
 import type { ResultRow } from '../../bench/compare/results.ts';
+import { scaled } from '../../support/long-run.ts';
 
 function measure(...flags: string[]): Promise<ResultRow[]> {
   const args = ['--topologies=single', '--rounds=1', '--seconds=0.05', ...flags];
@@ -12,7 +13,10 @@ function measure(...flags: string[]): Promise<ResultRow[]> {
 }
 
 test('every kind of row measures throughput, CPU time and the event loop', async () => {
-  const ids = 'start,range-1mb,copy-1mb,put-3mb-mc,multipart-aws-cli,get-1mb-v1,get-1mb-cli';
+  const ids = scaled(
+    'start,range-1mb,get-1mb-cli',
+    'start,range-1mb,copy-1mb,put-3mb-mc,multipart-aws-cli,get-1mb-v1,get-1mb-cli',
+  );
   const rows = (await measure('--systems=dht', `--rows=${ids}`)).slice(0, -1);
   expect(rows.map(({ id }) => id)).toEqual(ids.split(','));
   for (const { samples } of rows) {

@@ -34,7 +34,7 @@ function readExportedFiles(directory: string): Record<string, string | undefined
 }
 
 /** The short form exports every format from one node, and the oldest and the newest shards. */
-const isInShortForm = ({ name }: { readonly name: string }): boolean => /single|^0\.4\.0-coded|coded-format/.test(name);
+const isInShortForm = ({ name }: { readonly name: string }): boolean => /single$|^0\.[48]\.0-coded/.test(name);
 const FIXTURES = scaled(listFixtures().filter(isInShortForm), listFixtures());
 
 test.each(FIXTURES)('dht export yields every version of $name, and changes nothing', (fixture) =>

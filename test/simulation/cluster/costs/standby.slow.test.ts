@@ -227,7 +227,7 @@ test.each([1, SEVERAL_DRIVES])(
   TIMEOUT_MS,
 );
 
-const SPIN_UP_SECONDS = [[20], [20, 0, 10, 15], ...scaled([], [[20, 20, 20, 20]])];
+const SPIN_UP_SECONDS = scaled([[20], [20, 0]], [[20], [20, 0, 10, 15], [20, 20, 20, 20]]);
 
 test.each(SPIN_UP_SECONDS.map((seconds) => ({ seconds })))(
   'requests wait for drives that spin up in $seconds s',

@@ -5,13 +5,16 @@ import { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { JOIN_EXPIRY_MS } from '../../../../src/platform/kubernetes/pod-shutdown.ts';
 import { generateText } from '../../../support/coded-scenario.ts';
 import { limitVolume } from '../../../support/limit-volume.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { CODED, COPIES, NAMES, run } from './maintenance.ts';
 import type { SimKubernetes } from './sim-kubernetes.ts';
 
-describe.each([
+const LAYOUTS = [
   ['three copies', COPIES],
   ['4+2 on three hosts', CODED],
-])('%s', (_, hosts) => {
+] as const;
+
+describe.each(LAYOUTS.slice(0, scaled(1, 2)))('%s', (_, hosts) => {
   test('replacing every host in turn loses nothing', () =>
     run(hosts, async (maintenance, kube, scenario) => {
       for (const host of COPIES) {
@@ -333,40 +336,44 @@ describe('with network volumes', () => {
       4,
     ));
 
-  test.each([
-    ['fit on its volume', 16, true],
+  const rooms = [
     ['fill its volume', 0.7, false],
-  ])('six pods return to two per host, if a pod that is alone on its host would %s', (_, roomRatio, isRebalanced) =>
-    run(
-      [...COPIES, ...COPIES],
-      async (maintenance, kube, scenario) => {
-        kube.hasNetworkVolumes = true;
-        await maintenance.drain('h2');
-        await maintenance.waitUntilRolledOut();
-        await scenario.waitUntilQuiescent();
-        for (const { node } of kube.pods) limitVolume(node, roomRatio * 2 ** 30);
-        kube.cordonedHosts.clear();
-        const inflated = new WeakSet<object>();
-        let maxShare = 0;
-        const isSpread = (): boolean => {
-          kube.skipBackoff();
-          // Each pod holds about half of the data, and seems to have room for `roomRatio` times as much again.
-          for (const { store } of kube.pods.flatMap(({ node }) => node.instance() ?? [])) {
-            if (inflated.has(store)) continue;
-            const totals = store.totals.bind(store);
-            inflated.add(Object.assign(store, { totals: () => ({ ...totals(), bodyBytes: 2 ** 40 }) }));
-          }
-          const layout = kube.getPod(0).node.instance()?.layout();
-          if (layout) maxShare = Math.max(maxShare, ...sumShares(layout, 'new').values());
-          return COPIES.every((host) => kube.pods.filter((pod) => pod.host === host).length === 2);
-        };
-        expect(await scenario.sim.waitUntil(isSpread, 100_000, 100)).toBe(true);
-        expect(maxShare > 0.99).toBe(isRebalanced);
-        await maintenance.waitUntilRolledOut();
-        await scenario.waitUntilHealthy(kube.getPod(0).node);
-      },
-      4,
-    ),
+    ['fit on its volume', 16, true],
+  ] as const;
+
+  test.each(rooms.slice(0, scaled(1, 2)))(
+    'six pods return to two per host, if a pod that is alone on its host would %s',
+    (_, roomRatio, isRebalanced) =>
+      run(
+        [...COPIES, ...COPIES],
+        async (maintenance, kube, scenario) => {
+          kube.hasNetworkVolumes = true;
+          await maintenance.drain('h2');
+          await maintenance.waitUntilRolledOut();
+          await scenario.waitUntilQuiescent();
+          for (const { node } of kube.pods) limitVolume(node, roomRatio * 2 ** 30);
+          kube.cordonedHosts.clear();
+          const inflated = new WeakSet<object>();
+          let maxShare = 0;
+          const isSpread = (): boolean => {
+            kube.skipBackoff();
+            // Each pod holds about half of the data, and seems to have room for `roomRatio` times as much again.
+            for (const { store } of kube.pods.flatMap(({ node }) => node.instance() ?? [])) {
+              if (inflated.has(store)) continue;
+              const totals = store.totals.bind(store);
+              inflated.add(Object.assign(store, { totals: () => ({ ...totals(), bodyBytes: 2 ** 40 }) }));
+            }
+            const layout = kube.getPod(0).node.instance()?.layout();
+            if (layout) maxShare = Math.max(maxShare, ...sumShares(layout, 'new').values());
+            return COPIES.every((host) => kube.pods.filter((pod) => pod.host === host).length === 2);
+          };
+          expect(await scenario.sim.waitUntil(isSpread, 100_000, 100)).toBe(true);
+          expect(maxShare > 0.99).toBe(isRebalanced);
+          await maintenance.waitUntilRolledOut();
+          await scenario.waitUntilHealthy(kube.getPod(0).node);
+        },
+        4,
+      ),
   );
 
   test('the attempts to move a pod back off while its host is away', () =>

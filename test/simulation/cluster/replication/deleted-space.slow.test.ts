@@ -4,6 +4,7 @@ import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
+import { scaled } from '../../../support/long-run.ts';
 import { KEY_BITS, Scenario } from '../../../support/scenario.ts';
 import { tombstone } from '../../../unit/storage/store-fixture.ts';
 import { findUnsettledLogs } from '../../harness/checkers/log-space.ts';
@@ -44,7 +45,7 @@ async function fill(scenario: Scenario, nodes: readonly SimNode[]): Promise<() =
   return () => Math.min(...samples.map(({ disk, usedBytes }) => usedBytes - disk.usedBytes()));
 }
 
-test.each([1, 2, 3, 4, 5, 6])('deleted bytes return despite crashes (seed %i)', (seed) => {
+test.each(scaled([1, 2], [1, 2, 3, 4, 5, 6]))('deleted bytes return despite crashes (seed %i)', (seed) => {
   const random = new SimRandom(`seed ${seed}`);
   const steps: Parameters<typeof runOnNodes>[1] = async (scenario, nodes) => {
     const measureFreedBytes = await fill(scenario, nodes);

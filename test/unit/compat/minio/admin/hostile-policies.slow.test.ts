@@ -11,7 +11,7 @@ import { cipher, createZip, startAdminApi, type AdminFixture } from './admin-fix
 /** Quadratic work takes over ten seconds for some of these policies. The margin allows for a slow machine. */
 const CPU_MS_MAX = 6000;
 /** The short form sends each route a different part of the variants of every shape. */
-const VARIANT_STEP = scaled(4, 1);
+const VARIANT_STEP = scaled(8, 1);
 const POLICY_BYTES = 20_000;
 const SESSION_POLICY_BYTES = 2048;
 const EXPORT_FILES = ['users', 'groups', 'svcaccts', 'user_mappings', 'group_mappings'];
