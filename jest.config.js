@@ -18,7 +18,7 @@ const SUITES = {
   slow: { files: ['test/**/*.slow.test.ts'], testTimeout: 180_000 },
   chaos: { files: ['test/**/*.chaos.ts'], isSerial: true },
   clients: { files: ['test/**/*.clients.ts'], isSerial: true, testTimeout: 600_000 },
-  browser: { files: ['test/**/*.browser.ts'], isSerial: true, testTimeout: 120_000 },
+  browser: { files: ['test/**/*.browser.ts'], testTimeout: 120_000 },
   install: { files: ['test/**/*.install.ts'], isSerial: true, testTimeout: 300_000 },
   k6: { files: ['test/**/*.k6.ts'], testTimeout: 180_000 },
   kube: { files: ['test/**/*.kube.ts'], testTimeout: 600_000 },
