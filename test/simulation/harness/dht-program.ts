@@ -1,4 +1,4 @@
-/** Runs the production node as a simulated process. Mirrors the wiring in `main.ts`. */
+/** Runs the production node as a simulated process. Mirrors the wiring in `src/app/program`. */
 import { registerDisk } from '../../support/peek.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
