@@ -6,7 +6,7 @@ import { runLayouts } from '../harness/memory/layout-run.ts';
 import { scaled } from '../../support/long-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 
-const SEEDS = scaled(20, 80);
+const SEEDS = scaled(40, 80);
 const CODED_SEEDS = scaled(3, 6);
 
 test("nodes agree on each epoch's layout, no data is lost or resurrected, and the cluster converges", async () => {
