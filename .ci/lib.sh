@@ -128,7 +128,7 @@ wait_for_preparations() {
 
 # The tooling builds its own base image, which has a different digest.
 build_image() {
-  timeout 3000 "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
+  timeout 4000 "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
 }
 
 # Starts the tooling's cluster unless it is running.
@@ -257,7 +257,7 @@ run_steps() {
   for step in "${steps[@]}"; do
     started=$SECONDS
     case $step in
-    k6 | chaos | cluster*) stop_precompiling && wait_for_preparations "${steps[@]}" ;;
+    cluster*) wait_for_preparations "${steps[@]}" && stop_precompiling ;;
     *) wait_for_preparations "$step" ;;
     esac
     if [[ " ${disabled[*]} " == *" $step "* ]]; then
