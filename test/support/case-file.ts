@@ -1,7 +1,6 @@
 /** Reads and writes the stored cases of simulations. The simulator itself does no real I/O. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { format } from 'oxfmt';
 import type { RunCase } from '../simulation/harness/run-case.ts';
 
 /** @throws Error if a field is missing. */
@@ -15,6 +14,8 @@ export function readRunCase(file: string): RunCase {
 
 /** Writes the case of any simulation as JSON, with each fault or operation on one line if it fits. */
 export async function writeCase(file: string, runCase: unknown): Promise<void> {
+  // Imported here, because a replay does not need it.
+  const { format } = await import('oxfmt');
   const { code } = await format('case.json', JSON.stringify(runCase), { printWidth: 120 });
   mkdirSync(path.dirname(file), { recursive: true });
   writeFileSync(file, code);
