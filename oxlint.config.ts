@@ -194,6 +194,10 @@ function listBannedImports(allowed: readonly string[] = [], allowedTypes: readon
   return paths;
 }
 
+function restrictedImports(...args: Parameters<typeof listBannedImports>): NonNullable<Rules['no-restricted-imports']> {
+  return ['error', { paths: listBannedImports(...args) }];
+}
+
 const gatewayModules = ['stream', 'stream/promises'];
 
 // --- The configuration ---------------------------------------------------------------------------------------------
@@ -311,7 +315,7 @@ export default defineConfig({
         'no-restricted-globals': restrictedGlobals(),
         'no-restricted-properties': restrictedProperties,
         'eslint-js/no-restricted-syntax': ['error', ...languageBans, ...determinismSyntaxBans],
-        'no-restricted-imports': ['error', { paths: listBannedImports() }],
+        'no-restricted-imports': restrictedImports(),
       },
     },
     // These modules read users' files and documents.
@@ -334,19 +338,19 @@ export default defineConfig({
     {
       files: ['src/api/**/*.ts', 'src/compat/**/*.ts'],
       rules: {
-        'no-restricted-imports': ['error', { paths: listBannedImports(gatewayModules, ['http']) }],
+        'no-restricted-imports': restrictedImports(gatewayModules, ['http']),
       },
     },
     {
       files: ['src/common/ports/http-exchange.ts'],
-      rules: { 'no-restricted-imports': ['error', { paths: listBannedImports([], ['http']) }] },
+      rules: { 'no-restricted-imports': restrictedImports([], ['http']) },
     },
     // Buffer reuse has no observable effect, so it may depend on garbage collection and on the thread.
     {
       files: ['src/common/domain/bodies/body-memory.ts'],
       rules: {
         'no-restricted-globals': restrictedGlobals('FinalizationRegistry', 'WeakRef'),
-        'no-restricted-imports': ['error', { paths: listBannedImports(['worker_threads']) }],
+        'no-restricted-imports': restrictedImports(['worker_threads']),
       },
     },
     // The composition roots need `process`. The guarded disk writes to standard error, because commands have no log.
@@ -370,14 +374,14 @@ export default defineConfig({
     // The swarm runs in child processes.
     {
       files: ['test/simulation/harness/swarm-main.ts'],
-      rules: { 'no-restricted-imports': ['error', { paths: listBannedImports(['child_process']) }] },
+      rules: { 'no-restricted-imports': restrictedImports(['child_process']) },
     },
 
     // It loads the native module on first use.
     {
       files: ['src/common/encoding/blake3.ts'],
       rules: {
-        'no-restricted-imports': ['error', { paths: listBannedImports(['module']) }],
+        'no-restricted-imports': restrictedImports(['module']),
         'no-restricted-globals': restrictedGlobals('process'),
       },
     },
