@@ -20,6 +20,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['a page checks any number of parts', 'partCount >= PAGE_PARTS ||', ''],
     ['the end of a page is the end of a history', 'if (last.target !== null) return', 'if (true) return'],
   ]),
+  ...createMutants('src/model/objects/rewind.ts', API_TESTS, [
+    ['a rewind changes keys with a similar name', '!isWholeName ||', 'true ||'],
+  ]),
   ...createMutants('src/model/transaction/next-head.ts', MODEL_TESTS, [
     ['a rewind overwrites a client write as if it were an expiry', 'isClientWrite || ', ''],
   ]),

@@ -64,7 +64,7 @@ export function implementRewind({ store }: { readonly store: ObjectModel }): Imp
 async function rewindPage(
   store: ObjectModel,
   context: RequestContext,
-  { bucket: name, body: { prefix, to, id, deleteNewer, cursor } }: ValidInput<typeof RewindBucket>,
+  { bucket: name, body: { prefix, to, id, deleteNewer, isWholeName, cursor } }: ValidInput<typeof RewindBucket>,
 ): Promise<RewindPageJson> {
   const { bucket, authz } = await authorizeListing(store, context, name, prefix, to);
   const start = id === null ? null : parseId(id, bucket);
@@ -72,6 +72,7 @@ async function rewindPage(
   await context.memory.reserve(estimateListingBytes(REWIND_PAGE_VERSIONS) + BULK_WRITE_BYTES + policyBytes);
   const { results, next } = await store.rewinds.runPage(authz, {
     prefix,
+    isWholeName,
     toMs: Date.parse(to),
     start,
     deletesNewer: deleteNewer,

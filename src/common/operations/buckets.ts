@@ -159,6 +159,7 @@ export const RewindBucket = defineOperation({
         .describe('From StartRewind. Null for a dry run.'),
       dryRun: z.boolean().default(false).describe('Only report what would change.'),
       deleteNewer: z.boolean().default(false).describe('Add a delete marker to keys that have only newer versions.'),
+      isWholeName: z.boolean().default(false).describe('Select only the key `prefix` and the keys under `prefix/`.'),
       cursor: z.string().max(16_384).nullable().default(null).describe('The cursor of the previous page.'),
     })
     .refine(({ id, dryRun }) => dryRun === (id === null), 'Specify either id or dryRun'),

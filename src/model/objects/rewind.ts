@@ -64,6 +64,8 @@ export type RewindCursor = VersionMarker & Predecessor;
 
 export interface RewindRequest {
   readonly prefix: string;
+  /** Selects only the key and the folder of that name, so that "a" does not match "a-old/". */
+  readonly isWholeName?: boolean;
   /** Unix milliseconds. A version with exactly this time is part of the earlier state. */
   readonly toMs: number;
   /** Null for a dry run. */
@@ -153,10 +155,11 @@ export class Rewinds {
    */
   async runPage(authz: Authorization, request: RewindRequest): Promise<RewindPage> {
     const { buckets, listings, clock } = this.#deps;
-    const { prefix, cursor, isClientWaiting = () => true } = request;
+    const { prefix, isWholeName = false, cursor, isClientWaiting = () => true } = request;
     requireVersioning(await findAuthorizedBucket(buckets, authz));
     const query = { prefix, delimiter: null, limit: REWIND_PAGE_VERSIONS, after: cursor, isClientWaiting };
-    const { histories, next } = collectHistories(await listings.listVersions(authz, query), request);
+    const { histories: listed, next } = collectHistories(await listings.listVersions(authz, query), request);
+    const histories = listed.filter(({ key }) => !isWholeName || `${key}/`.startsWith(`${prefix}/`));
     const listedAt = clock.monotonicNow();
     function* takeWithinLimits(): Generator<KeyHistory> {
       let partCount = 0;

@@ -121,6 +121,19 @@ test('the CLI previews, rewinds, repeats and undoes', async () => {
   expect(await readAll()).toEqual(['bad', 'bad', 'NoSuchKey']);
 });
 
+test.each([
+  ['data/a', ['good', 'good', 'bad', 'bad']],
+  ['data/a/', ['bad', 'good', 'bad', 'bad']],
+  ['data/a --all', ['good', 'good', 'good', 'good']],
+])('dht rewind %s changes only the keys that it names', async (args, contents) => {
+  const keys = ['a', 'a/x', 'a-old/x', 'a.bak'];
+  for (const key of keys) await put(key, 'good');
+  const to = markTime();
+  for (const key of keys) await put(key, 'bad');
+  expect((await runCli(`${args} --to ${to}`)).code).toBe(0);
+  expect(await Promise.all(keys.map((key) => read(key)))).toEqual(contents);
+});
+
 test('--resume keeps the writes since the first start', async () => {
   await put('in/a', 'good');
   const to = markTime();
@@ -144,6 +157,7 @@ test.each([
   ['data --to 2020-01-01T00:00Z --resume 1-ffffffffffffffffffffff', 1],
   ['data --to 9999d --resume 1-0000000000000000000000', 2],
   ['missing --to 2020-01-01T00:00+02:00', 4],
+  ['data/typo --to 9999d', 4],
   ['data --to 9999d', 0],
 ])('dht rewind %s exits with %i', async (args, code) => {
   expect((await runCli(args)).code).toBe(code);

@@ -17,6 +17,7 @@ interface RewindFlags {
   readonly dryRun?: boolean;
   readonly deleteNewer?: boolean;
   readonly resume?: string;
+  readonly all?: boolean;
 }
 
 type Counts = Record<RewindOutcome, number>;
@@ -40,6 +41,7 @@ export function registerRewindCommand(program: Command, context: CommandContext)
     )
     .option('--dry-run', 'list the changes without making them')
     .option('--delete-newer', 'add a delete marker to each key whose history begins after the time')
+    .option('--all', 'select every key that begins with PREFIX, and not only the key or folder of that name')
     .option('--resume <id>', 'continue a rewind, and keep all writes since it first began')
     .action((path: string, flags: RewindFlags) => rewind(context, path, flags));
 }
@@ -60,6 +62,7 @@ async function rewind(context: CommandContext, path: string, flags: RewindFlags)
   const { utc: to, isAge } = flags.to;
   const [, bucket, prefix = ''] = /^([^/]+)(?:\/(.*))?$/s.exec(path) ?? [];
   if (bucket === undefined) throw createUsageError('expected BUCKET or BUCKET/PREFIX');
+  const isWholeName = flags.all !== true && prefix !== '' && !prefix.endsWith('/');
   if (dryRun && resume !== undefined) throw createUsageError('--resume cannot be combined with --dry-run');
   // An age selects a later state each time that it is used.
   if (isAge && resume !== undefined)
@@ -80,7 +83,7 @@ async function rewind(context: CommandContext, path: string, flags: RewindFlags)
   let cursor: string | null = null;
   let reportedAt = clock.monotonicNow();
   do {
-    const body = { prefix, to, id, dryRun, deleteNewer, cursor };
+    const body = { prefix, to, id, dryRun, deleteNewer, cursor, ...(isWholeName && { isWholeName }) };
     const page: RewindPageJson = await readWithRetries(clock, () => client.call(RewindBucket, { bucket, body })).catch(
       (error: unknown) => {
         if (dryRun || !(error instanceof CommandFailure) || !error.isRetryable) throw error;
@@ -110,8 +113,11 @@ async function rewind(context: CommandContext, path: string, flags: RewindFlags)
     `${dryRun ? 'dry run, nothing was changed. ' : ''}${summarize(counts)}`,
     ...REWIND_OUTCOMES.flatMap((outcome) => (counts[outcome] > 0 ? (EXPLANATIONS[outcome] ?? []) : [])),
   ]);
-  if (Object.values(counts).every((count) => count === 0))
-    printNotice(terminal, 'no version matches; check the prefix. Keys that have expired completely cannot be rewound');
+  if (Object.values(counts).every((count) => count === 0)) {
+    const message = `no version matches "${path}". Keys that have expired completely cannot be rewound`;
+    if (prefix !== '') throw new ReportedFailure(EXIT.ABSENT, message);
+    printNotice(terminal, message);
+  }
   const retryableCount = counts.denied + counts.failed;
   const failedCount = retryableCount + counts.missing + counts.conflict;
   const hint = dryRun || retryableCount === 0 ? '' : `; to retry, ${resumeHint}`;
