@@ -125,9 +125,11 @@ function implementKeys(identities: Identities): Implementation[] {
       const change = { ...attributes, expiresMs: expires };
       return await describe(await identities.updateKey(targetAccessKeyId, change, getSelfServiceUser(context)));
     }),
-    implement(operations.DeleteAccessKey, ({ targetAccessKeyId }, context) =>
-      identities.deleteKey(targetAccessKeyId, getSelfServiceUser(context)),
-    ),
+    implement(operations.DeleteAccessKey, async ({ targetAccessKeyId: id }, context) => {
+      // A mistyped ID must not pass as a revocation.
+      if (!(await identities.deleteKey(id, getSelfServiceUser(context))))
+        throw new DhtError('DHT_ERR_NOT_FOUND', `Access key ${id} does not exist.`);
+    }),
     implement(operations.DeleteUserAccessKeys, ({ targetUser }, context) =>
       identities.deleteFederatedKeys(targetUser, getSelfServiceUser(context)),
     ),

@@ -689,18 +689,20 @@ export class Identities {
    * Revokes an access key and its console sessions. Takes effect on every node within five seconds.
    *
    * @param owner - See `checkOwner`.
+   * @returns Whether the key existed.
    * @throws DhtError DHT_ERR_REQUEST_INVALID for the root key, which the nodes' configuration would keep valid.
    */
-  async deleteKey(id: string, owner: User | null = null): Promise<void> {
-    if (!KEY_ID.test(id)) return;
+  async deleteKey(id: string, owner: User | null = null): Promise<boolean> {
+    if (!KEY_ID.test(id)) return false;
     const key = await this.#keys.read(id);
     const isRoot = key === null ? await this.#holdsRootKey(id) : key.user === ROOT;
     if (isRoot && (await this.findKey(id)) !== null) throw rootKeyDeletionError();
-    if (owner === null && key?.federated === undefined) return await this.#keys.delete(id);
-    if (key === null) return;
+    if (owner === null && key?.federated === undefined) return await this.#keys.delete(id).then(() => key !== null);
+    if (key === null) return false;
     checkOwner(key, owner);
     await this.#keys.deleteIfSameUser(key, 'revoked');
     if (key.federated) await this.#deps.federatedOwners?.().unregister(key.federated, key);
+    return true;
   }
 
   /** Returns false if the key has changed since it was read. */

@@ -353,11 +353,14 @@ describe("a user's own access keys", () => {
 
   test("cannot change the key that has the user's name, unlike that key itself and an administrator", async () => {
     const credential = { id: 'the-user', secret: 'secret-of-the-user' };
-    await fixture.identities.createKey('the-user', { credential, expiresMs: null });
+    const createKey = () => fixture.identities.createKey('the-user', { credential, expiresMs: null });
+    await createKey();
     const tryAs = (key: SigningKey, method: string): Promise<number[]> =>
       tryKey(key, undefined, async (prefix, headers) => {
         const init = { method, body: '{}', headers: { 'x-console': '1', ...headers } };
-        return [(await fetch(`${prefix}/v1/keys/the-user`, init)).status];
+        const { status } = await fetch(`${prefix}/v1/keys/the-user`, init);
+        if (status === 204) await createKey();
+        return [status];
       });
     expect([await tryAs(toKey('user'), 'PATCH'), await tryAs(toKey('user'), 'DELETE')]).toEqual([[403], [403]]);
     expect([await tryAs(credential, 'PATCH'), await tryAs(toKey('admin'), 'DELETE')]).toEqual([[200], [204]]);

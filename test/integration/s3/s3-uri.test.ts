@@ -114,9 +114,70 @@ test.each([
   ['s3://demo/p s3://demo2/x', ['demo/p-old/z', 'demo/p/', 'demo/p/q/y', 'demo/p/x']],
   ['-r s3://demo/p', ['demo/p', 'demo/p-old/z', 'demo2/x']],
   ['-r s3://demo', ['demo2/x']],
+  ['-r demo/', ['demo2/x']],
+  ['-r --all demo/p-', ['demo/p', 'demo/p/', 'demo/p/q/y', 'demo/p/x', 'demo2/x']],
 ])('rm %s leaves %j', async (args, names) => {
   expect((await run(`rm ${args}`)).code).toBe(EXIT.OK);
   expect(await listNames()).toEqual(names);
+});
+
+test.each([
+  ['demo', ['demo2/x']],
+  ['demo/p', ['demo/p', 'demo/p-old/z', 'demo2/x']],
+])('the advice after rm -r %s spares similar names', async (name, names) => {
+  const { code, stderr } = await run(`rm -r ${name}`);
+  expect([code, stderr.includes('--all')]).toEqual([EXIT.USAGE, false]);
+  expect((await run(`rm -r ${/write (\S+)/.exec(stderr)?.[1] ?? ''}`)).code).toBe(EXIT.OK);
+  expect(await listNames()).toEqual(names);
+});
+
+test('rm -r --all with a name without a slash deletes only in the built-in bucket', async () => {
+  for (const name of ['demo.txt', 'tmp-1', 'tmp-2']) await run(`put a --name ${name}`);
+  // The bucket is created after the command has checked the existing ones.
+  let listCount = 0;
+  gateway.registers.beforeOperation = async (operation) => {
+    if (operation !== 'list' || ++listCount !== 2) return;
+    await run('bucket add tmp-new');
+    await run('put a s3://tmp-new');
+  };
+  expect((await run('rm -r --all tmp-')).code).toBe(EXIT.OK);
+  expect(await listNames()).toEqual(['demo.txt', ...OBJECTS, 'tmp-new/a']);
+});
+
+test.each([
+  ['demo/p/x', 1],
+  ['demo/p/', 3],
+  ['demo/p', 4],
+  ['demo', 5],
+])('du s3://%s counts %i objects', async (name, count) => {
+  expect(JSON.parse((await run(`du s3://${name} --json`)).stdout)).toMatchObject({ current: { count } });
+});
+
+test('du counts the versions and uploads of a key, but not those of longer keys', async () => {
+  const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
+  await gateway.send('PUT', '/demo?versioning', { body });
+  for (const key of ['k', 'k', 'k.bak']) {
+    await run(`put a s3://demo/${key}`);
+    await gateway.send('POST', `/demo/${key}?uploads`);
+  }
+  await run('rm s3://demo/k');
+  expect(JSON.parse((await run('du s3://demo/k --json')).stdout)).toMatchObject({
+    ...{ bytes: 2, current: { count: 0 }, noncurrent: { count: 2 } },
+    ...{ deleteMarkers: 1, uploads: { count: 2 } },
+  });
+});
+
+test('du of a folder needs access only to that folder', async () => {
+  const { id, secret } = await gateway.addUser('anna', [{ resource: 'demo/p/', permissions: ['list'] }]);
+  expect(JSON.parse((await run('du s3://demo/p --json', `${id}:${secret}`)).stdout)).toMatchObject({
+    current: { count: 3 },
+  });
+});
+
+test('get -r with a bare name downloads no bucket with a longer name', async () => {
+  await run('rm s3://demo/p');
+  expect((await run('get -r demo')).code).toBe(EXIT.OK);
+  expect(listNewFiles()).toEqual(['demo/p-old/z', 'demo/p/q/y', 'demo/p/x']);
 });
 
 test('rm -r names a key that it cannot delete, and deletes the others', async () => {
@@ -149,7 +210,20 @@ test.each([
   ['rm s3://demo/p s3://none/x', EXIT.ABSENT, 'NoSuchBucket'],
   ['rm demo/p none/x', EXIT.ABSENT, 'NoSuchBucket'],
   ['rm -r s3://none', EXIT.ABSENT, 'NoSuchBucket'],
+  ['rm -r none/', EXIT.ABSENT, 'NoSuchBucket'],
   ['rm -r --all s3://', EXIT.USAGE, 'has no bucket'],
+  ['rm -r --all', EXIT.USAGE, 'requires a bucket'],
+  ['rm -r --all /', EXIT.USAGE, 'requires a bucket'],
+  ['rm -r --all demo', EXIT.USAGE, 'does not select buckets'],
+  ['rm -r --all de', EXIT.USAGE, 'does not select buckets'],
+  ['ls none', EXIT.ABSENT, 'no objects'],
+  ['ls none/', EXIT.ABSENT, 'no objects'],
+  ['ls demo/none', EXIT.ABSENT, 'no objects'],
+  ['du s3://demo/none', EXIT.ABSENT, 'no object or folder'],
+  ['du s3://demo/p-o', EXIT.ABSENT, 'no object or folder'],
+  ['du s3://demo/p/x/', EXIT.ABSENT, 'no object or folder'],
+  ['key list none', EXIT.ABSENT, 'does not exist'],
+  ['key remove none', EXIT.ABSENT, 'does not exist'],
   ['bucket remove s3://demo/p', EXIT.USAGE, 'not a bucket'],
 ])('%s changes nothing, and exits with %i', async (command, code, message) => {
   expect(await run(command)).toMatchObject({ code, stderr: expect.stringContaining(message) });
@@ -169,9 +243,9 @@ test.each(['ls', 'get -r'])('%s --json prints one document if no object matches'
   expect(await run(`${command} s3://demo/none --json`)).toMatchObject({ code: EXIT.ABSENT, stdout: '[]\n' });
 });
 
-test('ls of an empty bucket succeeds', async () => {
+test.each(['ls s3://empty/', 'ls empty/', 'du s3://empty'])('%s succeeds for an empty bucket', async (command) => {
   await run('bucket add empty');
-  expect(await run('ls s3://empty/')).toEqual({ code: EXIT.OK, stdout: '', stderr: '' });
+  expect(await run(command)).toMatchObject({ code: EXIT.OK, stderr: '' });
 });
 
 test.each(['ls', 'bucket add new', 'put a s3://demo'])(

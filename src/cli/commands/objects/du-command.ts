@@ -1,4 +1,4 @@
-/** `dht du`: adds up the space under a prefix from S3 listings, so it needs only the permissions to list. */
+/** `dht du`: adds up the space of a key or folder from S3 listings, so it needs only the permissions to list. */
 import type { Command } from 'commander';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
@@ -19,35 +19,47 @@ interface Amount {
   bytes: number;
 }
 
+interface Space {
+  readonly current: Amount;
+  readonly noncurrent: Amount;
+  deleteMarkers: number;
+  /** Null if the user may not list them. */
+  uploads: Amount | null;
+}
+
+/** The selected keys must come first in a listing, which ends at any other. A key precedes all that extend it. */
+type KeyFilter = (key: string) => boolean;
+
 export function registerDuCommand(program: Command, context: CommandContext): void {
   program
     .command('du <prefix>')
-    .description('show what takes the space in s3://BUCKET[/PREFIX]')
+    .description('show what takes the space of s3://BUCKET, or of a folder or key in it')
     .action((target: string) => printSpace(context, target));
 }
 
 async function printSpace(context: CommandContext, target: string): Promise<void> {
   const uri = parseS3Uri(target);
   if (uri === null) throw createUsageError(`expected s3://BUCKET[/PREFIX], got "${target}"`);
-  const prefix = uri.key && toDirectoryPrefix(uri.key);
-  const listing = { client: createLister(context), bucket: uri.bucket, filter: { prefix } };
+  const { bucket, key } = uri;
+  const folder = key && toDirectoryPrefix(key);
+  const client = createLister(context);
   const progress = new ProgressLine(context.deps);
-  const [current, noncurrent] = [createAmount(), createAmount()];
-  let deleteMarkers = 0;
-  let uploads: Amount | null;
+  const space = { current: createAmount(), noncurrent: createAmount(), deleteMarkers: 0, uploads: createAmount() };
+  const measure = (prefix: string, isSelected: KeyFilter): Promise<void> =>
+    addSpace(space, { client, bucket, filter: { prefix } }, isSelected, progress);
   try {
-    let pageCount = 0;
-    for await (const page of listVersionPages(listing)) {
-      for (const { isMarker, isLatest, size } of page)
-        if (isMarker) deleteMarkers++;
-        else add(isLatest ? current : noncurrent, size);
-      const [count, size] = [current.count + noncurrent.count, formatBytes(current.bytes + noncurrent.bytes)];
-      if (++pageCount > 1) progress.show(`Counted ${count} versions, ${size}. Now at ${page.at(-1)?.key ?? ''}`);
-    }
-    uploads = await measureUploads(listing, progress).catch(ignoreStatus(403));
+    await measure(folder, () => true);
+    // A user may be allowed to list only the folder.
+    const ignoredStatuses = isEmpty(space) ? [] : [403];
+    if (key !== folder) await measure(key, (listed) => listed === key).catch(ignoreStatus(...ignoredStatuses));
   } finally {
     progress.clear();
   }
+  if (key !== '' && isEmpty(space)) throw new CommandFailure(EXIT.ABSENT, `no object or folder "${uri.name}" found`);
+  printTable(context, space);
+}
+
+function printTable(context: CommandContext, { current, noncurrent, deleteMarkers, uploads }: Space): void {
   const bytes = current.bytes + noncurrent.bytes + (uploads?.bytes ?? 0);
   const toCells = (amount: Amount): string[] => [formatBytes(amount.bytes), String(amount.count)];
   const table = formatTable([
@@ -61,9 +73,29 @@ async function printSpace(context: CommandContext, target: string): Promise<void
   printResult(context, { bytes, current, noncurrent, deleteMarkers, uploads }, table);
 }
 
-async function measureUploads(listing: Listing, progress: ProgressLine): Promise<Amount> {
-  const uploads = createAmount();
+async function addSpace(space: Space, listing: Listing, isSelected: KeyFilter, progress: ProgressLine): Promise<void> {
+  const { current, noncurrent, uploads } = space;
+  let pageCount = 0;
+  for await (const page of listVersionPages(listing)) {
+    const versions = page.filter(({ key }) => isSelected(key));
+    for (const { isMarker, isLatest, size } of versions)
+      if (isMarker) space.deleteMarkers++;
+      else add(isLatest ? current : noncurrent, size);
+    if (versions.length < page.length) break;
+    const [count, size] = [current.count + noncurrent.count, formatBytes(current.bytes + noncurrent.bytes)];
+    if (++pageCount > 1) progress.show(`Counted ${count} versions, ${size}. Now at ${page.at(-1)?.key ?? ''}`);
+  }
+  space.uploads = uploads && (await addUploads(uploads, listing, isSelected, progress).catch(ignoreStatus(403)));
+}
+
+async function addUploads(
+  uploads: Amount,
+  listing: Listing,
+  isSelected: KeyFilter,
+  progress: ProgressLine,
+): Promise<Amount> {
   for await (const upload of listRemoteUploads(listing)) {
+    if (!isSelected(upload.key)) break;
     // The upload may have ended since it was listed.
     const bytes = await sumPartSizes(listing, upload).catch(ignoreStatus(404));
     if (bytes !== null) add(uploads, bytes);
@@ -89,6 +121,10 @@ function createLister(context: CommandContext): Listing['client'] {
 }
 
 const createAmount = (): Amount => ({ count: 0, bytes: 0 });
+
+function isEmpty({ current, noncurrent, deleteMarkers, uploads }: Space): boolean {
+  return current.count + noncurrent.count + deleteMarkers + (uploads?.count ?? 0) === 0;
+}
 
 function add(amount: Amount, bytes: number): void {
   amount.count++;

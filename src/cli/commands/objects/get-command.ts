@@ -133,6 +133,11 @@ async function downloadTo(
     );
 }
 
+/** The bare name "photos" must not overwrite local files with those of the bucket "photos-backup". */
+function isInOtherBucket(name: string, prefix: string): boolean {
+  return prefix !== '' && !prefix.includes('/') && name.includes('/') && !name.startsWith(`${prefix}/`);
+}
+
 async function downloadByPrefix(
   context: CommandContext,
   client: NodeClient,
@@ -144,7 +149,8 @@ async function downloadByPrefix(
   const results = new ResultWriter(progress, flags.json, true);
   let objectCount = 0;
   async function* listKeys(): AsyncGenerator<string> {
-    for await (const { objects } of client.list(prefix)) {
+    for await (const page of client.list(prefix)) {
+      const objects = page.objects.filter(({ name }) => !isInOtherBucket(name, prefix));
       for (const { size } of objects) progress.addToTotal(size);
       objectCount += objects.length;
       // Folder markers, which consoles create, have no data to save.

@@ -3,7 +3,7 @@ import { Option, type Command } from 'commander';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { compareNames } from '../../../common/domain/registers/name-order.ts';
-import { printBuckets } from '../buckets/bucket-command.ts';
+import { fetchBucketNames, printBuckets } from '../buckets/bucket-command.ts';
 import type { CommandContext } from '../command-context.ts';
 import { ReportedFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
@@ -36,8 +36,11 @@ async function list(context: CommandContext, target: string | undefined, flags: 
   const client = new NodeClient(context);
   const uri = parseS3Uri(target ?? '');
   if (uri === null) {
-    await printObjects(context, client.list(target ?? '', delimiter), 0);
-    return;
+    const rowCount = await printObjects(context, client.list(target ?? '', delimiter), 0);
+    if (rowCount > 0 || !target) return;
+    const isEmptyBucket = (await fetchBucketNames(client)).includes(target.replace(/\/$/, ''));
+    if (isEmptyBucket) return;
+    throw new ReportedFailure(EXIT.ABSENT, `no objects found with prefix "${target}"`);
   }
   await client.requireBucket(uri.bucket);
   const rowCount = recursive

@@ -1,6 +1,7 @@
 /** Maps the arguments of `dht put` to object names, and checks all of them before the first upload. */
 import { basename, normalize } from 'node:path';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
+import { quoteArgument } from '../../../common/domain/formatting/shell-command.ts';
 import type { LocalFiles } from '../../../common/ports/local-files.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError } from '../command-failure.ts';
@@ -43,7 +44,7 @@ export async function planUploads(files: LocalFiles, args: readonly string[], fl
   for (const path of deduplicatePaths(paths)) {
     const source = await inspectPath(files, path, flags).catch((error: unknown) => {
       const mayBeDestination = destination === undefined && paths.length > 1 && path === paths.at(-1);
-      const hint = mayBeDestination ? `. If ${path} is the destination, write ${S3_SCHEME}${path}` : '';
+      const hint = mayBeDestination ? `. If ${path} is the destination, write ${quoteArgument(S3_SCHEME + path)}` : '';
       throw new CommandFailure(EXIT.ERROR, `nothing was uploaded: ${getErrorMessage(error)}${hint}`);
     });
     if (source.isDirectory && destination !== undefined && paths.length > 1)
@@ -62,7 +63,9 @@ function validatePaths(paths: readonly string[], destination: string | undefined
     throw createUsageError('expected local files and then one destination: dht put FILE... s3://BUCKET/');
   const isFullName = destination?.endsWith('/') === false;
   if (isFullName && paths.length > 1)
-    throw createUsageError(`the destination of several files must end with a slash: ${S3_SCHEME}${destination}/`);
+    throw createUsageError(
+      `the destination of several files must end with a slash: ${quoteArgument(`${S3_SCHEME}${destination}/`)}`,
+    );
   if (!isFullName && paths.includes(STDIN_PATH))
     throw createUsageError('reading from stdin requires a key: dht put - s3://BUCKET/KEY');
   const unnamed = paths.find((path) => ['..', ''].includes(basename(path)));

@@ -1,19 +1,21 @@
 /** `dht rm`: deletes objects by key or by prefix. Deleting a missing object is not an error. */
 import type { Command } from 'commander';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { quoteArgument } from '../../../common/domain/formatting/shell-command.ts';
 import { runBatch } from './batch.ts';
+import { fetchBucketNames } from '../buckets/bucket-command.ts';
 import type { CommandContext } from '../command-context.ts';
 import { createUsageError } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { printResult } from '../output.ts';
-import { parseObjectArgument, parseS3Uri, rejectDotSegments, toDirectoryPrefix } from './s3-uri.ts';
+import { parseObjectArgument, parseS3Uri, rejectDotSegments, S3_SCHEME, toDirectoryPrefix } from './s3-uri.ts';
 
 export function registerRmCommand(program: Command, context: CommandContext): void {
   program
     .command('rm [keys...]')
     .description('delete objects, each named s3://BUCKET/KEY')
     .option('-r, --recursive', 'delete all objects under s3://BUCKET[/PREFIX]')
-    .option('--all', 'with -r, allow any bare prefix; without a prefix, delete every object')
+    .option('--all', 'with -r, allow a BUCKET/PREFIX that ends within a name, or a prefix in the built-in bucket')
     .action(async (keys: string[], { recursive, all = false }: { recursive?: boolean; all?: boolean }) => {
       if (recursive) return await removeByPrefix(context, keys, all);
       if (all) throw createUsageError('--all requires -r');
@@ -32,30 +34,43 @@ async function removeObjects(context: CommandContext, keys: readonly string[]): 
   });
 }
 
-/** The result ends with a slash by default, because "photos" would also match "photos-backup/". */
-async function resolvePrefix(
+interface Selection {
+  readonly prefix: string;
+  /** Excludes the names that have a bucket part. */
+  readonly isBuiltIn: boolean;
+}
+
+/** Selects objects of one bucket. The prefix ends with a slash by default, because "a" would also match "a-old/". */
+async function resolveSelection(
   client: NodeClient,
   [prefix = '', ...extra]: readonly string[],
   allowAny: boolean,
-): Promise<string> {
+): Promise<Selection> {
   if (extra.length > 0) throw createUsageError('-r accepts only one prefix');
   const uri = parseS3Uri(prefix);
   if (uri !== null) {
-    if (allowAny) throw createUsageError('--all cannot be combined with s3://');
+    if (allowAny) throw createUsageError('--all does not apply to s3://; omit --all');
     await client.requireBucket(uri.bucket);
-    return toDirectoryPrefix(uri.name);
+    return { prefix: toDirectoryPrefix(uri.name), isBuiltIn: false };
   }
-  if (allowAny || prefix.endsWith('/')) return prefix;
-  if (prefix === '') throw createUsageError('-r requires a prefix; use -r --all to delete every object');
-  throw createUsageError(`prefix "${prefix}" does not end with a slash; use "${prefix}/" or add --all`);
+  if (prefix === '' || prefix.startsWith('/'))
+    throw createUsageError('-r requires a bucket: dht rm -r s3://BUCKET[/PREFIX]');
+  const isBuiltIn = !prefix.includes('/');
+  const advice = `to delete everything under "${prefix}/", write ${quoteArgument(S3_SCHEME + prefix)}`;
+  if (!allowAny && !prefix.endsWith('/'))
+    throw createUsageError(`prefix "${prefix}" does not end with a slash; ${advice}`);
+  if (isBuiltIn && (await fetchBucketNames(client)).some((bucket) => bucket.startsWith(prefix)))
+    throw createUsageError(`--all does not select buckets by prefix; ${advice} without --all`);
+  return { prefix, isBuiltIn };
 }
 
 async function removeByPrefix(context: CommandContext, args: readonly string[], allowAny: boolean): Promise<void> {
   const client = new NodeClient(context);
-  const prefix = await resolvePrefix(client, args, allowAny);
+  const { prefix, isBuiltIn } = await resolveSelection(client, args, allowAny);
   let removedCount = 0;
   async function* listKeys(): AsyncGenerator<string> {
-    for await (const { objects } of client.list(prefix)) yield* objects.map(({ name }) => name);
+    for await (const { objects } of client.list(prefix, isBuiltIn ? '/' : undefined))
+      yield* objects.map(({ name }) => name);
   }
   try {
     await runBatch(context.deps.terminal, { items: listKeys(), getName: String }, async (key) => {
@@ -66,6 +81,7 @@ async function removeByPrefix(context: CommandContext, args: readonly string[], 
   } finally {
     printResult(context, { prefix, removedCount }, [`${removedCount} object${removedCount === 1 ? '' : 's'} removed`]);
   }
+  if (removedCount === 0 && !isBuiltIn) await client.requireBucket(prefix.slice(0, prefix.indexOf('/')));
 }
 
 async function removeObject(context: CommandContext, client: NodeClient, key: string): Promise<boolean> {

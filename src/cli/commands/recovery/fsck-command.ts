@@ -84,9 +84,18 @@ export async function runFsck(context: CommandContext, options: FsckOptions): Pr
     progress.clear();
     throw error instanceof CommandFailure ? report.abort(error) : error;
   }
+  const isUnmatched = report.totals.versions === 0 && (await isUnknownPrefix(client, options.prefix));
   // A stored run would clear the known damage in the ranges that it skipped.
   if (!report.hasSkippedRanges) await storeResult(context, client, report.summarize());
   report.finish();
+  if (isUnmatched) throw new ReportedFailure(EXIT.ABSENT, `no objects found with prefix "${options.prefix}"`);
+}
+
+/** For a run that found no version. A bucket may be empty, and checking a deleted key clears its stored finding. */
+async function isUnknownPrefix(client: NodeClient, prefix: string): Promise<boolean> {
+  if (!/\/./s.test(prefix)) return false;
+  const results = await client.call(GetCheckResults).catch(() => null);
+  return results?.listed.some(({ name }) => name.startsWith(prefix)) !== true;
 }
 
 /** A failure does not change the exit code, which reports the state of the objects. */

@@ -20,6 +20,7 @@ import {
 } from '../../../common/operations/identities.ts';
 import type { Input } from '../../../common/operations/operation.ts';
 import { fetchBucketNames } from '../buckets/bucket-command.ts';
+import { ignoreStatus } from '../../../common/s3-client/s3-error.ts';
 import type { CommandContext } from '../command-context.ts';
 import { resolveGatewayCredentials } from '../connection/connection-settings.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
@@ -264,6 +265,9 @@ async function listKeys(context: CommandContext, owner: string | undefined): Pro
       : [await client.call(ListAccessKeys, { user: owner })];
   printLostRecords(context, pages);
   const keys = pages.flatMap((page) => page.keys);
+  // A mistyped name must not pass as a user without keys. Single sign-on users have no record to check.
+  if (keys.length === 0 && owner?.includes(':') === false)
+    await client.call(GetUser, { targetUser: owner }).catch(ignoreStatus(403));
   const lines = keys.map(({ accessKey, user, expires, lastUsed, isDisabled, policy, name }) => {
     const usage = lastUsed === null ? 'never used' : `last used ${lastUsed}`;
     const notes = [usage, expires && `expires ${expires}`, policy && 'inline policy', isDisabled && 'disabled', name];

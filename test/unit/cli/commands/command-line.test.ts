@@ -90,13 +90,13 @@ describe('dht', () => {
   });
 
   test('accepts global flags before the command', async () => {
-    adapters.responses = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
+    adapters.responses = [jsonResponse(200, { objects: [], commonPrefixes: ['p/'] })];
     expect(await run(['--url', 'http://h:1', '--token=t', '--json', 'ls', 'p'])).toBe(EXIT.OK);
     expect(adapters.requests[0]).toMatchObject({
       url: 'http://h:1/v1/objects?prefix=p',
     });
     expect(isSignedWith(adapters.requests[0], 't')).toBe(true);
-    expect(adapters.stdout).toBe('[]\n');
+    expect(JSON.parse(adapters.stdout)).toEqual([{ prefix: 'p/' }]);
   });
 
   test('prints the version as text or JSON', async () => {
@@ -117,9 +117,9 @@ describe('dht', () => {
     [['put'], "missing required argument 'files'"],
     [['put', 'a', 'b', '--name', 'c'], '--name requires exactly one file, got 2'],
     [['put', 'a', '--nmae', 'c'], "unknown option '--nmae'"],
-    [['rm', '-r'], '-r requires a prefix; use -r --all to delete every object'],
-    [['rm', '-r', ''], '-r requires a prefix'],
-    [['rm', '-r', 'a'], 'prefix "a" does not end with a slash; use "a/"'],
+    [['rm', '-r'], '-r requires a bucket'],
+    [['rm', '-r', '--all', ''], '-r requires a bucket'],
+    [['rm', '-r', 'a/b c'], `write 's3://a/b c'`],
     [['rm', '-r', 'a/', 'b/'], '-r accepts only one prefix'],
     [['rm', 'a', '--all'], '--all requires -r'],
     [['put', '-'], 'reading from stdin requires a key'],

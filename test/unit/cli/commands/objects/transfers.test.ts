@@ -273,8 +273,7 @@ describe('dht rm', () => {
 
   test.each([
     [['p/'], 'http://localhost:8080/v1/objects?prefix=p%2F'],
-    [['--all', 'p'], 'http://localhost:8080/v1/objects?prefix=p'],
-    [['--all'], 'http://localhost:8080/v1/objects'],
+    [['--all', 'p/a'], 'http://localhost:8080/v1/objects?prefix=p%2Fa'],
   ])('-r %j deletes and counts the listed objects', async (args, url) => {
     const objects = ['p/a', 'p/b', 'p/c'].map((name) => ({
       name,

@@ -45,6 +45,20 @@ describe('dht fsck', () => {
     expect(JSON.parse(adapters.stdout)).toMatchObject({ findings, isComplete: true, versions: 30 });
   });
 
+  test.each([
+    ['photos', EXIT.OK],
+    ['photos/typo', EXIT.ABSENT],
+    ['photos/deleted', EXIT.OK],
+  ])('without any version in %s, exits with %i', async (target, exitCode) => {
+    const foundAt = '2026-01-01T00:00:00.000Z';
+    const listed = [{ name: 'photos/deleted', versionId: null, cause: 'part-missing', isDeep: false, foundAt }];
+    adapters.handler = ({ url }) =>
+      url.endsWith('/results')
+        ? jsonResponse(200, { lastRun: null, lastFullRun: null, damaged: 0, listed, overflow: null })
+        : jsonResponse(200, { versions: 0, bytes: 0, findings: [], lastKey: null, cursor: null });
+    expect(await run('fsck', target)).toBe(exitCode);
+  });
+
   test('reports unreferenced and set-aside bytes', async () => {
     const space = { unreferencedBytes: 7, setAsideBytes: 9, missingNodes: ['b:1'] };
     const page = { versions: 0, bytes: 0, findings: [], lastKey: null, cursor: null, space };
