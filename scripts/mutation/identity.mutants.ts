@@ -18,6 +18,11 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
+    'src/config/parse-settings.ts',
+    ['test/unit/app/program/node-access.test.ts'],
+    [['mode: a root key hides a leftover --anonymous', '(rootAccessKey ?? rootKeyFile) === null', 'true']],
+  ),
+  ...createMutants(
     'src/app/program/node-access.ts',
     ['test/unit/app/program/node-access.test.ts'],
     [

@@ -56,6 +56,18 @@ export function parseSettings(args: readonly string[], environment: Environment,
   }
 }
 
+/** Adds the checks of `dht node`. `dht server` always has a root key, so --anonymous can never open it. */
+export function parseNodeSettings(args: readonly string[], environment: Environment): SettingsOutcome {
+  const outcome = parseSettings(args, environment);
+  if (outcome.kind !== 'settings') return outcome;
+  const { anonymous, untilFirstKey, rootAccessKey, rootKeyFile } = outcome.settings;
+  if (!anonymous || untilFirstKey || (rootAccessKey ?? rootKeyFile) === null) return outcome;
+  const message =
+    '--anonymous (DHT_ANONYMOUS) cannot be combined with a root key, because the node would serve everyone if the ' +
+    'key went missing. Remove --anonymous';
+  return { kind: 'invalid', message };
+}
+
 function readFlags(args: readonly string[]): Environment | 'help' {
   const { tokens } = parseArgs({ args: [...args], strict: false, tokens: true, options: FLAG_OPTIONS });
   const flags = tokens.filter((token) => token.kind === 'option');

@@ -253,7 +253,7 @@ export const settingsSchema = z.object({
     help:
       'Serve clients without credentials. Anyone who reaches this node can then read and change all data of the ' +
       'cluster, even if the other nodes require authentication. Local clients, including those of a local proxy, ' +
-      'can also manage users, keys and nodes. Ignored if this node is started with a root key.',
+      'can also manage users, keys and nodes. Cannot be combined with a root key, except with --until-first-key.',
   }),
   untilFirstKey: setting(BOOLEAN, false, {
     help:

@@ -360,6 +360,9 @@ pods. Pods have no version label, and the StatefulSet's label changes before the
 {{- if and .Values.gateway.auth.anonymous .Values.gateway.auth.rootKeySecret -}}
 {{- $errors = append $errors "gateway.auth has both anonymous and rootKeySecret: set only one of them" -}}
 {{- end -}}
+{{- if and .Values.gateway.auth.anonymous (include "dht.hasOwnRootKey" .) -}}
+{{- $errors = append $errors "gateway.auth.anonymous cannot be combined with DHT_ROOT_ACCESS_KEY or DHT_ROOT_KEY_FILE: to keep requiring credentials, unset gateway.auth.anonymous" -}}
+{{- end -}}
 {{- if not (or .Values.kubernetes.enabled .Values.gateway.auth.anonymous .Values.gateway.auth.rootKeySecret) -}}
 {{- $errors = append $errors "kubernetes.enabled=false requires gateway.auth.rootKeySecret or gateway.auth.anonymous=true: nodes cannot generate a root key without the Kubernetes API" -}}
 {{- end -}}

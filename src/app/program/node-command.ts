@@ -1,13 +1,13 @@
 /** The `dht node` command. */
 import { assertNever } from '../../common/domain/errors/assert.ts';
 import { EXIT } from '../../common/domain/errors/exit-codes.ts';
-import { parseSettings } from '../../config/parse-settings.ts';
+import { parseNodeSettings } from '../../config/parse-settings.ts';
 import { formatSettingsHelp } from '../../config/settings-help.ts';
 import { ProcessTerminal } from '../../platform/runtime/process/process-terminal.ts';
 import { runNode } from './run-node.ts';
 
 export async function runNodeCommand(args: readonly string[]): Promise<void> {
-  const outcome = parseSettings(args, process.env);
+  const outcome = parseNodeSettings(args, process.env);
   switch (outcome.kind) {
     case 'help':
       new ProcessTerminal().print(formatSettingsHelp());

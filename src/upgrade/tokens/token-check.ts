@@ -76,7 +76,8 @@ export async function checkBucketOwners(documents: Documents): Promise<string | 
 function describeRefusal(evidence: string): string {
   return (
     `${evidence}, so the cluster starts only with a root key. Set a new one with DHT_ROOT_ACCESS_KEY and ` +
-    `DHT_ROOT_SECRET_KEY, or with --root-key-file. In the Helm chart, unset gateway.auth.anonymous. ${ADVICE}`
+    `DHT_ROOT_SECRET_KEY, or with --root-key-file, and remove any --anonymous ` +
+    `(in the Helm chart, gateway.auth.anonymous). ${ADVICE}`
   );
 }
 

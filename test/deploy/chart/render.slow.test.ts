@@ -291,6 +291,11 @@ describeIfHelm('rendering', () => {
       ['gateway.auth.anonymous=true', 'gateway.auth.rootKeySecret=key'],
     ],
     [
+      'anonymous access combined with a root key from a variable',
+      'anonymous cannot be combined with',
+      ['gateway.auth.anonymous=true', 'config.DHT_ROOT_KEY_FILE=/key'],
+    ],
+    [
       'disabled Kubernetes API access without a root key',
       'requires gateway.auth.rootKeySecret',
       ['kubernetes.enabled=false', 'cluster.existingSecret=existing'],

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { checkBootstrapKey, getNodeAccess } from '../../../../src/app/program/node-access.ts';
-import { parseSettings } from '../../../../src/config/parse-settings.ts';
+import { parseNodeSettings, parseSettings } from '../../../../src/config/parse-settings.ts';
 import type { NodeSettings } from '../../../../src/config/settings.ts';
 
 const ROOT_KEY = { DHT_ROOT_ACCESS_KEY: 'root', DHT_ROOT_SECRET_KEY: 'secret-of-the-root' };
@@ -39,4 +39,16 @@ test.each([
 
 test('a node without a key may bootstrap on loopback together with a node that could have one', () => {
   expect(checkBootstrapKey(parse(TWO_NODES), false)).toBeNull();
+});
+
+test.each([
+  ['--anonymous', ROOT_KEY, 'invalid'],
+  ['--anonymous --root-key-file key', {}, 'invalid'],
+  ['--port 7400', { ...ROOT_KEY, DHT_ANONYMOUS: 'true' }, 'invalid'],
+  ['--anonymous --data-dir a,b,c', ROOT_KEY, 'invalid'],
+  ['--anonymous', {}, 'settings'],
+  ['--anonymous=false', ROOT_KEY, 'settings'],
+  [DEVELOPMENT, ROOT_KEY, 'settings'],
+])('dht node %s with the variables %j yields %s', (flags, environment, kind) => {
+  expect(parseNodeSettings(flags.split(' '), environment).kind).toBe(kind);
 });
