@@ -105,9 +105,16 @@ export function watchAuthMode(
   // A request rereads an outdated record itself.
   const isQuietSince: DhtNode['isQuietSince'] = (at) => !authMode.needsRead && node.isQuietSince(at);
   const refresh = skipWhileQuiet(scope.clock, isQuietSince, () => authMode.refresh());
+  let wasOpen = false;
+  const warnIfOpened = (): void => {
+    if (authMode.isOpen && !wasOpen) log.warn('Gateway allows anonymous reads and writes', { reason: '--anonymous' });
+    wasOpen = authMode.isOpen;
+  };
+  warnIfOpened();
   let keylessPolls = 0;
   const poll = async (): Promise<number> => {
     await refresh().catch(() => undefined);
+    warnIfOpened();
     if (authMode.needsRead) return node.clusterId === null || isAlone(node) ? FAST_POLL_MS : POLL_MS;
     const { access, isClusterKeyless } = authMode;
     if (access === 'until-first-key' && keylessPolls > 0 && !isClusterKeyless)

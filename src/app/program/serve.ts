@@ -352,6 +352,12 @@ function attachNode(context: ServingContext, node: DhtNode): void {
   const { settings, supervisor, installation, state, services, servers, ports, scope, random, log, meter } = context;
   node.setPorts(ports);
   node.setFsckSource(() => services.fsckResults.getCached());
+  node.setNoticeSource(() => ({
+    open: services.authMode.isOpen,
+    provisioning: !state.isProvisioned,
+    declaring: services.declarations.isPending,
+    stopping: state.drainReason !== null,
+  }));
   state.node = node;
   // A client's retries reuse its connection, which outlasts the pod's removal from the Service.
   const onCutOff = (isCutOff: boolean): void =>
@@ -633,14 +639,10 @@ function monitorStartup(context: ServingContext, node: DhtNode, refuse: Provisio
 }
 
 function warnIfInsecure(settings: NodeSettings, log: Log, hasTls: boolean): void {
-  const hasRootKey = settings.rootAccessKey !== null;
-  const isAnonymous = settings.anonymous && !settings.untilFirstKey;
-  if (isAnonymous && hasRootKey) log.warn('Ignoring --anonymous', { reason: 'this node has a root key' });
   if (settings.insecureTransport)
     log.warn('Traffic between nodes is neither encrypted nor authenticated', { reason: '--insecure-transport' });
-  if (isLoopback(getBindInterfaces(settings).httpListen)) return;
-  if (isAnonymous && !hasRootKey) log.warn('Gateway allows anonymous reads and writes', { reason: '--anonymous' });
-  else if (!hasTls) log.warn('Gateway traffic is not encrypted', { reason: 'no TLS certificate is configured' });
+  if (!hasTls && !isLoopback(getBindInterfaces(settings).httpListen))
+    log.warn('Gateway traffic is not encrypted', { reason: 'no TLS certificate is configured' });
 }
 
 /** Returns false if the scope stops first. */

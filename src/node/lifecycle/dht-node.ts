@@ -59,7 +59,7 @@ import { countPlacedOutages } from '../status/health/tolerance.ts';
 import { registerRepairGauges } from '../status/health/repair-gauges.ts';
 import { registerClockMetrics } from '../status/health/clock-report.ts';
 import { createClientOperations } from './client-operations.ts';
-import type { FsckSource } from './monitoring/local-report.ts';
+import type { FsckSource, NoticeSource } from './monitoring/local-report.ts';
 import { isSoleMember, MembershipCommands } from './administration/membership-commands.ts';
 import { DriveNames } from '../status/drive-names.ts';
 import { fetchChanges } from '../status/events/changes.ts';
@@ -394,6 +394,11 @@ export class DhtNode implements NodeService {
   /** Includes this node's unavailable dependencies in the health verdict. */
   setOutageSource(listOutages: () => readonly DependencyOutage[]): void {
     this.#components.reporter.setOutageSource(listOutages);
+  }
+
+  /** Shows in every member's status whether this node is open, or is not ready for clients. */
+  setNoticeSource(getNotices: NoticeSource): void {
+    this.#components.reporter.setNoticeSource(getNotices);
   }
 
   get hasPeerMismatch(): boolean {

@@ -15,6 +15,7 @@ import type { CallOutcome, PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { MemberReport, RequestOf } from '../../rpc/protocol/message.ts';
 import { findOutageDetail } from './health/dependency-health.ts';
 import { findUnverifiedMembers } from './health/health-verdict.ts';
+import { MEMBER_NOTICES } from './health/member-notices.ts';
 
 export interface ReportCollectorDeps {
   readonly clock: Clock;
@@ -220,13 +221,18 @@ export function indexReports(reports: readonly MemberReport[]): ReadonlyMap<Node
   return new Map(reports.map((report) => [report.nodeId, report]));
 }
 
-/** Keeps the warnings of only a few reports, including one for each unavailable dependency. */
+/** Keeps the warnings of only a few reports, including one for each unavailable dependency and each notice. */
 export function limitWarnings(reports: readonly MemberReport[]): readonly MemberReport[] {
   const withWarnings = reports.filter(({ settingWarnings }) => settingWarnings.length > 0);
   const withOutages = DEPENDENCIES.flatMap(
     (dependency) => withWarnings.find((it) => findOutageDetail(it.settingWarnings, dependency) !== undefined) ?? [],
   );
-  const omitted = new Set([...new Set([...withOutages, ...withWarnings])].slice(MAX_REPORTS_WITH_WARNINGS));
+  const withNotices = Object.values(MEMBER_NOTICES).flatMap(
+    (text) => withWarnings.find(({ settingWarnings }) => settingWarnings.includes(text)) ?? [],
+  );
+  const omitted = new Set(
+    [...new Set([...withOutages, ...withNotices, ...withWarnings])].slice(MAX_REPORTS_WITH_WARNINGS),
+  );
   return reports.map((report) => (omitted.has(report) ? { ...report, settingWarnings: [] } : report));
 }
 

@@ -20,6 +20,7 @@ import { isOutageWarning } from './health/dependency-health.ts';
 import { DriveNames } from './drive-names.ts';
 import { assessHealth, isStandalone, type HealthInput, type HealthVerdict } from './health/health-verdict.ts';
 import { listFailureDomainWarnings } from './health/domain-warnings.ts';
+import { describeNotice, isMemberNotice, listPendingSteps, MEMBER_NOTICES } from './health/member-notices.ts';
 import { buildInventory } from './inventory.ts';
 import { countLostItems } from './objects/lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
@@ -54,8 +55,10 @@ export function buildRingReport(input: RingReportInput): RingView {
   const { layout, keyBits, self, liveness, down, drives = new Map(), overload, moves, repair, reports } = input;
   const { tolerance, ...verdict } = assessHealth(input);
   const { localWarnings = [], deployment } = input;
-  if (layout === null || tolerance === null)
-    return { ...buildEmptyReport(keyBits, moves, repair, verdict), warnings: localWarnings };
+  if (layout === null || tolerance === null) {
+    const openWarning = reports.get(self)?.settingWarnings.filter((text) => text === MEMBER_NOTICES.open) ?? [];
+    return { ...buildEmptyReport(keyBits, moves, repair, verdict), warnings: [...openWarning, ...localWarnings] };
+  }
   const names = new DriveNames({ ...input, layout });
   const adapt = (message: string): string => adaptMessage({ names, deployment }, message);
   const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';
@@ -96,6 +99,7 @@ export function buildRingReport(input: RingReportInput): RingView {
     repair: withClusterCount(repair, affected),
     lostItems: countLostItems(reports),
     ...verdict,
+    pending: listPendingSteps({ layout, reports, names }),
     ...(coding && { coding: { ...coding, degradedObjects: affected } }),
     isRemovable,
     removal: adapt(removal),
@@ -109,9 +113,10 @@ function listWarnings(input: RingReportInput, layout: Layout, names: DriveNames,
   const member = layout.members.find(({ nodeId }) => nodeId === self);
   const offer = input.plannedCode === undefined ? null : describeCodeOffer(layout, input.plannedCode, reports);
   return [
+    ...describeNotice({ layout, reports, names }, 'open'),
     ...[...reports.values()]
       .flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings))
-      .filter((warning) => !isOutageWarning(warning)),
+      .filter((warning) => !isOutageWarning(warning) && !isMemberNotice(warning)),
     ...listClockWarnings(layout, reports),
     ...(isStandalone({ layout, expectsPeers }) ? [] : listReplicationWarnings(layout, isCoded, input.listedDrives)),
     ...listFailureDomainWarnings(layout, reports),
@@ -154,6 +159,7 @@ function buildEmptyReport(
     repair,
     lostItems: 0,
     ...verdict,
+    pending: [],
     isRemovable: true,
     removal: 'Yes: this node is not a member.',
     recoveries: [],

@@ -42,6 +42,8 @@ const POLL_MS = 5_000;
 const SETTLE_MS = 1_000;
 /** Interval between retries of conflicts, and between comparisons with the cluster's revision. */
 const RECHECK_MS = 30_000;
+/** After this many errors in a row, the declaration counts as tried, so that it does not block a rolling restart. */
+const MAX_PENDING_FAILURES = 3;
 const MAX_SECRET_FILE_BYTES = 1024;
 const MAX_WARNINGS = 50;
 
@@ -53,6 +55,7 @@ export class Declarations {
   #lastContent: string | null = null;
   /** Null if the current content has yet to be reconciled. */
   #reconciledAt: MonotonicMs | null = null;
+  #failureCount = 0;
 
   constructor(deps: DeclarationsDeps) {
     this.#deps = deps;
@@ -82,9 +85,15 @@ export class Declarations {
       this.#poll(file, files, source).catch((error: unknown) => {
         // With nothing declared, an unavailable cluster leaves nothing unapplied.
         if (this.#status.state === 'off') return;
+        this.#failureCount++;
         this.#report({ ...this.#status, state: 'pending', detail: toError(error).message });
       });
     this.#deps.scope.every(POLL_MS, 'declaration', poll, { startsNow: true });
+  }
+
+  /** Whether this node has yet to try to apply its file. */
+  get isPending(): boolean {
+    return this.#status.state === 'pending' && this.#failureCount < MAX_PENDING_FAILURES;
   }
 
   /** Omits the detail, which can name users and is for administrators only. */
@@ -150,7 +159,7 @@ export class Declarations {
   /** Returns whether the content has changed since the last poll. */
   #observe(content: string | null): boolean {
     if (content === this.#lastContent) return false;
-    [this.#lastContent, this.#reconciledAt] = [content, null];
+    [this.#lastContent, this.#reconciledAt, this.#failureCount] = [content, null, 0];
     return true;
   }
 
@@ -215,6 +224,7 @@ export class Declarations {
     const { state, revision, detail } = status;
     const isRepeated = state === this.#status.state && detail === this.#status.detail;
     this.#status = status;
+    if (state !== 'pending') this.#failureCount = 0;
     if (isRepeated || state === 'off') return;
     if (state === 'applied') this.#deps.log.info('Declaration applied', { revision });
     else this.#deps.log.warn('Declaration not applied', { state, revision, detail });

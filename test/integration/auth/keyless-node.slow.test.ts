@@ -43,6 +43,15 @@ async function getStatus(node: RealNode, init?: RequestInit): Promise<number> {
   return (await fetch(node.objectUrl('a'), init)).status;
 }
 
+function countOpenWarnings(node: RealNode): number {
+  return readFileSync(node.logFile, 'utf8').match(/"warn".*Gateway allows anonymous/g)?.length ?? 0;
+}
+
+async function expectOpenWarnings(node: RealNode, logCount: number): Promise<void> {
+  await waitUntil(() => Promise.resolve(countOpenWarnings(node) === logCount), 30_000, 'the log has the warning');
+  expect((await node.ring()).warnings).toContainEqual(expect.stringContaining('Authentication is disabled'));
+}
+
 function waitForRootKey(node: RealNode): Promise<number> {
   return waitUntil(async () => (await getStatus(node, AS_ROOT)) === 200, 30_000, 'the root key is accepted');
 }
@@ -100,6 +109,7 @@ test(
     const node = await cluster.add();
     await start(node, DEVELOPMENT);
     expect(await getStatus(node, { method: 'PUT', body: 'data' })).toBe(201);
+    await expectOpenWarnings(node, 1);
     await start(node, []);
     await expectRefusal(node, 'start');
 
@@ -115,8 +125,13 @@ test(
       await start(node, flags);
       expect([await getStatus(node), await getStatus(node, AS_ROOT)]).toEqual([401, 200]);
     }
+    await start(node, ['--anonymous'], ROOT_ENV);
+    expect(await node.exited).toBe(EXIT.USAGE);
+    expect(readFileSync(node.logFile, 'utf8')).toContain('cannot be combined with a root key');
+    const warningCount = countOpenWarnings(node);
     await start(node, ['--anonymous']);
     expect(await getStatus(node)).toBe(200);
+    await expectOpenWarnings(node, warningCount + 1);
   },
   TIMEOUT_MS,
 );

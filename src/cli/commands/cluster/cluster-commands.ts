@@ -54,6 +54,7 @@ const statusSchema = ringSchema
     hosts: z.array(hostSchema.extend({ drives: z.array(driveSchema) })),
     repair: ringSchema.shape.repair.pick({ underReplicatedObjects: true }),
     isSafe: z.boolean(),
+    pending: ringSchema.shape.pending,
     safety: z.string(),
     causes: z.array(z.object({ code: z.string(), summary: z.string(), nextStep: z.string() })),
     usableCapacity: ringSchema.shape.usableCapacity,
@@ -68,6 +69,8 @@ const statusSchema = ringSchema
     warnings: z.array(z.string()),
   });
 
+type Status = z.infer<typeof statusSchema>;
+
 interface RecoverOptions {
   readonly acceptDataLoss?: boolean;
   readonly acceptSystemRecordLoss?: boolean;
@@ -77,6 +80,8 @@ interface RecoverOptions {
 }
 
 const POLL_INTERVAL_MS = 1000;
+/** How long a supervisor's news about a drive can take to reach the status. */
+const REPORT_DELAY_MS = 2000;
 export const MAX_WAIT_SECONDS = 7 * 24 * 3600;
 
 const EXPOSURE_NOTICE =
@@ -89,7 +94,7 @@ export function registerClusterCommands(program: Command, context: CommandContex
     .option('--ring', 'show the ring positions, shares and voters instead of the drives')
     .option(
       '--wait <seconds>',
-      'wait until the cluster is healthy, apart from dependencies',
+      'wait until the cluster is healthy, apart from dependencies, and all nodes and drives are ready',
       createIntegerParser(0, MAX_WAIT_SECONDS),
     )
     .action(({ wait, ring }: { wait?: number; ring?: boolean }) => showStatus(context, wait ?? null, ring === true));
@@ -171,27 +176,40 @@ async function showStatus(context: CommandContext, waitSeconds: number | null, s
     lines.push(`Reported by ${formatAddress(node)}${showsRing ? ` (${neighbors})` : ''}.`);
   }
   printResult(context, ring, lines);
-  if (waitSeconds !== null && !ring.isSafe)
-    throw new ReportedFailure(EXIT.UNAVAILABLE, `the cluster did not become healthy within ${waitSeconds} s`);
+  if (waitSeconds === null || findWaitReason(ring) === null) return;
+  const goal = ring.isSafe ? 'ready' : 'healthy';
+  throw new ReportedFailure(EXIT.UNAVAILABLE, `the cluster did not become ${goal} within ${waitSeconds} s`);
 }
 
-/** Returns the first healthy status, or the last one on timeout. Also waits for a node that is restarting. */
-async function waitUntilHealthy(context: CommandContext, seconds: number): Promise<z.infer<typeof statusSchema>> {
+function findWaitReason({ isSafe, safety, pending = [] }: Status): string | null {
+  return isSafe ? (pending[0] ?? null) : safety;
+}
+
+function hasRemovedDrive({ hosts }: Status): boolean {
+  return hosts.some(({ drives }) => drives.some(({ member }) => member === null));
+}
+
+/** Returns the first ready status, or the last one on timeout. Also waits for a node that is restarting. */
+async function waitUntilHealthy(context: CommandContext, seconds: number): Promise<Status> {
   const { clock, terminal } = context.deps;
   let client = new NodeClient(context);
   const startedAt = clock.monotonicNow();
-  const isExpired = (): boolean => elapsedMs(startedAt, clock.monotonicNow()) >= seconds * 1000;
+  const getElapsedMs = (): number => elapsedMs(startedAt, clock.monotonicNow());
+  const isExpired = (): boolean => getElapsedMs() >= seconds * 1000;
   for (let shownReason = ''; ; await sleep(clock, POLL_INTERVAL_MS)) {
+    const mayBeStale = getElapsedMs() < REPORT_DELAY_MS;
     const result = await client.callFor(statusSchema, GetCluster).catch((error: unknown) => {
       if (error instanceof CommandFailure && error.exitCode === EXIT.UNAVAILABLE && !isExpired()) return error;
       throw error;
     });
-    if (!(result instanceof CommandFailure) && (result.isSafe || isExpired())) return result;
+    const reason = result instanceof CommandFailure ? result.message : findWaitReason(result);
+    // A removed drive may have been replaced just before this command.
+    const isDone = (ring: Status): boolean => reason === null && !(mayBeStale && hasRemovedDrive(ring));
+    if (!(result instanceof CommandFailure) && (isDone(result) || isExpired())) return result;
     // A new client looks for the server again.
     if (result instanceof NoServerFailure) client = new NodeClient(context);
-    const reason = result instanceof CommandFailure ? result.message : result.safety;
-    if (reason !== shownReason) printNotice(terminal, `waiting: ${reason}`);
-    shownReason = reason;
+    if (reason !== null && reason !== shownReason) printNotice(terminal, `waiting: ${reason}`);
+    shownReason = reason ?? '';
   }
 }
 
@@ -259,7 +277,7 @@ export function formatUsableCapacity(capacity: RingJson['usableCapacity']): stri
 const formatAddress = ({ host, port }: { readonly host: string; readonly port: number }): string => `${host}:${port}`;
 export const formatPercent = (fraction: number): string => `${(fraction * 100).toFixed(1)}%`;
 
-function formatRingTable(members: z.infer<typeof statusSchema>['members']): string[] {
+function formatRingTable(members: Status['members']): string[] {
   const rows = members
     .toSorted((a, b) => a.key - b.key)
     .map((member) => [
@@ -276,10 +294,7 @@ function formatRingTable(members: z.infer<typeof statusSchema>['members']): stri
   return formatTable([['NODE', 'STATE', 'LIVENESS', 'KEY', 'OWNS', 'STORES', 'VOTER', 'ZONE', 'MACHINE'], ...rows]);
 }
 
-function formatLayout(
-  { members, epoch, phase, M, replicationFactor, coding }: z.infer<typeof statusSchema>,
-  showsRing: boolean,
-): string {
+function formatLayout({ members, epoch, phase, M, replicationFactor, coding }: Status, showsRing: boolean): string {
   // Next to a code K+M, Chord's M would read as the number of parity shards.
   const [redundancy, keyBits] =
     coding === undefined || coding.dataShards === 1
@@ -289,7 +304,7 @@ function formatLayout(
   return `Layout ${epoch} (${phase}), ${count}, ${redundancy}${showsRing ? `, ${keyBits}` : ''}.`;
 }
 
-function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): string[] {
+function formatStatus(ring: Status, showsRing = false): string[] {
   const { members, ranges, moves, rebalance, coding } = ring;
   const hosts = showsRing ? undefined : ring.hosts;
   const drives = hosts?.flatMap((host) => host.drives) ?? [];
@@ -304,6 +319,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
       ...(i === 0 ? [] : [`Also: ${summary}`]),
       `  Next step: ${nextStep}`,
     ]),
+    ...(ring.pending ?? []).map((step) => `Pending: ${step}`),
     '',
     ...(hosts === undefined ? formatRingTable(members) : formatDriveTable(hosts)),
     '',

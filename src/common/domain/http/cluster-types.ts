@@ -238,6 +238,9 @@ export const ringSchema = z.object({
   health: z.enum(HEALTH_STATUSES).describe('The cluster-wide verdict.'),
   causes: z.array(healthCauseSchema).describe('Why the cluster is not healthy, most severe first.'),
   isSafe: boolean.describe('Whether `health` is "healthy", or is degraded only by dependencies.'),
+  pending: strings
+    .optional()
+    .describe('The nodes and drives that are starting, joining or stopping. They do not affect `health`.'),
   /** The verdict and its first cause, as one line of text. */
   safety: string,
   lostItems: int.describe('Items without an intact copy. A lower bound if a member knows of more than 48.'),

@@ -33,6 +33,7 @@ import type { Scrub } from '../../../storage/maintenance/scrub.ts';
 import { findCountedRanges } from '../../status/health/affected-objects.ts';
 import { formatOutageWarning } from '../../status/health/dependency-health.ts';
 import { getWholeRingGap, summarizeGaps, toGaps } from '../../status/health/gaps.ts';
+import { formatNotices, type MemberNotice } from '../../status/health/member-notices.ts';
 import { sampleLostItems } from '../../status/objects/lost-item-pages.ts';
 import { sumRebuildShare } from '../../status/health/shard-health.ts';
 import { listBodyCounts } from './body-counts.ts';
@@ -58,6 +59,8 @@ interface Components extends Pick<
 
 /** Returns the stored results of `dht fsck`, or null until it has read them. */
 export type FsckSource = () => Pick<FsckResultsJson, 'damaged' | 'lastRun'> | null;
+
+export type NoticeSource = () => Partial<Record<MemberNotice, boolean>>;
 
 /** Hints and key repairs also arise under normal load, but then they are few and complete well within this time. */
 const REPAIR_GRACE_MS = 5_000;
@@ -97,6 +100,7 @@ export class LocalReporter {
   #isMoving: boolean;
   #getFsckResults: FsckSource = () => ({ damaged: 0, lastRun: null });
   #listOutages: () => readonly DependencyOutage[] = () => [];
+  #getNotices: NoticeSource = () => ({});
 
   constructor(clock: Clock, components: Components) {
     this.#clock = clock;
@@ -128,6 +132,10 @@ export class LocalReporter {
 
   setOutageSource(listOutages: () => readonly DependencyOutage[]): void {
     this.#listOutages = listOutages;
+  }
+
+  setNoticeSource(getNotices: NoticeSource): void {
+    this.#getNotices = getNotices;
   }
 
   /** @param startsSync - Starts an anti-entropy pass, after any that is running but began too early. */
@@ -170,6 +178,7 @@ export class LocalReporter {
     const { corruptCount, lostCount } = repair.getUnrepaired();
     const fsck = this.#isServing ? this.#getFsckResults() : null;
     const outages = this.#listOutages().map(formatOutageWarning);
+    const notices = formatNotices(this.#getNotices());
     const unreachable = [...this.#listUndialable().map(({ nodeId }) => nodeId), ...(view?.unreachable ?? [])];
     return {
       nodeId: store.node.nodeId,
@@ -190,7 +199,10 @@ export class LocalReporter {
       unreachable: unreachable.slice(0, MAX_REPORT_LIST_LENGTH),
       hasKeyringFailure: configuration.hasKeyringFailure,
       hasSplitBrain: member.membership.fork !== null || this.#components.conflicts.conflict !== null,
-      settingWarnings: [...outages, ...configuration.listSettingWarnings()].slice(0, MAX_REPORT_LIST_LENGTH),
+      settingWarnings: [...outages, ...notices, ...configuration.listSettingWarnings()].slice(
+        0,
+        MAX_REPORT_LIST_LENGTH,
+      ),
       clockSkewMs: Math.abs(this.#components.clockMonitor.skewMs),
       isClockAhead: this.#components.clockMonitor.skewMs > 0,
       lostCount,

@@ -5,6 +5,7 @@ import { KEEP_DRIVE_ADVICE } from '../../../../src/common/domain/drives/drive-co
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { findGaugeGroups, formatGauges } from '../../../../src/compat/minio/minio-gauges.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
+import { MEMBER_NOTICES } from '../../../../src/node/status/health/member-notices.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
 import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
 import type { DriveFault } from '../../../../src/rpc/protocol/health-messages.ts';
@@ -22,6 +23,7 @@ interface Situation {
   readonly down?: readonly string[];
   /** What b:1 reports. */
   readonly faults?: readonly DriveFault[];
+  readonly settingWarnings?: readonly string[];
   readonly deployment?: DeploymentStyle;
   readonly getPath?: (member: string) => string;
   readonly layout?: Layout;
@@ -40,6 +42,7 @@ function getStatus(situation: Situation): RingView {
       const scrubSeconds = days === undefined ? null : days * 86_400;
       return buildMemberReport(nodeId, {
         fileSystemId: situation.fileSystemIds?.[name] ?? 0,
+        settingWarnings: name === 'b:1' ? (situation.settingWarnings ?? []) : [],
         details: { ...details, scrubSeconds, faults: name === 'b:1' ? faults : [] },
       });
     }),
@@ -59,6 +62,33 @@ function getStatus(situation: Situation): RingView {
 }
 
 const getAdvice = (situation: Situation): string => getStatus(situation).causes[0]?.nextStep ?? '';
+
+describe('the pending steps', () => {
+  test.each([
+    ['starting', ['The drive b:/d9 is not serving yet.']],
+    ['down', []],
+    ['offline', []],
+  ] as const)('for a drive that is %s and not a member are %j', (state, pending) => {
+    const faults = [{ member: 'b:9', path: '/d9', reason: '', state }];
+    expect(getStatus({ faults })).toMatchObject({ isSafe: true, pending });
+  });
+
+  test('include a member that is joining', () => {
+    const members = LAYOUT.members.map((it) => (it.name === 'b:2' ? { ...it, state: 'joining' as const } : it));
+    expect(getStatus({ layout: { ...LAYOUT, members } }).pending).toEqual(['Still joining: b:/d2.']);
+  });
+
+  test.each(['provisioning', 'declaring', 'stopping'] as const)('include another member that is %s', (notice) => {
+    const { isSafe, pending, warnings } = getStatus({ settingWarnings: [MEMBER_NOTICES[notice]] });
+    expect([isSafe, pending]).toEqual([true, [`${MEMBER_NOTICES[notice]} Reported by b:/d1.`]]);
+    expect(warnings).toEqual(getStatus({}).warnings);
+  });
+
+  test('do not include an open member, which is a warning', () => {
+    const { pending, warnings } = getStatus({ settingWarnings: [MEMBER_NOTICES.open] });
+    expect([pending, warnings[0]]).toEqual([[], `${MEMBER_NOTICES.open} Reported by b:/d1.`]);
+  });
+});
 
 describe('the inventory', () => {
   test("has the path, the size and the supervisor's reason of another host's dead drive", () => {

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import { parseDeclaration } from '../../../../src/services/declaration/declaration-format.ts';
@@ -97,6 +97,7 @@ test('a node applies a file that is unchanged for two polls, and only the remova
     }
     const { state } = (await declarations.getStatus()).node;
     expect(meter.value('dht_declaration_state', { state })).toBe(1);
+    expect(declarations.isPending).toBe(state === 'pending');
     return [state, ...(await node.listEffects())].join();
   };
   declarations.watch('/etc/d.yaml', {
@@ -126,4 +127,33 @@ test('a node applies a file that is unchanged for two polls, and only the remova
   expect(await poll(fragment + ANNA, 2)).toBe('older');
   expect(await poll(`revision: 3\nusers:\n${ANNA}`, 2)).toBe('applied,user anna readonly,key anna anna second-secret');
   expect(await poll(truncated, 2)).toContain('invalid,user anna readonly');
+});
+
+test('a declaration that keeps failing is pending only for three attempts', async () => {
+  let scheduled = Promise.withResolvers<() => void>();
+  const clock: Clock = {
+    wallNow: () => 0,
+    monotonicNow: () => 0 as MonotonicMs,
+    after: (_, run) => {
+      scheduled.resolve(run);
+      return { cancel: () => undefined };
+    },
+  } as Clock;
+  const { deps } = new DeclarationNode(new MemoryObjects().connect(), new NodeClock(), new NodeRandom());
+  jest.spyOn(deps.documents, 'read').mockRejectedValue(new Error('unavailable'));
+  jest.spyOn(deps.documents, 'update').mockRejectedValue(new Error('unavailable'));
+  const meter = new RecordingMeter();
+  const declarations = new Declarations({ ...deps, scope: createTestScope(clock), clock, meter, log: silentLog });
+  declarations.watch('/etc/d.yaml', {
+    read: () => Promise.resolve(Buffer.from('revision: 1\nusers: [{ name: bert }]')),
+  });
+  const states = [];
+  for (let i = 0; i < 3; i++) {
+    const run = await scheduled.promise;
+    states.push(declarations.isPending);
+    scheduled = Promise.withResolvers();
+    run();
+  }
+  await scheduled.promise;
+  expect([...states, declarations.isPending]).toEqual([true, true, true, false]);
 });

@@ -38,6 +38,23 @@ test('dht status --wait polls until the cluster is healthy, and shows each new r
   expect(adapters.stderr.match(/waiting: Degraded: A\./g)).toHaveLength(1);
 });
 
+test('dht status --wait also waits for the pending steps of a healthy cluster', async () => {
+  const pending = jsonResponse(200, { ...STATUS, pending: ['Still joining: a:1.'] });
+  adapters.responses = [pending, pending, buildRing()];
+  expect(await run('status', '--wait', '0', '--json')).toBe(EXIT.UNAVAILABLE);
+  expect(await run('status', '--wait', '60', '--json')).toBe(EXIT.OK);
+  expect([adapters.requests.length, adapters.stderr]).toEqual([3, expect.stringContaining('waiting: Still joining')]);
+});
+
+test('dht status --wait allows for the delay with which a replaced drive is reported', async () => {
+  const unknown = { member: null, totalBytes: null, usedBytes: null, rebuild: null, scrubSeconds: null };
+  const drive = { name: 'a:/d1', path: '/d1', state: 'offline', isOnline: false, reason: null, ...unknown };
+  const removed = jsonResponse(200, { ...STATUS, hosts: [{ name: 'a', zone: '', isOnline: true, drives: [drive] }] });
+  adapters.responses = [removed, jsonResponse(200, { ...STATUS, pending: ['Starting.'] }), removed];
+  expect(await run('status', '--wait', '60', '--json')).toBe(EXIT.OK);
+  expect(adapters.requests).toHaveLength(3);
+});
+
 test('dht status --wait prints the last status and fails on timeout', async () => {
   adapters.responses = [buildRing('A.')];
   expect(await run('status', '--wait', '0', '--json')).toBe(EXIT.UNAVAILABLE);

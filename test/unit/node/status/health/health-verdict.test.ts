@@ -6,6 +6,7 @@ import {
   REBALANCE_STUCK_MS,
   type HealthInput,
 } from '../../../../../src/node/status/health/health-verdict.ts';
+import { MEMBER_NOTICES } from '../../../../../src/node/status/health/member-notices.ts';
 import { indexReports, limitWarnings } from '../../../../../src/node/status/report-collector.ts';
 import type { MemberReport } from '../../../../../src/rpc/protocol/message.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../../cluster/ring/ring-fixture.ts';
@@ -191,6 +192,12 @@ test("the warnings of many members do not displace an outage from a collector's 
   const others = Array.from({ length: 20 }, () => buildMemberReport(C, { settingWarnings: ['ignored'] }));
   const warnings = limitWarnings([...others, buildMemberReport(C, OUTAGE)]).flatMap((it) => it.settingWarnings);
   expect(warnings).toEqual([...Array<string>(7).fill('ignored'), ...OUTAGE.settingWarnings]);
+});
+
+test("the warnings of many open members do not displace a starting one from a collector's reply", () => {
+  const notices = [...Array<string>(20).fill(MEMBER_NOTICES.open), MEMBER_NOTICES.declaring];
+  const reports = limitWarnings(notices.map((notice) => buildMemberReport(C, { settingWarnings: [notice] })));
+  expect(reports.flatMap((it) => it.settingWarnings)).toEqual(notices.slice(-8));
 });
 
 test('an inventory that has found nothing missing shows its progress, and delays no restart', () => {
