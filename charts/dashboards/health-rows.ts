@@ -11,6 +11,7 @@ import {
   onlyScraped,
   query,
   rate,
+  selectFreeBytes,
   selector,
 } from './queries.ts';
 
@@ -99,7 +100,7 @@ function buildCapacityTiles(): readonly PanelBuilder[] {
   const share = `(${clusterValue('dht_ring_replicated_ratio')} > 0)`;
   const stored = `(${selector('dht_storage_objects_bytes')} and ${share})`;
   const volumeFree =
-    `clamp_min(${selector('dht_storage_disk_available_bytes')} - ${selector('dht_storage_disk_reserve_bytes')}, 0) ` +
+    `clamp_min(${selectFreeBytes()} - ${selector('dht_storage_disk_reserve_bytes')}, 0) ` +
     `* (1 - ${selector('dht_storage_read_only')})`;
   // Earlier releases do not export the count.
   const free = `(${volumeFree} / ${selector('dht_storage_disk_nodes')} or ${volumeFree})`;

@@ -8,6 +8,7 @@ import {
   increase,
   increaseOverRange,
   nodeValue,
+  selectFreeBytes,
   selector,
   onlyNodes,
   onlyScraped,
@@ -83,7 +84,7 @@ function buildStorageRow(): Row {
           'reserve is free. Expand the volumes or add a node.',
         queries: [
           query(
-            `max by (instance) (1 - ${nodeValue('dht_storage_disk_available_bytes')} / ` +
+            `max by (instance) (1 - ${onlyScraped(selectFreeBytes())} / ` +
               `${nodeValue('dht_storage_disk_capacity_bytes')})`,
             '{{instance}}',
           ),
@@ -93,10 +94,11 @@ function buildStorageRow(): Row {
         title: 'Free disk space',
         unit: 'bytes',
         description:
-          'Uploads are rejected below the reserve. An even decline on all nodes is data growth. A ' +
-          'decline on one node suggests that another process shares the volume.',
+          'Reclaimable space is freed near the reserve, below which uploads are rejected. An even decline on all ' +
+          'nodes is data growth. A decline on one node suggests that another process shares the volume.',
         queries: [
           query(`min by (instance) (${selector('dht_storage_disk_available_bytes')})`, '{{instance}}'),
+          query(`max by (instance) (${selector('dht_storage_disk_reclaimable_bytes')})`, '{{instance}} reclaimable'),
           query(`max by (instance) (${selector('dht_storage_disk_reserve_bytes')})`, '{{instance}} reserve'),
         ],
       }),

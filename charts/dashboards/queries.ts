@@ -33,6 +33,12 @@ export const onlyScraped = (expr: string): string =>
 /** Selects the current value of a series that describes one node. */
 export const nodeValue = (series: string, matchers = ''): string => onlyScraped(selector(series, matchers));
 
+/** The free bytes of each node's volume, with those that it can reclaim. Earlier releases do not export the latter. */
+export function selectFreeBytes(): string {
+  const available = selector('dht_storage_disk_available_bytes');
+  return `(${available} + ${selector('dht_storage_disk_reclaimable_bytes')} or ${available})`;
+}
+
 /** Selects the current value of a series that describes the cluster. A node reports zeros until it has joined one. */
 export const clusterValue = (series: string, matchers = ''): string =>
   onlyScraped(`${selector(series, matchers)} and on (job, instance, drive) ${selector('dht_ring_epoch')} > 0`);

@@ -2,7 +2,7 @@
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { buildDashboard, type Row } from './dashboard.ts';
 import { barGauge, stat, timeSeries } from './panels.ts';
-import { clusterValue, jobQuery, onlyScraped, quantile, query, rate, selector } from './queries.ts';
+import { clusterValue, jobQuery, onlyScraped, quantile, query, rate, selectFreeBytes, selector } from './queries.ts';
 
 export function buildS3Dashboard(): Dashboard {
   return buildDashboard({
@@ -65,7 +65,7 @@ function buildOperationsRow(): Row {
 
 function buildStorageRow(): Row {
   const capacity = selector('dht_storage_disk_capacity_bytes');
-  const used = `(${capacity} - ${selector('dht_storage_disk_available_bytes')})`;
+  const used = `(${capacity} - ${selectFreeBytes()})`;
   return {
     title: 'Disks',
     panels: [

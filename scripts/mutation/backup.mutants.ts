@@ -29,7 +29,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/maintenance/log-maintenance.ts', STORE_TESTS, [
     [
       'log garbage fills the drive',
-      'if (space.shortfallBytes > 0 && this.usableGarbageBytes > 0) backup.giveWay();',
+      'if (space.shortfallBytes > 0 && this.#compactableBytes > 0) backup.giveWay();',
       '',
     ],
   ]),
@@ -66,7 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['busy: a skipped pin goes unnoticed', 'if (hasSkippedPins)', 'if (false)'],
   ]),
   ...createMutants('src/node/lifecycle/node-assembly.ts', BUSY_TESTS, [
-    ['busy: parts are freed early during a good backup', 'view.overload.full.size > 0', 'false'],
+    ['busy: parts are freed early during a good backup', '&& store.backup.isRunning', '&& false'],
   ]),
   ...createMutants('src/cluster/layout/automatic-removal.ts', REMOVAL_TESTS, [
     ['busy: a removal voids a backup', 'input.backupAgeMs ?? 0', '0'],

@@ -29,6 +29,10 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/kv/repair/repair.ts', TESTS, [
     ['a lost mark is not replaced', 'this.antiEntropy.startEarly();', ';'],
-    ['a body that does not fit is not marked', ' || lastRejection !== null', ''],
+    [
+      'a body that does not fit is not marked',
+      'isShortOfSpace(store.space.view())',
+      "store.space.view().level !== 'ample'",
+    ],
   ]),
 ];

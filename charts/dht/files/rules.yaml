@@ -383,7 +383,7 @@ groups:
           runbook: docs/operations/runbooks.md#a-node-is-down
       - alert: DhtDiskNearlyFull
         expr: |
-          min by (namespace, job, instance, drive) ((dht_storage_disk_available_bytes{job="dht"} < (dht_storage_disk_reserve_bytes{job="dht"} or 0.08 * dht_storage_disk_capacity_bytes{job="dht"}) + clamp_max(0.02 * dht_storage_disk_capacity_bytes{job="dht"}, 100 * 2 ^ 30)) / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) or min by (namespace, job, instance, drive) ((dht_storage_inodes_available{job="dht"} < 100000) / (dht_storage_inode_capacity{job="dht"} > 0)) < 0.1
+          min by (namespace, job, instance, drive) (((dht_storage_disk_available_bytes{job="dht"} + dht_storage_disk_reclaimable_bytes{job="dht"} or dht_storage_disk_available_bytes{job="dht"}) < (dht_storage_disk_reserve_bytes{job="dht"} or 0.08 * dht_storage_disk_capacity_bytes{job="dht"}) + clamp_max(0.02 * dht_storage_disk_capacity_bytes{job="dht"}, 100 * 2 ^ 30)) / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) or min by (namespace, job, instance, drive) ((dht_storage_inodes_available{job="dht"} < 100000) / (dht_storage_inode_capacity{job="dht"} > 0)) < 0.1
         for: 5m
         labels:
           severity: critical
@@ -393,7 +393,7 @@ groups:
           runbook: docs/operations/runbooks.md#a-disk-is-full
       - alert: DhtDiskFillingUp
         expr: |
-          min by (namespace, job, instance, drive) ((dht_storage_disk_available_bytes{job="dht"} < (dht_storage_disk_reserve_bytes{job="dht"} or 0.08 * dht_storage_disk_capacity_bytes{job="dht"}) + 0.3 * dht_storage_disk_capacity_bytes{job="dht"}) / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) and min by (namespace, job, instance, drive) (predict_linear(dht_storage_disk_available_bytes{job="dht"}[6h], 24 * 3600) - (dht_storage_disk_reserve_bytes{job="dht"} or 0.08 * dht_storage_disk_capacity_bytes{job="dht"})) < 0
+          min by (namespace, job, instance, drive) (((dht_storage_disk_available_bytes{job="dht"} + dht_storage_disk_reclaimable_bytes{job="dht"} or dht_storage_disk_available_bytes{job="dht"}) < (dht_storage_disk_reserve_bytes{job="dht"} or 0.08 * dht_storage_disk_capacity_bytes{job="dht"}) + 0.3 * dht_storage_disk_capacity_bytes{job="dht"}) / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) and min by (namespace, job, instance, drive) ((predict_linear(dht_storage_disk_available_bytes{job="dht"}[6h], 24 * 3600) + predict_linear(dht_storage_disk_reclaimable_bytes{job="dht"}[6h], 24 * 3600) or predict_linear(dht_storage_disk_available_bytes{job="dht"}[6h], 24 * 3600)) - (dht_storage_disk_reserve_bytes{job="dht"} or 0.08 * dht_storage_disk_capacity_bytes{job="dht"})) < 0
         for: 1h
         labels:
           severity: warning

@@ -1,4 +1,5 @@
 /** The error returned to the client for a write that was rejected before its Paxos round started. */
+import { RECLAIMING_DETAIL } from '../../common/domain/drives/space-level.ts';
 import { ERRORS, type DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { getReply, type CallOutcome } from '../../rpc/peer/peer-caller.ts';
 import type { FaultReply, PeerReply } from '../../rpc/protocol/message.ts';
@@ -30,12 +31,18 @@ export function parseOutOfSpace(reply: PeerReply | null): WriteRejection | null 
   return null;
 }
 
+/** Whether the replica will have room once it has freed the space of deleted objects. */
+export function isReclaiming({ detail }: WriteRejection): boolean {
+  return detail.includes(RECLAIMING_DETAIL);
+}
+
 /** Builds the client error for a write that too many replicas rejected for lack of space. */
 export function buildOutOfSpaceRejection(
   nodeName: string,
   { code, detail }: WriteRejection,
   freesSpace = false,
 ): WriteRejection {
+  if (!freesSpace && isReclaiming({ code, detail })) return { code: 'DHT_ERR_OVERLOADED', detail };
   const hint = freesSpace ? '' : '; reads and most permanent deletes still work';
   return { code, detail: `too many replicas are out of space${hint}. ${nodeName}: ${detail}` };
 }

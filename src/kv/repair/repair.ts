@@ -16,7 +16,7 @@ import type { LostItems } from '../../common/domain/status/lost-items.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { ObjectKey, Position } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { acceptsRepairs, type SpaceLevel } from '../../common/domain/drives/space-level.ts';
+import { acceptsRepairs, isShortOfSpace, type SpaceLevel } from '../../common/domain/drives/space-level.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -378,10 +378,7 @@ function buildSyncDeps({
     views,
     rules,
     lostBodies: transfers.lostBodies,
-    isShortOfSpace: () => {
-      const { level, lastRejection = null } = store.space.view();
-      return level !== 'ample' || lastRejection !== null;
-    },
+    isShortOfSpace: () => isShortOfSpace(store.space.view()),
     sleeper: transfers.sleeper,
     throttle: transfers.rate.throttleReceive,
     onBytes: transfers.recordReceived,

@@ -49,7 +49,7 @@ import {
   shortenDeadlineIfUnreachable,
   type OperationContext,
 } from './operation-context.ts';
-import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
+import { buildOutOfSpaceRejection, isReclaiming, parseOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
 import type { PendingBody } from '../bodies/write/pending-body.ts';
 
 /** The cluster view and the accepting replicas (`chosenBy`) of the final round, which are reported to the client. */
@@ -689,7 +689,7 @@ function findOutOfSpaceRejection(
   { view, sets, outOfSpaceReplicas }: Round,
   origin: WriteOrigin,
 ): WriteRejection | null {
-  const [first] = outOfSpaceReplicas ?? [];
+  const first = outOfSpaceReplicas?.find(({ rejection }) => isReclaiming(rejection)) ?? outOfSpaceReplicas?.[0];
   const ids = outOfSpaceReplicas?.map(({ id }) => id) ?? [];
   // Nodes that report a full disk still accept writes that free space, so only actual rejections count against those.
   const known = origin === 'frees-space' ? { ...view, overload: NO_OVERLOAD } : view;

@@ -19,6 +19,7 @@ import {
   ZERO_BALLOT,
   type Ballot,
 } from '../../common/domain/registers/ballot.ts';
+import { isShortOfSpace } from '../../common/domain/drives/space-level.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
 import { holdsVersionWithId, PART_PREFIX, VERSION_PREFIX } from '../../common/domain/cluster/restore.ts';
@@ -236,7 +237,7 @@ export class ShardSweeper {
   #getRetentionMs(): number {
     const { store } = this.#deps;
     // During a backup, a release frees no space.
-    const lacksSpace = store.space.view().level !== 'ample' && store.backup?.isRunning !== true;
+    const lacksSpace = isShortOfSpace(store.space.view()) && store.backup?.isRunning !== true;
     const isUrgent = lacksSpace || 2 * store.totals().pinnedShards >= store.pins.pinsMax;
     return Math.min(isUrgent ? (store.backup?.minPinAgeMs ?? 0) : Infinity, this.#options.retentionMs);
   }

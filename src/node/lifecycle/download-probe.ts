@@ -21,7 +21,8 @@ export async function confirmNoDownloads(
   const mayBeRestored =
     (isSpread && members.length > replicas) || (isOverwritten && members.length > 1) || (code?.dataShards ?? 1) > 1;
   if (members.some(({ nodeId }) => unreachable.has(nodeId))) return false;
-  if (overload.full.size === 0 && (mayBeRestored || !(await isHeadUnanimous(caller, layout, name)))) return false;
+  const isSpaceShort = members.some(({ nodeId }) => overload.low.has(nodeId) || overload.full.has(nodeId));
+  if (!isSpaceShort && (mayBeRestored || !(await isHeadUnanimous(caller, layout, name)))) return false;
   const request = { kind: 'download-lease', name, uploadId } as const;
   const outcomes = await Promise.all(
     members.map((member) => caller.call<'download-lease'>(member, request, TIMEOUT_MS)),

@@ -205,8 +205,8 @@ function createDriveRecords(
   caller: PeerCaller,
 ): Pick<NodeComponents, 'history' | 'drives'> & { readonly scope: TaskScope } {
   const measureUsage = (): Omit<CapacitySample, 'atMs'> => {
-    const { totalBytes, freeBytes } = store.space.view();
-    return { usedBytes: totalBytes - freeBytes, bodyBytes: store.totals().bodyBytes };
+    const { totalBytes, netFreeBytes } = store.space.view();
+    return { usedBytes: totalBytes - netFreeBytes, bodyBytes: store.totals().bodyBytes };
   };
   const disk = guard.wrap(deps.disk);
   const history = new CapacityHistory({ clock: deps.clock, disk, directory, measure: measureUsage });
@@ -275,8 +275,10 @@ function createCore(
       isDownloading: async (name, uploadId) => {
         const view = core.member.driver.current();
         // The collector is about to delete parts that a restore may need (download-probe.ts).
-        if (view !== null && view.overload.full.size > 0 && view.layout.members.length > 1)
+        if (view !== null && view.layout.members.length > 1 && store.backup.isRunning) {
+          if (view.overload.full.size === 0) return true;
           store.backup.abort('aborted, because a full drive needs the space of deleted objects');
+        }
         return (await deps.isDownloading?.(name, uploadId)) ?? false;
       },
       listPeers,

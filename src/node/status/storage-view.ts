@@ -37,7 +37,7 @@ export function buildStorageView(
     reserveBytes,
     totalInodes,
     freeInodes,
-    level,
+    netLevel: level,
     limitingResource,
     isStalled,
     ballastBytes,

@@ -76,6 +76,7 @@ export class StagedBodies {
   readonly #linkSources = new LRUCache<BodyId, true>({ maxSize: MAX_LINK_SOURCES, sizeCalculation: () => 1 });
   readonly #sharedPins = new Set<BodyId>();
   #sharedPinBytes = 0;
+  readonly #replacedBytes = { inline: 0, file: 0 };
 
   constructor(options: StagedBodiesOptions) {
     this.#options = options;
@@ -128,6 +129,7 @@ export class StagedBodies {
     this.delete(pin.bodyId);
     this.#pins.set(pin.bodyId, pin);
     this.#pinnedBytes += pin.size;
+    this.#countReplaced(pin, 1);
     if (isShared) this.markShared(pin.bodyId);
     const bodyIds = this.#pinnedKeys.get(pin.key)?.bodyIds ?? new Set();
     this.#pinnedKeys.set(pin.key, { name: pin.name, bodyIds: bodyIds.add(pin.bodyId) });
@@ -169,8 +171,20 @@ export class StagedBodies {
   markShared(bodyId: BodyId): void {
     const pin = this.getPin(bodyId);
     if (pin === null) return void this.#linkSources.set(bodyId, true);
-    if (!this.#sharedPins.has(bodyId)) this.#sharedPinBytes += pin.size;
+    if (this.#sharedPins.has(bodyId)) return;
+    this.#countReplaced(pin, -1);
+    this.#sharedPinBytes += pin.size;
     this.#sharedPins.add(bodyId);
+  }
+
+  /** What the pins of deleted and overwritten values keep, in the log and in files. */
+  get replacedBytes(): { readonly inline: number; readonly file: number } {
+    return this.#replacedBytes;
+  }
+
+  #countReplaced({ bodyId, wasAccepted, at, size }: PinnedShard, sign: 1 | -1): void {
+    if (wasAccepted && !this.#sharedPins.has(bodyId))
+      this.#replacedBytes[at === BODY_IN_FILE ? 'file' : 'inline'] += sign * size;
   }
 
   get unsharedPinBytes(): number {
@@ -274,6 +288,7 @@ export class StagedBodies {
     if (pin === null) return;
     this.#pins.delete(bodyId);
     this.#pinnedBytes -= pin.size;
+    this.#countReplaced(pin, -1);
     if (this.#sharedPins.delete(bodyId)) this.#sharedPinBytes -= pin.size;
     const bodyIds = this.#pinnedKeys.get(pin.key)?.bodyIds;
     if (bodyIds?.delete(bodyId) === true && bodyIds.size === 0) this.#pinnedKeys.delete(pin.key);

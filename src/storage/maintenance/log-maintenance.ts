@@ -47,6 +47,8 @@ export interface LogMaintenanceTuning extends LogCleanerOptions {
 /** A running backup keeps all files, so no round starts until it has ended. */
 export interface BackupHold {
   readonly isRunning: boolean;
+  /** The size of the deleted files that it keeps. */
+  readonly retainedBytes: number;
   /** Set while the files of an ended backup are being deleted. Never rejects. */
   readonly release: Promise<void> | null;
   /** Aborts the backup, if any. */
@@ -132,7 +134,7 @@ export class LogMaintenance {
     const isAwaited = (): boolean => this.#catchUpTask !== null || deps.space.hasDemand;
     this.#cleaner = new LogCleaner({ ...deps, checkpointer: this.checkpointer, isAwaited }, options);
     this.#sleeper = new Sleeper(deps.clock);
-    const usage = trackUsage(deps.log, deps.state.index, this.checkpointer, () => this.usableGarbageBytes);
+    const usage = trackUsage(deps.log, deps.state.index, this.checkpointer, this);
     deps.space.connect(usage, () => this.#onSpaceSample());
     this.#nextRoundPosition = (checkpoint?.measuredPosition ?? 0) + this.#cleaner.intervalBytes;
     deps.state.debt.recentBytes = deps.state.debt.bytes;
@@ -158,17 +160,32 @@ export class LogMaintenance {
     };
   }
 
-  /** Log bytes that no accepted record references, which is the most that compaction could free. */
+  /** Log bytes that no accepted record references, which is the most that compaction could free now. */
   get garbageBytes(): number {
-    return Math.max(0, this.#cleaner.garbageBytes);
+    return this.isHeldByBackup ? 0 : this.#cleaner.garbageBytes;
   }
 
-  /** The part of the garbage that may count as free space. Less than a segment does not justify a round. */
-  get usableGarbageBytes(): number {
+  /** See `StoreUsage`. A shortage also releases the pins of replaced values (shard-sweeper.ts). */
+  get reclaimableBytes(): number {
+    const { state, backup } = this.#deps;
+    const { inline, file } = state.staged.replacedBytes;
+    return this.#compactableBytes + inline + file + (backup.isRunning ? 0 : backup.retainedBytes);
+  }
+
+  get isHeldByBackup(): boolean {
+    return this.#deps.backup.isRunning;
+  }
+
+  /** What a round would free for uploads now. Less than a segment does not justify one, and each needs a checkpoint. */
+  get #compactableBytes(): number {
     const { log, space } = this.#deps;
-    const garbageBytes = this.garbageBytes - this.#stuckGarbageBytes;
+    const garbageBytes = this.#unpinnedGarbageBytes - this.#stuckGarbageBytes;
     const bytes = estimateUsableGarbage(garbageBytes, log.bytes, space.ledger.usage.indexBytes);
-    return bytes < log.segmentBytes ? 0 : bytes;
+    return bytes < log.segmentBytes || !this.#canCheckpoint(space.ballastBytes) ? 0 : bytes;
+  }
+
+  get #unpinnedGarbageBytes(): number {
+    return Math.max(0, this.#cleaner.garbageBytes - this.#deps.state.staged.replacedBytes.inline);
   }
 
   /** Starts a round or a checkpoint if one is due. Called after each durable batch. */
@@ -213,7 +230,7 @@ export class LogMaintenance {
     backup.giveWayIfShort();
     if (backup.release !== null && space.requestRoom(where))
       return this.#sleeper.withTimeout(backup.release, MAX_CATCH_UP_WAIT_MS);
-    if (this.usableGarbageBytes === 0 || !space.requestRoom(where)) return null;
+    if (this.#compactableBytes === 0 || !space.requestRoom(where)) return null;
     backup.giveWay();
     this.#startReclaim();
     return this.#task && this.#sleeper.withTimeout(this.#task, MAX_CATCH_UP_WAIT_MS);
@@ -266,7 +283,7 @@ export class LogMaintenance {
   #onSpaceSample(): void {
     const { clock, space, backup } = this.#deps;
     if (!space.isUnderPressure) return;
-    if (space.shortfallBytes > 0 && this.usableGarbageBytes > 0) backup.giveWay();
+    if (space.shortfallBytes > 0 && this.#compactableBytes > 0) backup.giveWay();
     // Once per compaction, because another program may take whatever is released.
     if (this.#cleaner.counters.compactedSegments !== this.#compactedAtMerge) void this.#makeRoomForMerge();
     if (this.#task === null && space.shortfallBytes > 0 && this.#isReclaimDue()) this.#startReclaim();
@@ -417,7 +434,7 @@ export class LogMaintenance {
     const recordEnd = (): void => {
       this.#lastReclaim = { bytes: space.ledger.usage.usedBytes, at: clock.monotonicNow() };
       const isStuck = space.shortfallBytes > 0 && this.#cleaner.counters.removedSegments === removedSegments;
-      this.#stuckGarbageBytes = isStuck ? this.garbageBytes : 0;
+      this.#stuckGarbageBytes = isStuck ? this.#unpinnedGarbageBytes : 0;
     };
     this.#startRound(() => reclaim().finally(recordEnd));
   }

@@ -18,7 +18,7 @@ export function trackUsage(
   log: WriteAheadLog,
   { tables, totals }: KeyIndex,
   checkpointer: Checkpointer,
-  estimateReclaimableBytes: () => number,
+  maintenance: Pick<StoreUsage, 'reclaimableBytes' | 'isHeldByBackup'>,
 ): StoreUsage {
   const getIndexBytes = (): number => tables.diskBytes + tables.estimateFlushBytes();
   return {
@@ -38,7 +38,10 @@ export function trackUsage(
       return totals.bodyBytes;
     },
     get reclaimableBytes() {
-      return estimateReclaimableBytes();
+      return maintenance.reclaimableBytes;
+    },
+    get isHeldByBackup() {
+      return maintenance.isHeldByBackup;
     },
     get checkpointBytes() {
       return checkpointer.estimateBytes();

@@ -2,6 +2,9 @@
  * Samples the free space and inodes for the ledger (space-ledger.ts), derives the volume's level (space-level.ts), and
  * decides when the ballast grows and shrinks. The process exits if the data directory has disappeared.
  *
+ * The level decides what the store does now. Its *net* level counts reclaimable space as free, and is what peers and
+ * operators see: a write that only the former rejects has to wait, but fits.
+ *
  * When the log hits ENOSPC, the ballast shrinks and the write is retried. If there is no ballast, new changes are
  * rejected and the blocked write is retried until it succeeds, with no restart needed.
  *
@@ -16,12 +19,14 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import {
   maxSpaceLevel,
+  minSpaceLevel,
   isAtLeast,
   computeByteLevel,
   computeInodeLevel,
   computeReserveBytes,
   getLendableBytes,
   MIN_RESERVE_BYTES,
+  RECLAIMING_DETAIL,
   acceptsRepairs,
   type SpaceLevel,
   type VolumeResource,
@@ -76,6 +81,9 @@ export interface SpaceGuardOptions extends SpaceTuning {
 
 export interface SpaceView extends DiskSpace {
   readonly level: SpaceLevel;
+  /** The free bytes and the level if everything were freed that can be freed now. */
+  readonly netFreeBytes: number;
+  readonly netLevel: SpaceLevel;
   /** Uploads are rejected below this many free bytes. */
   readonly reserveBytes: number;
   /** The resource that determines the level. */
@@ -119,13 +127,13 @@ const RESERVE_INODES = 16;
 /** Describes how much of the volume's scarcest resource is free. */
 export function formatFreeSpace({
   limitingResource,
-  freeBytes,
+  netFreeBytes,
   reserveBytes,
   totalInodes,
   freeInodes,
-}: Omit<SpaceView, 'level'>): string {
+}: SpaceView): string {
   if (limitingResource === 'inodes') return `${freeInodes} of ${totalInodes} inodes are free`;
-  return `${Math.floor(freeBytes / MIB)} MiB are free, and the reserve is ${Math.ceil(reserveBytes / MIB)} MiB`;
+  return `${Math.floor(netFreeBytes / MIB)} MiB are free, and the reserve is ${Math.ceil(reserveBytes / MIB)} MiB`;
 }
 
 /** Limits the size of log segments and memtables, so that the ballast suffices for a flush and some compaction. */
@@ -140,12 +148,18 @@ export function fitSizeToVolume(
   return totalBytes === 0 ? maxBytes : Math.min(maxBytes, fittingBytes);
 }
 
+function admits(level: SpaceLevel, source: WriteOrigin): boolean {
+  return source === 'client' ? !isAtLeast(level, 'full') : acceptsRepairs(level);
+}
+
 export class SpaceGuard {
   readonly ledger: SpaceLedger;
   readonly #deps: SpaceGuardDeps;
   readonly #options: SpaceGuardOptions;
   #space: DiskSpace = { totalBytes: 0, freeBytes: 0, totalInodes: 0, freeInodes: 0 };
   #levels: Readonly<Record<VolumeResource, SpaceLevel>> = { bytes: 'ample', inodes: 'ample' };
+  /** As of the last sample. */
+  #sampledNetLevel: SpaceLevel = 'ample';
   /** The last sample whose free bytes were below the threshold of the level, as opposed to within its hysteresis. */
   #belowThresholdAt: MonotonicMs | null = null;
   /** Whether the log has hit ENOSPC since the last sample. */
@@ -193,6 +207,17 @@ export class SpaceGuard {
 
   get level(): SpaceLevel {
     return this.#isLogOutOfSpace ? 'read-only' : maxSpaceLevel([this.#levels.bytes, this.#levels.inodes]);
+  }
+
+  /** Follows deletes at once, without waiting for a sample. */
+  get netLevel(): SpaceLevel {
+    const { level, ledger } = this;
+    if (level === 'ample' || this.#isLogOutOfSpace) return level;
+    const { totalBytes, freeBytes } = this.#space;
+    const netBytes = Math.max(0, freeBytes + ledger.reclaimableBytes - ledger.committedBytes);
+    const volume = { totalBytes, freeBytes: netBytes, reserveBytes: this.#reserveBytes };
+    const bytes = computeByteLevel(volume, this.#sampledNetLevel);
+    return minSpaceLevel([level, maxSpaceLevel([bytes, this.#levels.inodes])]);
   }
 
   get isStalled(): boolean {
@@ -304,10 +329,12 @@ export class SpaceGuard {
       this.#fileCheckedAt = now;
     }
     const { freeBytes, totalInodes, freeInodes } = this.#space;
-    if (!fits()) return `the remaining ${Math.floor(freeBytes / MIB)} MiB on the volume are reserved for deletes`;
     if (this.#lacksInodes)
       return `the remaining ${freeInodes} of ${totalInodes} inodes on the volume are reserved for deletes`;
-    return null;
+    if (fits()) return null;
+    if (purpose === 'transfer' && this.ledger.getSpareBytes(purpose, this.ledger.reclaimableBytes) >= bytes)
+      return RECLAIMING_DETAIL;
+    return `the remaining ${Math.floor(freeBytes / MIB)} MiB on the volume are reserved for deletes`;
   }
 
   fitSize(unit: keyof typeof UNITS_PER_BALLAST, maxBytes: number): number {
@@ -325,6 +352,8 @@ export class SpaceGuard {
     return {
       ...this.#space,
       level: this.level,
+      netFreeBytes: Math.min(this.#space.totalBytes, this.#space.freeBytes + this.ledger.reclaimableBytes),
+      netLevel: this.netLevel,
       reserveBytes: Math.ceil(this.ledger.getFloor('upload')),
       limitingResource: isAtLeast(bytes, inodes) ? 'bytes' : 'inodes',
       lastRejection: this.#findRejection(REJECTION_REPORT_TTL_MS),
@@ -336,11 +365,9 @@ export class SpaceGuard {
   /** Returns DHT_ERR_DISK_FULL if the volume is too full for writes from `source`, or else null. */
   checkCapacity(source: WriteOrigin): DhtError | null {
     this.#onWrite();
-    if (source === 'frees-space') return null;
-    const isAllowed = source === 'client' ? !isAtLeast(this.level, 'full') : acceptsRepairs(this.level);
-    return isAllowed
-      ? null
-      : new DhtError('DHT_ERR_DISK_FULL', `the volume is nearly full: ${formatFreeSpace(this.view())}`);
+    if (source === 'frees-space' || admits(this.level, source)) return null;
+    if (admits(this.netLevel, 'client')) return new DhtError('DHT_ERR_DISK_FULL', RECLAIMING_DETAIL);
+    return new DhtError('DHT_ERR_DISK_FULL', `the volume is nearly full: ${formatFreeSpace(this.view())}`);
   }
 
   recordRejection(detail: string): void {
@@ -465,13 +492,12 @@ export class SpaceGuard {
   }
 
   async #sample(): Promise<void> {
-    const { log, isPresent, onFailure } = this.#deps;
+    const { isPresent, onFailure } = this.#deps;
     if (!(await isPresent())) {
       // Further writes would go to unreachable files.
       onFailure(new Error('the data directory was deleted or its volume was unmounted'));
       return;
     }
-    const previousLevel = this.level;
     await this.#measure();
     const space = this.#space;
     const reserveBytes = this.#reserveBytes;
@@ -484,15 +510,21 @@ export class SpaceGuard {
       inodes: computeInodeLevel(space.totalInodes, space.freeInodes, this.#levels.inodes),
     };
     this.#isLogOutOfSpace = this.isStalled;
-    const { level } = this;
-    this.#updatePressure(maxSpaceLevel([level, actual]));
+    this.#updatePressure(maxSpaceLevel([this.level, actual]));
     this.#onSample?.();
     const { neededBallastBytes, usage } = this.ledger;
     const urgentBytes = Math.max(neededBallastBytes, Math.min(usage.storedBytes, URGENT_BALLAST_BYTES));
     this.#startBallastWrite(Math.floor(urgentBytes / MIB) * MIB, 0);
     if (!this.#isStarting) this.#startBallastWrite();
-    if (level === previousLevel) return;
-    const fields = { volumeLevel: level, ...space };
+    this.#logNetLevel();
+  }
+
+  #logNetLevel(): void {
+    const { log } = this.#deps;
+    const level = this.netLevel;
+    if (level === this.#sampledNetLevel) return;
+    this.#sampledNetLevel = level;
+    const fields = { volumeLevel: level, ...this.#space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
     else if (level === 'low') log.warn(`The volume is low on space: ${formatFreeSpace(this.view())}`, fields);
     else log.info('The volume has enough free space again', fields);

@@ -19,8 +19,10 @@ export interface StoreUsage {
   readonly indexBytes: number;
   /** The size of the stored objects. */
   readonly storedBytes: number;
-  /** The garbage that compaction is expected to free on demand. */
+  /** The deleted data that is expected to be freed on demand. */
   readonly reclaimableBytes: number;
+  /** Whether freeing it would abort a backup. */
+  readonly isHeldByBackup: boolean;
   /** What the next checkpoint writes. */
   readonly checkpointBytes: number;
   /** What the index needs before compaction can free anything. */
@@ -80,6 +82,7 @@ const NO_USAGE: StoreUsage = {
   indexBytes: 0,
   storedBytes: 0,
   reclaimableBytes: 0,
+  isHeldByBackup: false,
   checkpointBytes: 0,
   headroomBytes: 0,
   mergeBytes: 0,
@@ -184,6 +187,11 @@ export class SpaceLedger {
     return this.#getFloor(purpose);
   }
 
+  /** What the nodes of the volume can free now, assuming that the others can free as much as this one. */
+  get reclaimableBytes(): number {
+    return this.#usage.isHeldByBackup ? 0 : this.#nodeCount * this.#usage.reclaimableBytes;
+  }
+
   /** Returns how far uploads may go below a floor, because they are waiting for compaction to restore it. */
   getCredit(purpose: 'upload' | 'transfer'): number {
     return Math.min(this.#usage.reclaimableBytes, CREDIT_FRACTION * this.#getFloor(purpose));
@@ -192,7 +200,7 @@ export class SpaceLedger {
   /**
    * Returns the bytes that the purpose may write. They are negative below its floor.
    *
-   * @param releasedBytes - Assumes that this much ballast has been released.
+   * @param releasedBytes - Assumes that this much has been freed.
    */
   getSpareBytes(purpose: Exclude<Purpose, DeletePurpose>, releasedBytes = 0): number {
     const freeBytes = this.#sample.freeBytes + releasedBytes - this.unsampledBytes;

@@ -725,6 +725,38 @@ tests:
       - { series: 'dht_storage_disk_reserve_bytes{namespace="s",job="dht",instance="a"}', values: '50x500' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtDiskNearlyFull does not fire while deleted space can be freed
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '50x700' }
+      - { series: 'dht_storage_disk_reclaimable_bytes{namespace="s",job="dht",instance="a"}', values: '300x700' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x700' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtDiskNearlyFull fires if too little can be freed
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '50x700' }
+      - { series: 'dht_storage_disk_reclaimable_bytes{namespace="s",job="dht",instance="a"}', values: '30x700' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x700' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtDiskFillingUp does not fire while only deleted space grows
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '400-0.5x700' }
+      - { series: 'dht_storage_disk_reclaimable_bytes{namespace="s",job="dht",instance="a"}', values: '0+0.5x700' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x700' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskFillingUp",alertstate="firing"}) or vector(0)', eval_time: 10h, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtDiskFillingUp fires while uploads use up the deleted space
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '90x700' }
+      - { series: 'dht_storage_disk_reclaimable_bytes{namespace="s",job="dht",instance="a"}', values: '350-0.5x700' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '1000x700' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskFillingUp",alertstate="firing"}) or vector(0)', eval_time: 10h, exp_samples: [{ labels: '{}', value: 1 }] }
   - name: DhtDiskFillingUp fires
     interval: 1m
     input_series:

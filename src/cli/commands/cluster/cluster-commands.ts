@@ -358,7 +358,9 @@ function formatStatus(ring: Status, showsRing = false): string[] {
 function formatReclaimableBytes(bytes: number): string[] {
   // Every log has a little garbage.
   if (bytes < 2 ** 20) return [];
-  return [`Reclaimable: up to ${formatBytes(bytes)} on all drives. It is freed when uploads need the space.`];
+  return [
+    `Reclaimable: up to ${formatBytes(bytes)} on all drives. It counts as free, and is freed when uploads need it.`,
+  ];
 }
 
 export function formatS3Profile(profile: string | null): string {

@@ -51,6 +51,9 @@ const MAX_SIZE_DRIFT = 0.05;
 /** Free space (one log segment) that no body file may use, so that deletes and Paxos promises can still be logged. */
 export const MIN_RESERVE_BYTES = 64 * MIB;
 
+/** Starts the detail of a rejection that ends once deleted data is freed. A fault has no field for that. */
+export const RECLAIMING_DETAIL = 'the space of deleted objects is being freed';
+
 /** Stands for any larger size, such as the 8 EiB of Amazon EFS, which peer messages and JSON cannot carry. */
 export const MAX_VOLUME_BYTES = Number.MAX_SAFE_INTEGER;
 
@@ -131,8 +134,20 @@ export function acceptsRepairs(level: SpaceLevel): boolean {
   return level !== 'read-only';
 }
 
+/** A small volume rejects body files while its level is still ample (MIN_RESERVE_BYTES). */
+export function isShortOfSpace(volume: {
+  readonly level: SpaceLevel;
+  readonly lastRejection?: string | null;
+}): boolean {
+  return volume.level !== 'ample' || (volume.lastRejection ?? null) !== null;
+}
+
 export function maxSpaceLevel(levels: readonly SpaceLevel[]): SpaceLevel {
   return SPACE_LEVELS.findLast((level) => levels.includes(level)) ?? 'ample';
+}
+
+export function minSpaceLevel(levels: readonly SpaceLevel[]): SpaceLevel {
+  return SPACE_LEVELS.find((level) => levels.includes(level)) ?? 'ample';
 }
 
 /** Whether `level` is at least as full as `threshold`. */

@@ -35,7 +35,7 @@ import { JointQuorum } from '../../register/joint-quorum.ts';
 import { createShardQuorum } from '../../register/shard-count.ts';
 import { findMember, toTarget, type ReplicaSets } from '../../../cluster/ring/placement.ts';
 import { UploadSender, type UploadSenderDeps, type UploadSenderOptions } from './upload-sender.ts';
-import { buildOutOfSpaceRejection, type WriteRejection } from '../rejection.ts';
+import { buildOutOfSpaceRejection, isReclaiming, type WriteRejection } from '../rejection.ts';
 
 export interface UploadFanOutDeps extends Omit<UploadSenderDeps, 'onChange'> {
   readonly rules: Rules;
@@ -220,8 +220,11 @@ export class UploadFanOut {
   }
 
   #rejectWithoutQuorum(): FanOutResult {
-    for (const { name, sender } of this.#replicas)
-      if (sender.outOfSpace !== null) return this.#reject(buildOutOfSpaceRejection(name, sender.outOfSpace));
+    const rejections = this.#replicas.flatMap(({ name, sender }) =>
+      sender.outOfSpace === null ? [] : buildOutOfSpaceRejection(name, sender.outOfSpace),
+    );
+    const rejection = rejections.find(isReclaiming) ?? rejections[0];
+    if (rejection !== undefined) return this.#reject(rejection);
     return this.#reject({ code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas accepted the object data' });
   }
 

@@ -2,7 +2,7 @@
  * Gauges for cluster state, ownership, storage and rebalancing, computed on each scrape. A register is the Paxos state
  * of one key, and the ballast is a file that reserves disk space.
  */
-import type { DiskSpace } from '../../../common/ports/disk.ts';
+import type { SpaceView } from '../../../storage/space/space-guard.ts';
 import { declareLabels, type Meter } from '../../../common/ports/meter.ts';
 import { majoritySize } from '../../../common/domain/cluster/quorum.ts';
 import { isSameFileSystem } from '../../../common/domain/drives/space-level.ts';
@@ -14,7 +14,7 @@ export interface NodeGaugeSnapshot {
   readonly node: NodeView;
   readonly ring: RingView;
   readonly space: StorageView;
-  readonly disk: DiskSpace;
+  readonly disk: SpaceView;
   readonly totals: StoreTotals;
   readonly diskUsedBytes: number;
   readonly startedAtMs: number;
@@ -176,6 +176,11 @@ const VOLUME_GAUGES: readonly Gauge[] = [
     name: 'dht_storage_disk_available_bytes',
     help: 'Space on the data volume available to an unprivileged process.',
     value: ({ space }) => space.freeBytes,
+  },
+  {
+    name: 'dht_storage_disk_reclaimable_bytes',
+    help: 'Space of deleted objects on the data volume that is freed when uploads need it; 0 during a backup.',
+    value: ({ disk }) => disk.netFreeBytes - disk.freeBytes,
   },
   {
     name: 'dht_storage_disk_nodes',

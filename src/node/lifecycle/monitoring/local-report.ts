@@ -215,11 +215,11 @@ export class LocalReporter {
 
   #describeSpace(): Pick<MemberReport, 'totalBytes' | 'freeBytes' | 'reserveBytes' | 'space' | 'isReserveExhausted'> {
     const { store } = this.#components;
-    const { totalBytes, freeBytes, reserveBytes, level, isStalled } = store.space.view();
-    const space = isStalled ? 'read-only' : level;
+    const { totalBytes, netFreeBytes, reserveBytes, netLevel, isStalled } = store.space.view();
+    const space = isStalled ? 'read-only' : netLevel;
     return {
       totalBytes,
-      freeBytes,
+      freeBytes: netFreeBytes,
       reserveBytes,
       space,
       ...(store.space.isReserveExhausted && { isReserveExhausted: true }),

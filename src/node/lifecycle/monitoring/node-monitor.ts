@@ -167,10 +167,11 @@ export class NodeMonitor {
   }
 
   #getDiskHealth(): DiskHealth {
-    const { totalBytes, freeBytes, level } = this.#components.store.space.view();
+    const { totalBytes, netFreeBytes, netLevel, lastRejection } = this.#components.store.space.view();
     return {
-      diskUsed: totalBytes === 0 ? 0 : 1 - freeBytes / totalBytes,
-      space: level,
+      diskUsed: totalBytes === 0 ? 0 : 1 - netFreeBytes / totalBytes,
+      // Peers delete the parts of deleted objects early for a node that is low (download-probe.ts).
+      space: netLevel === 'ample' && lastRejection !== null ? 'low' : netLevel,
       isDiskSlow: this.#components.diskMonitor.isSlow,
     };
   }

@@ -33,13 +33,12 @@ export async function buildCapacityReply(
   history: CapacityHistory,
   listed: readonly string[] | null,
 ): Promise<CapacityReply> {
-  const { totalBytes, freeBytes, reserveBytes, fileSystemId = 0 } = store.space.view();
+  const { totalBytes, netFreeBytes, reserveBytes, fileSystemId = 0 } = store.space.view();
   const incoming = catchUp.progress();
   return {
     kind: 'capacity-reply',
     totalBytes,
-    // The log keeps scattered garbage until it is needed, which must not block a join or a drain.
-    freeBytes: Math.min(totalBytes, freeBytes + store.maintenance.usableGarbageBytes),
+    freeBytes: netFreeBytes,
     bodyBytes: store.totals().bodyBytes,
     rangesLeft: incoming?.rangesLeft ?? 0,
     bytesLeft: (incoming?.bytesLeft ?? 0) + (cleanup.progress()?.bytesLeft ?? 0),

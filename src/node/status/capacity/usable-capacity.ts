@@ -51,7 +51,10 @@ export function computeUsableCapacity(
     storedShare += currentShares.get(nodeId) ?? 0;
     const heldBytes = sumSharing(volumes, volume, (id) => volumes.get(id)?.storedBytes ?? 0);
     const share = sumSharing(volumes, volume, (id) => finalShares.get(id) ?? 0);
-    const roomBytes = Math.max(0, heldBytes + volume.freeBytes - getUnusableBytes(volume));
+    // Each node of a file system assumes that the others can reclaim as much as it can, which is true on average.
+    const freeBytes =
+      sumSharing(volumes, volume, (id) => volumes.get(id)?.freeBytes ?? 0) / sumSharing(volumes, volume, () => 1);
+    const roomBytes = Math.max(0, heldBytes + freeBytes - getUnusableBytes(volume));
     const bytes = hasFixedSize(volume.totalBytes) ? roomBytes / share : MAX_VOLUME_BYTES;
     if (finalShares.get(nodeId) && bytes < (limit?.bytes ?? Infinity)) limit = { bytes, name };
   }

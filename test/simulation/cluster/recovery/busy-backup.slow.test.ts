@@ -6,6 +6,7 @@ import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
 import { scanRecords } from '../../../../src/model/records/scan.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
+import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import { AUTHZ, listVersions, putCoded, putMultipart, readNullVersion } from '../../../support/backup-objects.ts';
 import { runWithBackup, type Backup } from '../../../support/coded-backup.ts';
 import { BUCKET } from '../../../support/store-fixture.ts';
@@ -90,6 +91,10 @@ test('a backup fails if the parts of a deleted object are freed early for a full
     const probe = () =>
       backup.getService().confirmNoDownloads({ name: AUTHZ.name, id: 'a', isSpread: false, isOverwritten: true });
     await begin(backup);
+    expect(await probe()).toBe(false);
+    const store = backup.scenario.getInstance(backup.scenario.getNode('node:1')).store as LocalStore;
+    store.space.recordRejection('a large upload did not fit');
+    await backup.scenario.sleep(5_000);
     expect(await probe()).toBe(false);
     backup.nodes[0]?.disk.setUsedFraction(0.999);
     await backup.scenario.sleep(20_000);

@@ -14,6 +14,7 @@ function probe({
   isSpread = true,
   isOverwritten = false,
   isFull = false,
+  isLow = false,
 }): Promise<boolean> {
   const call = ({ nodeId }: PeerTarget, { kind }: { kind: string }): Promise<unknown> => {
     const state = nodeId === node(3) ? last : 'idle';
@@ -28,7 +29,7 @@ function probe({
     [{ end: 1 as Position, old: ids, new: ids, replicaStartEpochs: new Map() }],
     { replicas },
   );
-  const overload = { ...NO_OVERLOAD, full: new Set(isFull ? [node(2)] : []) };
+  const overload = { ...NO_OVERLOAD, full: new Set(isFull ? [node(2)] : []), low: new Set([node(isLow ? 2 : 9)]) };
   const view = { self: node(1), layout, unreachable: new Set([]), overload };
   return confirmNoDownloads({ call } as unknown as PeerCaller, view, { name: 'b/k', id: 'u', isSpread, isOverwritten });
 }
@@ -40,6 +41,7 @@ test.each([
   [{ last: 'behind' }, false],
   [{ isOverwritten: true }, false],
   [{ isOverwritten: true, isFull: true }, true],
+  [{ isOverwritten: true, isLow: true }, true],
   [{ replicas: 2 }, false],
   [{ replicas: 2, isSpread: false }, true],
   [{ replicas: 2, isFull: true }, true],

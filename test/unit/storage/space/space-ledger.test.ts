@@ -13,6 +13,7 @@ function createLedger(freeBytes: number, nodeCount = 1) {
     indexBytes: 0,
     storedBytes: 0,
     reclaimableBytes: 0,
+    isHeldByBackup: false,
     checkpointBytes: 0,
     headroomBytes: 0,
     mergeBytes: 0,
