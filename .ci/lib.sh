@@ -72,35 +72,6 @@ use_quick_go_builds() {
   export -f go
 }
 
-# Compiles the cluster tooling with the CPU time that the steps leave unused. It starts and installs no service, and may
-# fail: the steps build whatever is missing. With the tooling's own flags, `go list -export` fills Go's build cache.
-start_precompiling() {
-  uses_cluster_tooling && has go && has chrt || return 0
-  # For prepare_cluster, which must not take apt's lock.
-  (for program in buildah debootstrap jq; do apt_install $program $program; done)
-  (
-    use_quick_go_builds
-    # shellcheck disable=SC2016
-    exec timeout 4000 chrt --idle 0 bash -c '
-      "$1/tools" helm
-      [ ! -x "$2/bin/devkube" ] || exit
-      export CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false -mod=readonly"
-      for module in "$1" "$1/coredns"; do go -C "$module" list -export -deps . >/dev/null; done
-    ' precompile "$kube" "$kube_state"
-  ) </dev/null >"$reports/precompile.log" 2>&1 &
-  precompiler=$!
-  trap stop_precompiling EXIT
-}
-
-# Go's cache keeps the packages that are complete.
-stop_precompiling() {
-  [ -n "${precompiler:-}" ] || return 0
-  # The process may have exited long ago, and its ID been reused.
-  if jobs -pr | grep -qx "$precompiler"; then kill "$precompiler"; fi
-  wait "$precompiler" || true
-  precompiler=
-}
-
 # start_preparations STEP... Runs each prepare_STEP with the CPU time that the steps leave unused. A preparation may
 # fail: its step does whatever is left, and reports the error.
 start_preparations() {
@@ -126,15 +97,11 @@ wait_for_preparations() {
   done
 }
 
-# The tooling builds its own base image, which has a different digest.
-build_image() {
-  timeout 4000 "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
-}
-
 # Starts the tooling's cluster unless it is running.
 start_cluster() {
   (use_quick_go_builds && "$kube/up")
-  build_image
+  # The tooling builds its own base image, which has a different digest.
+  timeout 1200 "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
 }
 
 load_image_into_kind() {
@@ -235,6 +202,19 @@ record_result() {
   [ "$step_not_run" = 0 ] || result+=", $step_not_run not run"
 }
 
+# Prints the ten test files of this run that took the longest.
+list_slowest_files() {
+  node - "$reports" <<'JS'
+const { globSync, readFileSync } = require('node:fs');
+const { relative } = require('node:path');
+const files = globSync(`${process.argv[2]}/*.json`)
+  .flatMap((report) => JSON.parse(readFileSync(report, 'utf8')).testResults)
+  .map(({ name, startTime, endTime }) => ({ name, seconds: Math.round((endTime - startTime) / 1000) }))
+  .sort((a, b) => b.seconds - a.seconds);
+for (const { name, seconds } of files.slice(0, 10)) console.log(`${String(seconds).padStart(5)} s  ${relative('', name)}`);
+JS
+}
+
 # run_steps [STEP...]
 run_steps() {
   read -ra disabled <<<"${CI_SKIP:-}"
@@ -247,7 +227,6 @@ run_steps() {
   rm -rf "$reports"
   mkdir -p "$reports"
   if [ $# = 0 ] || [ ! -d node_modules ]; then npm ci || { echo "0 passed, 1 failed" && exit 1; }; fi
-  if [ $# = 0 ] && [[ " ${disabled[*]} " != *" cluster "* ]]; then start_precompiling; fi
 
   passed=0
   failed=0
@@ -256,10 +235,7 @@ run_steps() {
   local -A preparations=()
   for step in "${steps[@]}"; do
     started=$SECONDS
-    case $step in
-    cluster*) wait_for_preparations "${steps[@]}" && stop_precompiling ;;
-    *) wait_for_preparations "$step" ;;
-    esac
+    wait_for_preparations "$step"
     if [[ " ${disabled[*]} " == *" $step "* ]]; then
       result="disabled by CI_SKIP"
     elif [ -n "$blocker" ]; then
@@ -282,6 +258,9 @@ run_steps() {
   done
 
   wait_for_preparations "${steps[@]}"
+
+  echo "=== slowest files"
+  list_slowest_files
 
   # Last, because CI services truncate long logs.
   [ ! -e "$reports/not-passed.txt" ] || cat "$reports/not-passed.txt"

@@ -42,6 +42,14 @@ test.each([
   expect(runStep('true')).toEqual([result]);
 });
 
+test('the ten slowest files of all steps are listed', () => {
+  const toResult = (seconds: number) => ({ name: `${ROOT}/${seconds}.ts`, startTime: 0, endTime: 1000 * seconds });
+  for (const [step, times] of Object.entries({ first: [1, 3, 5, 7, 9, 11], second: [2, 4, 6, 8, 10, 12] }))
+    writeFileSync(path.join(directory, `${step}.json`), JSON.stringify({ testResults: times.map(toResult) }));
+  const lines = runStep('list_slowest_files').slice(0, -1);
+  expect(lines.map((line) => line.trim())).toEqual([12, 11, 10, 9, 8, 7, 6, 5, 4, 3].map((n) => `${n} s  ${n}.ts`));
+});
+
 test('a cluster step is not run if no context is named', () => {
   expect(runStep('select_cluster; echo ran')).toEqual([expect.stringMatching(/^not run: .*TEST_KUBE_CONTEXT/)]);
 });
