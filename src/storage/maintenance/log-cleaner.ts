@@ -232,7 +232,8 @@ export class LogCleaner {
     return planPass(candidates, {
       minLiveFraction,
       shortfallBytes,
-      preferredBytes: Math.min(passBytes, COPY_FRACTION * spareBytes),
+      // The nodes of a volume run short together.
+      preferredBytes: Math.min(passBytes, (COPY_FRACTION * spareBytes) / ledger.nodeCount),
       maxBytes,
       overheadBytes: COPY_FRACTION * (maxBytes - ledger.usage.mergeBytes / MAX_SPACE_FRACTION),
     });

@@ -212,7 +212,7 @@ export class SpaceGuard {
   /** Follows deletes at once, without waiting for a sample. */
   get netLevel(): SpaceLevel {
     const { level, ledger } = this;
-    if (level === 'ample' || this.#isLogOutOfSpace) return level;
+    if (level === 'ample' || this.isStalled || ledger.reclaimableBytes === 0) return level;
     const { totalBytes, freeBytes } = this.#space;
     const netBytes = Math.max(0, freeBytes + ledger.reclaimableBytes - ledger.committedBytes);
     const volume = { totalBytes, freeBytes: netBytes, reserveBytes: this.#reserveBytes };
@@ -256,7 +256,7 @@ export class SpaceGuard {
     const fileFloorBytes = where === 'file' ? ledger.getFloor('transfer') + FILE_SAMPLE.maxBytes : 0;
     const floorBytes = Math.max(ledger.getFloor('upload'), fileFloorBytes);
     // The other nodes of the volume receive about as much.
-    const othersBytes = ((this.#options.directoryCount ?? 1) - 1) * ledger.unsampledBytes;
+    const othersBytes = (ledger.nodeCount - 1) * ledger.unsampledBytes;
     const freeBytes = ledger.getFloor('upload') + ledger.getSpareBytes('upload') - othersBytes;
     if (freeBytes >= FREE_SPACE_GOAL.trigger * floorBytes) return false;
     this.#demand = { bytes: FREE_SPACE_GOAL.usual * floorBytes, at: this.#deps.clock.monotonicNow() };
@@ -575,7 +575,7 @@ export class SpaceGuard {
   #getBallastRoom(): number {
     if (this.#isLogOutOfSpace || this.isStalled) return 0;
     if (!isAtLeast(this.level, 'full')) return Infinity;
-    const shareBytes = (this.#freeBytes - this.#getBallastTarget() / 2) / (this.#options.directoryCount ?? 1);
+    const shareBytes = (this.#freeBytes - this.#getBallastTarget() / 2) / this.ledger.nodeCount;
     return Math.floor(shareBytes - this.ledger.usage.headroomBytes);
   }
 

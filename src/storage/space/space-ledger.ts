@@ -91,7 +91,7 @@ const NO_USAGE: StoreUsage = {
 };
 
 export class SpaceLedger {
-  readonly #nodeCount: number;
+  readonly nodeCount: number;
   #usage = NO_USAGE;
   #sample: SpaceSample;
   #committedBytes = 0;
@@ -108,7 +108,7 @@ export class SpaceLedger {
 
   /** @param nodeCount - The nodes on the file system. They hold about as many keys each, and fill it together. */
   constructor(nodeCount: number, sample: SpaceSample) {
-    this.#nodeCount = nodeCount;
+    this.nodeCount = nodeCount;
     this.#sample = sample;
     this.recordSample(sample);
   }
@@ -134,7 +134,7 @@ export class SpaceLedger {
     this.#sample = sample;
     this.#fileStepEnd = -Infinity;
     // With many objects, the index outgrows its half of the reserve.
-    const indexBytes = this.#nodeCount * (headroomBytes + backlogBytes) - sample.reserveBytes / 2;
+    const indexBytes = this.nodeCount * (headroomBytes + backlogBytes) - sample.reserveBytes / 2;
     this.#committedBytes = Math.max(0, sample.ballastTargetBytes - sample.ballastBytes) + Math.max(0, indexBytes);
     if (!sample.isUnderPressure) this.#copiedBytes = this.#peakBytes = 0;
     const availableBytes = this.#deleteBytes;
@@ -153,7 +153,7 @@ export class SpaceLedger {
     if (this.unsampledBytes <= this.#fileStepEnd) return true;
     const stepEnd = this.unsampledBytes + FILE_STEP_BYTES;
     const floorBytes = Math.max(this.#getFloor('upload'), this.#getFloor('transfer') + FILE_STEP_BYTES);
-    const leftBytes = this.#sample.freeBytes - this.#grantedBytes - this.#nodeCount * stepEnd;
+    const leftBytes = this.#sample.freeBytes - this.#grantedBytes - this.nodeCount * stepEnd;
     if (leftBytes >= 2 * floorBytes) this.#fileStepEnd = stepEnd;
     return false;
   }
@@ -189,7 +189,7 @@ export class SpaceLedger {
 
   /** What the nodes of the volume can free now, assuming that the others can free as much as this one. */
   get reclaimableBytes(): number {
-    return this.#usage.isHeldByBackup ? 0 : this.#nodeCount * this.#usage.reclaimableBytes;
+    return this.#usage.isHeldByBackup ? 0 : this.nodeCount * this.#usage.reclaimableBytes;
   }
 
   /** Returns how far uploads may go below a floor, because they are waiting for compaction to restore it. */
@@ -241,7 +241,7 @@ export class SpaceLedger {
 
   /** The ballast, and this node's share of the free bytes. */
   get #deleteBytes(): number {
-    return this.#sample.freeBytes / this.#nodeCount + this.#sample.ballastBytes;
+    return this.#sample.freeBytes / this.nodeCount + this.#sample.ballastBytes;
   }
 
   #getFloor(purpose: Purpose, assumed?: Partial<FloorInputs>): number {

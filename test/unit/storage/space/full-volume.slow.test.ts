@@ -277,6 +277,18 @@ describe('a shared volume', () => {
     expect(logBytes - store.totals().logBytes).toBeGreaterThan(offeredBytes);
   });
 
+  test('is not filled by the compactions of its nodes', async () => {
+    const { store, space, clock } = await openShared(8192, { directoryCount: 4 });
+    for (let n = 1; n <= 200; n++) await put(store, n, 20_000);
+    for (let n = 4; n <= 200; n += 4)
+      await store.registers.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+    const reserve = jest.spyOn(store.space.ledger, 'tryReserve');
+    space.freeBytes = 2 * MIB;
+    await passTime(clock);
+    expect(reserve).toHaveBeenCalled();
+    expect(4 * Math.max(...reserve.mock.calls.map(([bytes]) => bytes))).toBeLessThan(space.freeBytes);
+  });
+
   test('that has no space for the lock gives up a part of the ballast to start', async () => {
     const clock = createTestClock();
     const disk = createDisk(256 * MIB).boot();

@@ -82,6 +82,18 @@ test.each([
   expect(capacity?.totalBytes).toBe(Math.floor(mib * MIB));
 });
 
+test('a shared file system has the mean of the free bytes that its nodes estimate', () => {
+  const layout = bootstrap(buildNodes(0, [1, 1, 1]));
+  const measure = (freeMib: readonly number[]): unknown => {
+    const volumes = [...buildVolumes([1000, 1000, 1000], 100)].map(
+      ([id, it], i) => [id, { ...it, fileSystemId: 1, freeBytes: (freeMib[i] ?? 0) * MIB }] as const,
+    );
+    return computeUsableCapacity(layout, new Map(volumes));
+  };
+  expect(measure([200, 400, 600])).toEqual(measure([400, 400, 400]));
+  expect(measure([200, 400, 600])).not.toEqual(measure([200, 200, 200]));
+});
+
 test('elastic volumes limit nothing, overflow no sum and need no weight', () => {
   const layout = { ...bootstrap(buildNodes(0, [1, 1, 1, 1])), code: { dataShards: 2, parityShards: 1 } };
   const elastic = Array<number>(3).fill(MAX_VOLUME_BYTES / MIB);
