@@ -13,13 +13,14 @@ import { getObjectOwner } from '../../model/objects/authorizer.ts';
 import type { ListPageRequest } from '../../model/objects/listings.ts';
 import { getImportOrigin, type ObjectMetadata, type Version } from '../../model/records/object-version.ts';
 import { estimateListingBytes, estimatePolicyBytes } from '../http/admission/request-memory.ts';
+import { NOT_IN_XML } from '../../common/domain/text/xml-characters.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
 import { buildOwnerNode } from './acl-document.ts';
 import { formatIsoDate } from './dates.ts';
 import type { S3Request } from './s3-request.ts';
 import { encodeTagQuery } from './tag-document.ts';
 import { loadDisplayNames } from './user-lookup.ts';
-import { NOT_IN_XML, type XmlNode } from './xml.ts';
+import type { XmlNode } from './xml.ts';
 
 const MAX_KEYS = 1000;
 /** An entry with metadata and tags can be this many times as large as one without, so such a page is shorter. */

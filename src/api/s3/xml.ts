@@ -5,6 +5,7 @@
 import sax from 'sax';
 import { decodeText } from '../../common/domain/text/decode-text.ts';
 import { CONTROL_REFERENCES, stripDeclaration } from '../../common/domain/text/lenient-xml.ts';
+import { NOT_IN_XML } from '../../common/domain/text/xml-characters.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
 import { TextWriter, type Escapes } from './text-writer.ts';
 import { ROOT_ALIASES, XML_SCHEMAS, type ChildRule, type Content, type XmlDocumentName } from './xml-schemas.ts';
@@ -23,9 +24,6 @@ export const XML_DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n';
 const NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
 /** `strictEntities` stops sax from expanding HTML entities. */
 const PARSER_OPTIONS = { xmlns: false, trim: false, position: false, strictEntities: true } as const;
-
-/** Characters that XML 1.0 cannot represent. Clients fail to parse a response that contains one. */
-export const NOT_IN_XML = /[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]/;
 
 /** A parsed element that conforms to its schema. Namespace prefixes are removed from element names. */
 export class XmlElement {

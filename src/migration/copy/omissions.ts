@@ -1,4 +1,5 @@
 /** Reports what an import cannot carry over although every listed version was copied. */
+import { hasReplicationMarker } from '../../common/domain/http/replication-marker.ts';
 import { CARRIED_HEADER } from '../../common/domain/http/replication-types.ts';
 import { SSE_HEADER, type Message } from '../../common/s3-client/s3-client.ts';
 import { ignoreStatus } from '../../common/s3-client/s3-error.ts';
@@ -23,6 +24,7 @@ export async function reportUnportableAttributes(
     object.headers.get('x-amz-object-lock-event-hold') === 'ON' &&
       'it is copied without its event hold, which dht does not support; set a legal hold instead',
     object.headers.has(CARRIED_HEADER) &&
+      hasReplicationMarker(object.headers) &&
       'it is copied without the metadata or tags that replication has encoded; use "dht replication restore" instead',
     await findAclProblem(run, object),
   ].filter((reason) => reason !== false);

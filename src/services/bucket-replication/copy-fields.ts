@@ -5,14 +5,19 @@
 import { isUtf8 } from 'node:buffer';
 import { hash } from 'node:crypto';
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
+import { hasReplicationMarker, SOURCE_HEADER, SOURCE_ID } from '../../common/domain/http/replication-marker.ts';
 import {
   CARRIED_HEADER,
   carriedFieldsSchema,
   type CarriedFieldsJson,
 } from '../../common/domain/http/replication-types.ts';
+import { trimHeaderValue } from '../../common/domain/http/header-text.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import { encodeComponent, isSignableHeader } from '../../common/s3-client/signing.ts';
+import { findMetadataProblem, findTagProblem } from '../../model/records/object-limits.ts';
 import type { ObjectMetadata, ObjectVersion, Tags } from '../../model/records/object-version.ts';
+
+export { SOURCE_HEADER, SOURCE_ID };
 
 /** By header name. */
 export type CopyFields = ReadonlyMap<string, string>;
@@ -25,13 +30,16 @@ export interface DecodedCopy {
   readonly isPartial: boolean;
 }
 
+export interface ParsedFields {
+  readonly metadata: ObjectMetadata;
+  readonly tags: Tags;
+  /** Describes what was left out because PutObject would reject it. */
+  readonly omissions: readonly string[];
+}
+
 export const META_PREFIX = 'x-amz-meta-';
 export const TAGS = 'x-amz-tagging';
 export const REDIRECT = 'x-amz-website-redirect-location';
-/** ETags cannot identify a copy, because they depend on part sizes and on encryption. */
-export const SOURCE_HEADER = 'x-amz-meta-dht-source';
-/** The bucket ID, the version's sequence number, which is captured, and the digest of the tags. */
-export const SOURCE_ID = /^[\da-f]+-([\da-f]+)-[\da-f]+$/;
 /** Lets a restore use the same KMS key again. */
 export const KMS_KEY_HEADER = 'x-amz-meta-dht-kms-key';
 /** MinIO drops these headers, or rewrites their values. Every release looks for them in these entries. */
@@ -62,20 +70,30 @@ export function getFields({ metadata, protection }: ObjectVersion): CopyFields {
     ...metadata.user.map(([name, value]) => [META_PREFIX + name, value] as const),
   ]);
   // The carried entry stays, because no other field has its content.
-  if (SOURCE_ID.test(fields.get(SOURCE_HEADER) ?? ''))
+  if (hasReplicationMarker(fields))
     for (const name of RESERVED_HEADERS) if (name !== CARRIED_HEADER) fields.delete(name);
   return fields;
 }
 
-/** Reverses `getFields`. */
-export function parseFields(fields: CopyFields): { readonly metadata: ObjectMetadata; readonly tags: Tags } {
+/** Reverses `getFields`. Anyone who may write to a target can forge the fields, so PutObject's checks apply. */
+export function parseFields(copyFields: CopyFields): ParsedFields {
+  // A carried field has not passed through an HTTP parser.
+  const fields = new Map([...copyFields].map(([name, value]) => [name.toLowerCase(), trimHeaderValue(value)]));
   const user = [...fields]
     .filter(([name]) => name.startsWith(META_PREFIX))
     .map(([name, value]) => [name.slice(META_PREFIX.length), value] as const);
   const stored = [...STORED_HEADERS].filter(([field]) => fields.has(field));
   const headers = Object.fromEntries(stored.map(([field, name]) => [name, fields.get(field)]));
-  const metadata = { contentType: fields.get('content-type') ?? '', user, headers };
-  return { metadata, tags: [...new URLSearchParams(fields.get(TAGS))] };
+  const tags = [...new URLSearchParams(fields.get(TAGS))];
+  const [metadataProblem, tagProblem] = [findMetadataProblem(user), findTagProblem(tags)];
+  return {
+    metadata: { contentType: fields.get('content-type') ?? '', user: metadataProblem === null ? user : [], headers },
+    tags: tagProblem === null ? tags : [],
+    omissions: [
+      ...(metadataProblem === null ? [] : [`its user metadata (${metadataProblem})`]),
+      ...(tagProblem === null ? [] : [`its tags (${tagProblem})`]),
+    ],
+  };
 }
 
 export function formatTags(tags: Tags): string {
@@ -127,16 +145,22 @@ export function encodeFields(fields: CopyFields, lost: readonly string[], isPart
   return { ...headers, [CARRIED_HEADER]: deflateRawSync(json).toString('base64url') };
 }
 
-/** Reverses `encodeFields` for the response headers of a copy. They lack the tags, unless those are carried. */
+/**
+ * Reverses `encodeFields` for the response headers of a copy. They lack the tags, unless those are carried. An object
+ * that replication has not written keeps all of its metadata.
+ */
 export function decodeFields(headers: ReadonlyMap<string, string>): DecodedCopy {
+  const reserved = new Map(
+    hasReplicationMarker(headers) ? RESERVED_HEADERS.map((name) => [name, headers.get(name)]) : [],
+  );
   const fields = new Map([['content-type', 'binary/octet-stream']]);
   for (const [name, value] of headers)
-    if (name.startsWith(META_PREFIX) && !RESERVED_HEADERS.includes(name)) fields.set(name, decodeHeader(value));
+    if (name.startsWith(META_PREFIX) && !reserved.has(name)) fields.set(name, decodeHeader(value));
   for (const name of ['content-type', ...STORED_HEADERS.keys()]) {
-    const value = headers.get(REPEATED_HEADERS.get(name) ?? name) ?? headers.get(name) ?? '';
+    const value = reserved.get(REPEATED_HEADERS.get(name) ?? name) ?? headers.get(name) ?? '';
     if (value !== '') fields.set(name, decodeHeader(value));
   }
-  const { fields: entries, isPartial } = parseCarried(headers.get(CARRIED_HEADER));
+  const { fields: entries, isPartial } = parseCarried(reserved.get(CARRIED_HEADER));
   for (const [name, value] of entries)
     if (value === null) fields.delete(name);
     else fields.set(name, value);

@@ -13,6 +13,7 @@ import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { PLAINTEXT_ADVICE } from '../../common/domain/http/encryption-types.ts';
+import { hasReplicationMarker } from '../../common/domain/http/replication-marker.ts';
 import { isDataLost } from '../../common/domain/registers/lost-record.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
@@ -118,16 +119,17 @@ export class Restore {
     const encryption = await this.#selectEncryption(headers, allowPlaintext);
     // A later restore would keep the object, so a missing permission must not cost its tags.
     const { fields, isPartial } = await this.#client.readFields(key, headers, true);
-    const { metadata, tags } = parseFields(fields);
+    const { metadata, tags, omissions } = parseFields(fields);
     const description = { metadata, encryption, protection: { ...NO_PROTECTION, tags } };
     const size = Number(headers.get('content-length'));
     const copy = { key, headers, description, size, etag: headers.get('etag') ?? '' };
     if (!Number.isSafeInteger(copy.size) || copy.etag === '') throw new S3ClientError('the copy has no size or ETag');
-    const lacksTags = isCopy(headers) && mayHaveTags(headers) && !fields.has(TAGS);
+    const lacksTags = hasReplicationMarker(headers) && mayHaveTags(headers) && !fields.has(TAGS);
     const lost = isPartial ? 'some of its metadata or tags' : lacksTags ? 'its tags' : null;
+    const missing = lost === null ? omissions : [...omissions, `${lost}, which the target has lost`];
     try {
       const result = await (copy.size > PART_BYTES ? this.#restorePart(copy) : this.#restoreWhole(copy));
-      return lost === null ? result : { ...result, warning: `restored without ${lost}, which the target has lost` };
+      return missing.length === 0 ? result : { ...result, warning: `restored without ${missing.join(' and ')}` };
     } catch (error) {
       if (!(error instanceof ModelError) || error.code !== 'PreconditionFailed') throw error;
       return await this.#giveUp(key);

@@ -90,9 +90,18 @@ test('copies only the current versions of a versioned bucket in Google, and repo
 
 test('reports a replication copy whose metadata only a restore can decode', async () => {
   await startSource(R2);
-  await put({ key: 'a', headers: { 'x-amz-meta-dht-carried': 'a' }, body: Buffer.from('data') });
+  const headers = { 'x-amz-meta-dht-carried': 'a', 'x-amz-meta-dht-source': '01-02-03' };
+  await put({ key: 'a', headers, body: Buffer.from('data') });
   const problems = [{ reason: expect.stringContaining('dht replication restore') }];
   expect(await runImport()).toMatchObject({ exitCode: 1, copied: 1, problems });
+});
+
+test("copies a client's own dht-carried metadata like any other", async () => {
+  await startSource(R2);
+  const headers = { 'x-amz-meta-dht-carried': 'a', 'x-amz-meta-dht-source': 'camera' };
+  await put({ key: 'a', headers, body: Buffer.from('data') });
+  expect(await runImport()).toMatchObject({ exitCode: 0, copied: 1 });
+  expect((await readCopy({ key: 'a' })).headers).toMatchObject(headers);
 });
 
 test('copies a composite object of Google, whose ETag is not its MD5', async () => {

@@ -1,6 +1,6 @@
 /** I49: what the verification accepts is restored identically, whatever the target ignores, rejects or rewrites. */
 import { hash } from 'node:crypto';
-import { gunzipSync, gzipSync } from 'node:zlib';
+import { deflateRawSync, gunzipSync, gzipSync } from 'node:zlib';
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import type { HttpClientRequest, HttpClientResponse } from '../../../src/common/ports/http-client.ts';
 import { encodeComponent } from '../../../src/common/s3-client/signing.ts';
@@ -306,6 +306,54 @@ describe('what the verification accepts is restored identically (I49)', () => {
     delete target.objects.get('a')?.headers['x-amz-meta-a'];
     expect([await verify(), await repair()]).toEqual([['outdated a'], ['a']]);
     await expectExactRestore(['a']);
+  });
+});
+
+describe('a restore of what another writer has stored at the target', () => {
+  const encodeCarried = (fields: readonly (readonly [string, string])[]): string =>
+    deflateRawSync(JSON.stringify({ fields, isPartial: false })).toString('base64url');
+
+  async function restoreForged(fields: readonly (readonly [string, string])[]): Promise<string[]> {
+    await start({});
+    await replicate({ a: {} });
+    Object.assign(target.objects.get('a')?.headers ?? {}, { [CARRIED]: encodeCarried(fields) });
+    return (await restore()).warnings;
+  }
+
+  test.each<[string, string, [string, string][]]>([
+    ['11 tags', 'tags', [['x-amz-tagging', [...'abcdefghijk'].join('&')]]],
+    ['a repeated tag', 'tags', [['x-amz-tagging', 'a=1&a=2']]],
+    ['a long tag', 'tags', [['x-amz-tagging', `a=${'b'.repeat(257)}`]]],
+    ['a control character in a tag', 'tags', [['x-amz-tagging', 'a=%01']]],
+    ['3 KB of metadata', 'user metadata', [...'abc'].map((name) => [`x-amz-meta-${name}`, 'a'.repeat(1_000)])],
+    ['201 entries', 'user metadata', Array.from({ length: 201 }, (_, index) => [`x-amz-meta-${index}`, ''])],
+  ])('returns the data without %s, which PutObject rejects', async (_name, subject, fields) => {
+    expect(await restoreForged(fields)).toEqual([expect.stringContaining(`restored without its ${subject} (`)]);
+    expect(await read('restored', 'a')).toEqual(await read('data', 'a'));
+  });
+
+  test('normalizes carried fields as HTTP does', async () => {
+    expect(await restoreForged([['x-amz-meta-Name', ' a ']])).toEqual([]);
+    expect(await read('restored', 'a')).toMatchObject({ user: new Map([['name', 'a']]) });
+  });
+
+  test("keeps a client's own reserved metadata, and does not decode it", async () => {
+    await start({});
+    const user = new Map([
+      ['dht-carried', encodeCarried([['content-type', 'text/html']])],
+      ['dht-expires', 'never'],
+      ['dht-source', 'camera'],
+    ]);
+    const headers = Object.fromEntries([...user].map(([name, value]) => [`x-amz-meta-${name}`, value]));
+    target.objects.set('a', { headers: { ...headers, 'content-type': 'text/plain' }, body: Buffer.from('data') });
+    expect((await restore()).warnings).toEqual([]);
+    expect(await read('restored', 'a')).toEqual({
+      contentType: 'text/plain',
+      user,
+      headers: {},
+      tags: [],
+      etag: hash('md5', 'data'),
+    });
   });
 });
 
