@@ -77,7 +77,9 @@ export const HeadObject = defineOperation({
 export const PutObject = defineOperation({
   name: 'PutObject',
   route: `PUT ${OBJECT}`,
-  summary: `Create or replace an object of at most ${MAX_OBJECT_BYTES} bytes. Content-Type and x-dht-meta-* are stored`,
+  summary:
+    `Create or replace an object of at most ${MAX_OBJECT_BYTES} bytes. Content-Type, Cache-Control, ` +
+    'Content-Disposition, Content-Language, Expires and x-dht-meta-* are stored',
   port: 'gateway',
   permission: 's3:PutObject',
   credentials: ANYONE,

@@ -87,7 +87,7 @@ const signingKeys = new Map<string, Buffer>();
 const MAX_MEMOIZED_TEXTS = 256;
 const MAX_MEMOIZED_LENGTH = 512;
 /** CloudFront, API Gateway and some browser libraries add these after signing. No operation reads them. */
-const TRANSIT_HEADER = /^x-amz-(?:cf-[\w-]+|apigw-id|user-agent)$/;
+export const TRANSIT_HEADER = /^x-amz-(?:cf-[\w-]+|apigw-id|user-agent)$/;
 const NO_HEADERS: Readonly<IncomingHttpHeaders> = Object.freeze({});
 const V4_HEADER: SignatureAttributes = { authType: 'REST-HEADER', version: ALGORITHM };
 const V2_HEADER: SignatureAttributes = { authType: 'REST-HEADER', version: 'AWS' };

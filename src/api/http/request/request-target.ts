@@ -2,7 +2,7 @@ import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 
 const ABSOLUTE_FORM = /^https?:\/\/([^/?#]*)/i;
 /** Error messages truncate an unknown parameter name to this length. */
-const MAX_ECHOED_LENGTH = 100;
+export const MAX_ECHOED_LENGTH = 100;
 
 export interface RequestTarget {
   readonly path: string;

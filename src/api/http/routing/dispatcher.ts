@@ -33,6 +33,7 @@ import { parseQueryText } from '../request/object-name.ts';
 import { toDhtError } from '../errors/problem.ts';
 import { getContext, type RequestContext } from '../request/request-context.ts';
 import { checkUnknownParameters, getRawQueryValue, parseRequestTarget } from '../request/request-target.ts';
+import { checkS3Headers } from '../request/s3-headers.ts';
 import { collectSignedBody } from '../bodies/signed-body.ts';
 
 const MAX_JSON_BYTES = 64 * 1024;
@@ -42,6 +43,8 @@ const KEEP_ALIVE = {
   headers: ['content-type', 'application/json', 'cache-control', 'no-store', 'x-accel-buffering', 'no'],
   prologue: ' ',
 };
+const READ_PRECONDITIONS = ['if-match', 'if-unmodified-since'];
+const WRITE_PRECONDITIONS = [...READ_PRECONDITIONS, 'if-none-match'];
 const EMPTY_BODY = z.strictObject({}).optional();
 
 /** A handler of an operation with an `outputType` sends the response itself. */
@@ -162,6 +165,8 @@ function readKeyScope(operation: Operation, req: Request): KeyScope {
 
 /** Returns the valid query parameters and body, or null if the client has disconnected. */
 async function readInput(operation: Operation, { req, res }: RequestContext): Promise<{ body?: unknown } | null> {
+  const headerProblem = checkS3Headers(req) ?? checkPreconditions(operation, req.headers);
+  if (headerProblem !== null) throw invalidRequest(headerProblem);
   const query = parseQuery(operation, parseRequestTarget(req.url ?? '').query);
   if (operation.method === 'GET' || operation.bodyType !== undefined) return query;
   const { body = EMPTY_BODY, maxBodyBytes = MAX_JSON_BYTES } = operation;
@@ -170,6 +175,12 @@ async function readInput(operation: Operation, { req, res }: RequestContext): Pr
   if (outcome.kind === 'too-large')
     throw new DhtError('DHT_ERR_TOO_LARGE', `Request body too large (limit ${maxBodyBytes} bytes).`);
   return { ...query, body: validate(body, parseJsonBody(outcome.bytes)) };
+}
+
+/** No JSON operation is conditional. A full response satisfies a read that only revalidates a cached one. */
+function checkPreconditions({ method }: Operation, headers: Request['headers']): string | null {
+  const name = (method === 'GET' ? READ_PRECONDITIONS : WRITE_PRECONDITIONS).find((header) => header in headers);
+  return name === undefined ? null : `This operation does not support ${name}.`;
 }
 
 /** A write must not go ahead if it would ignore a parameter, such as a request for a dry run. */

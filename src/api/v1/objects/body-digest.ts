@@ -6,7 +6,6 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
-import { CHECKSUM_ALGORITHMS } from '../../../model/records/checksums.ts';
 import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 
 export interface DeclaredDigest {
@@ -26,9 +25,6 @@ const ALGORITHMS: ReadonlyMap<string, { readonly algorithm: DeclaredDigest['algo
 
 const NO_DIGESTS: readonly DeclaredDigest[] = [];
 
-/** Only the S3 API verifies these, so they are rejected instead of ignored. */
-export const S3_CHECKSUM_HEADERS = CHECKSUM_ALGORITHMS.map((name) => `x-amz-checksum-${name.toLowerCase()}`);
-
 /** Whether the Trailer header announces a digest. The algorithms must be known before the body is read. */
 export function announcesDigestTrailer({ trailer = '' }: IncomingHttpHeaders): boolean {
   return /content-md5|(?:content|repr)-digest|x-amz-(?:checksum-|content-sha256)/i.test(trailer);
@@ -37,8 +33,6 @@ export function announcesDigestTrailer({ trailer = '' }: IncomingHttpHeaders): b
 /** Returns the digests to verify, or an error message if a header is malformed. */
 export function parseDigestHeaders(headers: IncomingHttpHeaders): readonly DeclaredDigest[] | string {
   if (announcesDigestTrailer(headers)) return 'A digest in a trailer is not supported. Send it as a header.';
-  const s3Header = S3_CHECKSUM_HEADERS.find((name) => headers[name] !== undefined);
-  if (s3Header !== undefined) return `Only the S3 API supports ${s3Header}. Use Content-Digest.`;
   const md5 = headers['content-md5'];
   const contentDigest = headers['content-digest'];
   const reprDigest = headers['repr-digest'];

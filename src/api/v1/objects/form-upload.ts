@@ -6,7 +6,6 @@
  * skipped. Any other response is an RFC 9457 problem document with the results in its `parts` field. A truncated file
  * is never stored. Memory use is bounded regardless of the size of the form.
  */
-import type { IncomingHttpHeaders } from 'node:http';
 import { DhtError, ERRORS } from '../../../common/domain/errors/error-catalog.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import type { WriteReceipt } from '../../../common/domain/registers/object-operation.ts';
@@ -19,32 +18,20 @@ import { hasRequestBody } from '../../http/bodies/body-collector.ts';
 import type { RequestContext } from '../../http/request/request-context.ts';
 import { toWriteProblem } from './object-problems.ts';
 import { getCreatedVersionId, storeObject } from './object-writing.ts';
-import { announcesDigestTrailer, parseDigestHeaders, S3_CHECKSUM_HEADERS } from './body-digest.ts';
+import { parseDigestHeaders } from './body-digest.ts';
+import { checkFileHeaders, checkFormField, checkFormHeaders } from './form-inputs.ts';
 import { FormReader, type FormPart } from '../../http/bodies/form-reader.ts';
 import { validateObjectName, parseQueryText } from '../../http/request/object-name.ts';
 import { toProblemJson, type Problem } from '../../http/errors/problem.ts';
 import { RequestBody } from '../../http/bodies/request-body.ts';
-import { getRawQueryValue, checkUnknownParameters } from '../../http/request/request-target.ts';
+import { getRawQueryValue, checkUnknownParameters, MAX_ECHOED_LENGTH } from '../../http/request/request-target.ts';
 
 const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
 /** Each file name is kept in memory twice (in the results and to detect duplicates), at up to 2 bytes per character. */
 const MEMORY_PER_RESPONSE_BYTE = 4;
-const MAX_ECHOED_LENGTH = 100;
 /** A file that is not authorized costs its client about 60 bytes, and the node up to three policy evaluations. */
 export const MAX_UNAUTHORIZED_FILES = 100;
-/** These headers only make sense for a single object. They are rejected, because ignoring them would be unsafe. */
-const SINGLE_OBJECT_HEADERS = [
-  'if-match',
-  'if-none-match',
-  'if-unmodified-since',
-  'content-md5',
-  'content-digest',
-  'repr-digest',
-  ...S3_CHECKSUM_HEADERS,
-  'content-encoding',
-  'content-range',
-  'idempotency-key',
-];
+
 type PartProblem = { readonly name: string | null } & Pick<Problem, 'code' | 'detail' | 'outcome'>;
 type PartResult = WriteReceipt | PartProblem;
 
@@ -54,7 +41,6 @@ interface FileProgress {
   createdVersionId?: string | undefined;
 }
 
-const PLAIN_ENCODINGS = ['7bit', '8bit', 'binary'];
 const CONTENT_TYPE = /^[\t\x20-\x7e\x80-\xff]*$/;
 
 /** Resolves to null if the caller may not write the object. */
@@ -76,12 +62,8 @@ export async function uploadForm(
       'DHT_ERR_REQUEST_INVALID',
       `prefix must be at most ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL.`,
     );
-  const unsupported = findUnsupportedHeader(req.headers);
-  if (unsupported !== null)
-    return context.reject(
-      'DHT_ERR_REQUEST_INVALID',
-      `${unsupported} is not supported for form uploads. PUT each file separately.`,
-    );
+  const headerError = checkFormHeaders(req.headers);
+  if (headerError !== null) return context.reject('DHT_ERR_REQUEST_INVALID', headerError);
   if (!hasRequestBody(req)) return context.reject('DHT_ERR_LENGTH_REQUIRED', 'The request has no body.');
   const body = new RequestBody(req, res, {
     maxBytes: Number.MAX_SAFE_INTEGER,
@@ -108,6 +90,8 @@ export async function uploadForm(
       if (unauthorizedCount >= MAX_UNAUTHORIZED_FILES)
         throw new DhtError('DHT_ERR_FORBIDDEN', `Too many files were denied (limit ${MAX_UNAUTHORIZED_FILES}).`);
       await yieldIfDue(context.clock, context.client.key);
+      const fieldError = checkFormField(part.headers);
+      if (fieldError !== null) throw new DhtError('DHT_ERR_REQUEST_INVALID', fieldError + describeStored(results));
       const { fileName } = part.headers;
       const progress: FileProgress = { isAuthorized: false };
       const result =
@@ -146,6 +130,11 @@ export async function uploadForm(
       : `Only ${storedCount} of ${storedCount + 1 + otherFailures.length} files were stored (see "parts"). First ` +
         'error: ';
   context.sendProblem(firstFailure.code, summary + firstFailure.detail, { parts: results });
+}
+
+/** Files are stored as they arrive, so a field that follows them is rejected too late. */
+function describeStored(results: readonly PartResult[]): string {
+  return results.some((result) => !('code' in result)) ? ' Earlier files were stored without it (see "parts").' : '';
 }
 
 function auditFile(
@@ -200,7 +189,7 @@ async function storeFile(
   const name = validateObjectName(fullName);
   if (name.kind === 'rejected') return toPartProblem(name);
   const { contentType } = file.headers;
-  const headerError = checkPartHeaders(file.headers);
+  const headerError = checkFileHeaders(file.headers) ?? checkContentType(contentType);
   if (headerError !== null) return toPartProblem({ code: 'DHT_ERR_REQUEST_INVALID', detail: headerError });
   const digests = parseDigestHeaders(Object.fromEntries(file.headers.all));
   if (typeof digests === 'string') return toPartProblem({ code: 'DHT_ERR_REQUEST_INVALID', detail: digests });
@@ -210,7 +199,8 @@ async function storeFile(
       return toPartProblem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
     progress.isAuthorized = true;
     await admitBody(context);
-    const result = await storeObject(context, store, authz, file, { contentType, meta: [], digests });
+    const metadata = { contentType, user: [], headers: {} };
+    const result = await storeObject(context, store, authz, file, { metadata, digests });
     progress.createdVersionId = getCreatedVersionId(result);
     return result.receipt;
   } catch (error) {
@@ -225,10 +215,8 @@ async function storeFile(
   }
 }
 
-/** Returns an error message, or null if the headers are valid. */
-function checkPartHeaders({ contentType, encoding }: FormPart['headers']): string | null {
-  if (!PLAIN_ENCODINGS.includes(encoding))
-    return 'Content-Transfer-Encoding is not supported. Send the part unencoded.';
+/** Returns an error message, or null if the type is valid. */
+function checkContentType(contentType: string): string | null {
   if (!CONTENT_TYPE.test(contentType)) return "The part's Content-Type has a control character.";
   if (Buffer.byteLength(contentType) > MAX_CONTENT_TYPE_BYTES)
     return `The part's Content-Type exceeds ${MAX_CONTENT_TYPE_BYTES} bytes.`;
@@ -241,8 +229,3 @@ const DUPLICATE_NAME = {
   detail: 'Duplicate file name in the form. Rename the file, or upload it separately to overwrite the first one.',
 } as const;
 const TOO_LARGE = { code: 'DHT_ERR_TOO_LARGE', detail: 'The file exceeds the maximum object size.' } as const;
-
-function findUnsupportedHeader(headers: IncomingHttpHeaders): string | null {
-  if (announcesDigestTrailer(headers)) return 'A digest in a trailer';
-  return SINGLE_OBJECT_HEADERS.find((header) => headers[header] !== undefined) ?? null;
-}

@@ -17,9 +17,12 @@ import { toPreconditionProblem } from './object-problems.ts';
 import type { RequestContext } from '../../http/request/request-context.ts';
 import { matchesIfRange, evaluatePreconditions } from './read-conditions.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request/request-target.ts';
+import { describeS3Input } from '../../http/request/s3-headers.ts';
+import { S3_OPERATIONS } from '../../s3/s3-operations.ts';
 
 const FULL_OBJECT: RangeSelection = { kind: 'whole' };
 const REPRESENTATION_HEADERS = ['content-disposition', 'content-encoding', 'content-language'] as const;
+const S3_READS = S3_OPERATIONS.filter(({ route }) => route.startsWith('GET /BUCKET/KEY'));
 
 export async function readObject(
   context: RequestContext,
@@ -30,6 +33,8 @@ export async function readObject(
 ): Promise<void> {
   if ((getRawQueryValue(query, 'consistency') ?? 'linearizable') !== 'linearizable')
     return context.reject('DHT_ERR_REQUEST_INVALID', 'Every read is linearizable. Remove the "consistency" parameter.');
+  const s3Parameter = query === '' ? undefined : new URLSearchParams(query).keys().find(isS3Parameter);
+  if (s3Parameter !== undefined) return context.reject('DHT_ERR_REQUEST_INVALID', describeS3Input(s3Parameter));
   const object = await store.reader.get(authz, {
     wantBody: method === 'GET',
     versionId: null,
@@ -45,6 +50,11 @@ export async function readObject(
       ? 'No object has this name.'
       : 'No object has this name. If its name contains "?", encode it as %3F.',
   );
+}
+
+/** In S3, it selects another version, part or response. Unknown parameters are ignored, because they bust caches. */
+function isS3Parameter(name: string): boolean {
+  return S3_READS.some(({ inputs }) => inputs.has(`?${name}`));
 }
 
 async function sendObject(

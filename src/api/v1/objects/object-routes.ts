@@ -35,6 +35,7 @@ import type { Sandbox } from '../../http/browser/sandbox.ts';
 import { readObject } from './object-reading.ts';
 import { deleteV1Object, putV1Object } from './object-writing.ts';
 import { parseRequestTarget } from '../../http/request/request-target.ts';
+import { checkS3Headers } from '../../http/request/s3-headers.ts';
 import { declaresAwsChunked, getDeclaredSha256 } from '../../http/bodies/signed-body.ts';
 import { acceptsMethod, listMethods } from '../../http/routing/dispatcher.ts';
 import { checkAccess, describeCaller } from '../../http/auth/gate.ts';
@@ -105,6 +106,8 @@ export class ObjectRoutes {
       );
     if (declaresAwsChunked(context.req))
       return context.reject('DHT_ERR_REQUEST_INVALID', 'Only the S3 API supports aws-chunked bodies.');
+    const s3Problem = checkS3Headers(context.req);
+    if (s3Problem !== null) return context.reject('DHT_ERR_REQUEST_INVALID', s3Problem);
     if (encodedName === null) await this.#serveCollection(context, query);
     else await this.#serveObject(context, operation.permission, encodedName, query);
   }

@@ -71,11 +71,11 @@ export function storeObject(
   store: ObjectModel,
   authz: Authorization,
   data: BodyInput['data'],
-  { contentType, meta, digests, precondition = null, identity = null }: PutHeaders,
+  { metadata, digests, precondition = null, identity = null }: PutHeaders,
 ): Promise<ObjectWriteResult> {
   return store.objects.put(authz, {
     body: withDigests(data, digests),
-    metadata: { contentType, user: meta, headers: {} },
+    metadata,
     protection: NO_PROTECTION,
     encryption: null,
     precondition,

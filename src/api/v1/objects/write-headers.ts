@@ -1,5 +1,5 @@
 /**
- * Parses the headers of a PUT or DELETE: preconditions, content type, user metadata, digests and idempotency key. An
+ * Parses the headers of a PUT or DELETE: preconditions, stored headers, user metadata, digests and idempotency key. An
  * unsupported precondition is rejected rather than ignored, because the client relies on it to prevent lost updates.
  * Source: [RFC 9110] "Preconditions", "PUT".
  */
@@ -7,9 +7,11 @@ import { hash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { OpId } from '../../../common/domain/ids.ts';
 import { ID_HEX_LENGTH } from '../../../common/domain/ids.ts';
-import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_META_ENTRIES } from '../../../common/domain/limits.ts';
+import { MAX_CONTENT_TYPE_BYTES } from '../../../common/domain/limits.ts';
 import { parseKeyTimestamp } from '../../../common/domain/registers/operation-key.ts';
 import type { WriteOptions } from '../../../model/objects/objects.ts';
+import { findMetadataProblem } from '../../../model/records/object-limits.ts';
+import type { ObjectMetadata } from '../../../model/records/object-version.ts';
 import type { Precondition } from '../../../model/transaction/guards.ts';
 import { parseDigestHeaders, type DeclaredDigest } from './body-digest.ts';
 import { INVALID_IF_MATCH_MESSAGE, matchesTags, parseEntityTags } from './entity-tag.ts';
@@ -17,12 +19,12 @@ import { INVALID_IF_MATCH_MESSAGE, matchesTags, parseEntityTags } from './entity
 export type WriteHeaders = Pick<WriteOptions, 'precondition' | 'identity'>;
 
 export interface PutHeaders extends WriteHeaders {
-  readonly contentType: string;
-  readonly meta: readonly (readonly [string, string])[];
+  readonly metadata: ObjectMetadata;
   readonly digests: readonly DeclaredDigest[];
 }
 
 const META_PREFIX = 'x-dht-meta-';
+const STORED_HEADERS = ['cache-control', 'content-disposition', 'content-language', 'expires'] as const;
 const DEFAULT_CONTENT_TYPE = 'application/octet-stream';
 /** In characters. A UUID has 36. */
 const MAX_IDEMPOTENCY_KEY_LENGTH = 256;
@@ -51,7 +53,12 @@ export function parsePutHeaders(headers: IncomingHttpHeaders, user: string | nul
   if (typeof meta === 'string') return meta;
   const digests = parseDigestHeaders(headers);
   if (typeof digests === 'string') return digests;
-  return { ...writeHeaders, contentType, meta, digests };
+  return { ...writeHeaders, metadata: { contentType, user: meta, headers: pickStoredHeaders(headers) }, digests };
+}
+
+function pickStoredHeaders(headers: IncomingHttpHeaders): ObjectMetadata['headers'] {
+  const names = STORED_HEADERS.filter((name) => headers[name] !== undefined);
+  return Object.fromEntries(names.map((name) => [name, headers[name]]));
 }
 
 export function parseWriteHeaders(
@@ -91,17 +98,12 @@ function parsePrecondition(headers: IncomingHttpHeaders, method: 'PUT' | 'DELETE
 
 function parseUserMetadata(headers: IncomingHttpHeaders): readonly (readonly [string, string])[] | string {
   let meta: (readonly [string, string])[] | null = null;
-  let byteCount = 0;
   for (const header in headers) {
     if (!header.startsWith(META_PREFIX)) continue;
     const name = header.slice(META_PREFIX.length);
     const value = String(headers[header]);
     if (name === '') return `A metadata name is required after ${META_PREFIX}.`;
-    byteCount += name.length + value.length;
     (meta ??= []).push([name, value]);
   }
-  if ((meta?.length ?? 0) > MAX_META_ENTRIES) return `At most ${MAX_META_ENTRIES} ${META_PREFIX}* headers are allowed.`;
-  if (byteCount > MAX_META_BYTES)
-    return `${META_PREFIX}* names and values total ${byteCount} bytes (limit ${MAX_META_BYTES}).`;
-  return meta ?? NO_META;
+  return meta === null ? NO_META : (findMetadataProblem(meta) ?? meta);
 }

@@ -1,0 +1,55 @@
+/**
+ * Finds the headers and fields of a form upload that ask for something that only a PUT or the S3 API provides. Each
+ * function returns an error message, or null.
+ */
+import type { IncomingHttpHeaders } from 'node:http';
+import type { PartHeaders } from '../../http/bodies/part-headers.ts';
+import { describeS3Input, isS3Header } from '../../http/request/s3-headers.ts';
+import { MAX_ECHOED_LENGTH } from '../../http/request/request-target.ts';
+import { announcesDigestTrailer } from './body-digest.ts';
+
+const PUT_HEADER =
+  /^(?:if-(?:match|none-match|unmodified-since)|content-(?:encoding|language|range)|idempotency-key|expires|x-dht-meta-.*)$/;
+/** A part may have these, but for the whole form they would mean nothing. */
+const PART_HEADER = /^(?:content-(?:md5|disposition)|(?:content|repr)-digest)$/;
+/** The fields of S3's POST Object that affect what is stored, apart from those in S3's namespace. */
+const POST_OBJECT_FIELD = /^(?:key|acl|tagging|policy|content-type|cache-control)$/;
+/** Browsers and HTTP clients add these directives to requests on their own. */
+const REQUEST_DIRECTIVES = /^(?:[ ,]|max-age=0|no-cache|no-store|must-revalidate)*$/i;
+const PLAIN_ENCODINGS = ['7bit', '8bit', 'binary'];
+
+export function checkFormHeaders(headers: IncomingHttpHeaders): string | null {
+  if (announcesDigestTrailer(headers)) return describePutInput('A digest in a trailer');
+  if (!REQUEST_DIRECTIVES.test(headers['cache-control'] ?? '')) return describePutInput('cache-control');
+  const name = Object.keys(headers).find((header) => PUT_HEADER.test(header) || PART_HEADER.test(header));
+  return name === undefined ? null : describePutInput(name);
+}
+
+/** A field can apply to every file of the form, so this error ends the upload. */
+export function checkFormField({ field, fileName }: PartHeaders): string | null {
+  const name = field.toLowerCase();
+  // With a file name, it may be an SSE-C key that was read from a file, which must not become an object.
+  if (isS3PartInput(name)) return describeS3Input(name);
+  const isOption = [POST_OBJECT_FIELD, PUT_HEADER, PART_HEADER].some((pattern) => pattern.test(name));
+  return isOption && fileName === null ? describePutInput(`The field ${name}`) : null;
+}
+
+export function checkFileHeaders({ all, encoding }: PartHeaders): string | null {
+  if (!PLAIN_ENCODINGS.includes(encoding))
+    return 'Content-Transfer-Encoding is not supported. Send the part unencoded.';
+  for (const name of all.keys()) {
+    if (isS3PartInput(name)) return describeS3Input(name);
+    if (PUT_HEADER.test(name) || name === 'cache-control') return describePutInput(name);
+  }
+  return null;
+}
+
+/** Nothing verifies the payload hash of a part. */
+function isS3PartInput(name: string): boolean {
+  return isS3Header(name) || name === 'x-amz-content-sha256';
+}
+
+function describePutInput(input: string): string {
+  const name = input.slice(0, MAX_ECHOED_LENGTH);
+  return `${name} is not supported for form uploads. PUT each file separately, or use the S3 API.`;
+}
