@@ -22,6 +22,7 @@ import { authorizeOperation } from './authorization.ts';
 import { CorsLookup } from './cors-lookup.ts';
 import { buildCorsHeaders, evaluatePreflight, handlePreflight, selectCorsRules, VARY_WITHOUT_ORIGIN } from './cors.ts';
 import { toS3Error } from './error-mapping.ts';
+import { encodeMinioCopySource } from './minio-copy-source.ts';
 import { findOperation } from './s3-operations.ts';
 import { accessDenied, decodeText, parseBucketAndKey, parseQuery, S3Request, type S3Service } from './s3-request.ts';
 import { XML_TYPE, serializeXml } from './xml.ts';
@@ -67,7 +68,7 @@ export class S3Routes {
       describeS3Request(
         req.method ?? '',
         () => parseBucketAndKey(path, hostBucket),
-        () => ({ headers: req.headers, query: parseQuery(query) }),
+        () => ({ headers: this.#readHeaders(req), query: parseQuery(query) }),
       );
     const fail = (context: RequestContext, error: unknown): Promise<void> => {
       context.bucketName = hostBucket || parsePathBucket(path);
@@ -97,7 +98,13 @@ export class S3Routes {
     const { service } = this.#deps;
     const address = parseBucketAndKey(path, hostBucket);
     context.bucketName = address.bucket ?? '';
-    const rawRequest = new S3Request(context, address, parseQuery(encodedQuery), service);
+    const rawRequest = new S3Request(
+      context,
+      address,
+      parseQuery(encodedQuery),
+      service,
+      this.#readHeaders(context.req),
+    );
     // A presigned URL can carry headers in its query, so the audit fields are recomputed.
     context.audit?.set(
       describeS3Request(
@@ -140,6 +147,12 @@ export class S3Routes {
     if (isSlashImport && (normalized.key !== request.key || (await service.store.keyNames.dropsLeadingSlash(bucket))))
       throw createLeadingSlashError();
     await handler.handle(normalized, authz, bucket);
+  }
+
+  #readHeaders({ headers }: HttpRequest): HttpRequest['headers'] {
+    const source = headers['x-amz-copy-source'];
+    if (source === undefined || !this.#deps.service.store.getS3Defaults().acceptsRawCopySource) return headers;
+    return { ...headers, 'x-amz-copy-source': encodeMinioCopySource(String(source)) };
   }
 
   #applyCors(context: RequestContext, bucket: Bucket | null): void {

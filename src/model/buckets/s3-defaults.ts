@@ -20,6 +20,8 @@ export interface S3Defaults {
   readonly rejectsExistingBucket: boolean;
   /** Whether the values of response-* parameters are sent as UTF-8. AWS allows only Latin-1. */
   readonly sendsUtf8Overrides: boolean;
+  /** Whether x-amz-copy-source is read as in MinIO, which accepts many keys without URL encoding. */
+  readonly acceptsRawCopySource: boolean;
   /** Whether the host minio.DOMAIN is the server itself instead of a bucket. */
   readonly reservesMinioHost: boolean;
   /** Whether new bucket policies and session policies are read as written for MinIO. */
@@ -41,6 +43,7 @@ export const AWS_DEFAULTS: S3Defaults = {
   staleUploadMs: Infinity,
   rejectsExistingBucket: false,
   sendsUtf8Overrides: false,
+  acceptsRawCopySource: false,
   reservesMinioHost: false,
   translatesPolicies: false,
 };
@@ -75,6 +78,7 @@ function createMinioDefaults({ dayMs, requiresAuthentication }: S3DefaultsInput)
     staleUploadMs: dayMs,
     rejectsExistingBucket: true,
     sendsUtf8Overrides: true,
+    acceptsRawCopySource: true,
     reservesMinioHost: true,
     translatesPolicies: true,
   };
