@@ -11,11 +11,14 @@ import { decodeText } from '../../common/domain/text/decode-text.ts';
 import { S3Error } from '../http/errors/s3-error.ts';
 import { ChunkQueue } from '../http/bodies/chunk-queue.ts';
 import { FormReader, type FormPart } from '../http/bodies/form-reader.ts';
+import { isProtectionHeader, rejectDroppedProtection } from './protection-headers.ts';
 
 export interface PostForm {
-  /** Keyed by lowercase field name, with ${filename} expanded. As on AWS, fields after the file are ignored. */
+  /** Keyed by lowercase field name, with ${filename} expanded. Only the fields before the file count. */
   readonly fields: ReadonlyMap<string, string>;
   readonly file: FormPart;
+  /** Reads the rest of the form. @throws S3Error if a field after the file asks for protection. */
+  readonly finish: () => Promise<void>;
 }
 
 /** Total size of all field names and values. AWS allows 20 KB. */
@@ -56,7 +59,8 @@ export async function readPostForm(
     const name = part.headers.field.toLowerCase();
     if (name === 'file') {
       remainingBytes = Infinity;
-      return { fields: expandFilename(fields, part.headers.fileName ?? ''), file: part };
+      const finish = (): Promise<void> => checkTrailingFields(form, fields, pace);
+      return { fields: expandFilename(fields, part.headers.fileName ?? ''), file: part, finish };
     }
     await pace();
     byteCount += name.length;
@@ -67,6 +71,21 @@ export async function readPostForm(
   throw new S3Error('InvalidArgument', 'POST requires exactly one file upload per request.', {
     details: { ArgumentName: 'file', ArgumentValue: '0' },
   });
+}
+
+/** As on AWS, all other fields after the file are ignored. */
+async function checkTrailingFields(
+  form: FormReader,
+  fields: PostForm['fields'],
+  pace: () => Promise<void>,
+): Promise<void> {
+  for (let part = await form.next(); part !== null; part = await form.next()) {
+    await pace();
+    const name = part.headers.field.toLowerCase();
+    if (!isProtectionHeader(name)) continue;
+    const value = await readText(part, MAX_FIELD_BYTES);
+    rejectDroppedProtection([[name, value]], { [name]: fields.get(name) }, 'Put the field before the file.');
+  }
 }
 
 async function readText(part: FormPart, maxBytes: number): Promise<string> {

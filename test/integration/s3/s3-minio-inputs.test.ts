@@ -581,3 +581,17 @@ describe('a bucket policy that is written for MinIO', () => {
     }
   });
 });
+
+test("MinIO's replication is refused when it checks its target, and when it writes", async () => {
+  const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
+  const headers = { 'user-agent': 'MinIO (linux; amd64) minio-go/v7.0.83 minio-replication-target/RELEASE.2025-01-20' };
+  // The error of a HEAD request could not carry the advice.
+  await expectOk('HEAD', bucket, '', headers);
+  for (const [method, target] of [
+    ['GET', '?versioning'],
+    ['DELETE', '/a'],
+  ] as const) {
+    const { status, text } = await gateway.send(method, bucket + target, { headers });
+    expect([status, text]).toEqual([501, expect.stringContaining('mc mirror --watch')]);
+  }
+});

@@ -14,7 +14,7 @@ import {
 } from '../checksum-headers.ts';
 import { parseWritePrecondition } from '../conditions.ts';
 import { parseCustomerKey, buildEncryptionHeaders } from '../encryption-headers.ts';
-import { getUploadId } from '../multipart-request.ts';
+import { checkUploadProtection, getUploadId } from '../multipart-request.ts';
 import { buildNewVersionHeaders } from '../object-headers.ts';
 import { buildObjectUrl } from '../object-url.ts';
 import type { S3Request } from '../s3-request.ts';
@@ -29,6 +29,7 @@ export async function completeMultipartUpload(request: S3Request, authz: Authori
   const completion = await readCompletion(request);
   const upload = await uploads.findForCompletion(authz, getUploadId(request));
   if (upload !== null) await authorizeCompletion(request, await request.reloadBucket(bucket), upload);
+  if (upload !== null) checkUploadProtection(request, upload);
   const precondition = parseWritePrecondition(request, upload && (await uploads.revealPrecondition(upload)));
   await authorizePrecondition(request, authz, bucket, precondition);
   const createsVersion = bucket.versioning === 'enabled';

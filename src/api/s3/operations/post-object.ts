@@ -27,6 +27,7 @@ import { buildObjectUrl } from '../object-url.ts';
 import { selectInputs, type InputSet } from '../operation-inputs.ts';
 import { conflictingFieldError, readPostForm, type PostForm } from '../post-form.ts';
 import { checkPostPolicy, getLengthRange, parsePostPolicy } from '../post-policy.ts';
+import { rejectDroppedProtection } from '../protection-headers.ts';
 import { invalidArgument, parseKey, S3Request } from '../s3-request.ts';
 import { checkTags, encodeTagQuery, parseTagging, TAGS_HEADER } from '../tag-document.ts';
 import { parseContentMd5, verifyChecksum, verifyContentMd5, verifySha256 } from '../upload-body.ts';
@@ -84,9 +85,10 @@ async function storeFile(
   request: S3Request,
   bucket: Bucket,
   inputs: InputSet,
-  { fields, file }: PostForm,
+  form: PostForm,
   verifyRequest: VerifyRequest,
 ): Promise<void> {
+  const { fields, file } = form;
   const { context, service, store } = request;
   if (!fields.get('key')) throw invalidArgument('key', '', 'Bucket POST must contain a field named "key".');
   context.audit?.set({ key: fields.get('key') });
@@ -103,6 +105,8 @@ async function storeFile(
   // Use only the form fields, because the signed policy covers neither the query nor the request headers.
   const formInputs = { headers: fieldsToHeaders(fields), query: new Map<string, string>() };
   const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, formInputs);
+  const ignored = [...Object.entries(request.req.headers), ...file.headers.all];
+  rejectDroppedProtection(ignored, headers, 'Send it as a form field.');
   const upload = new S3Request(context, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const authz = await upload.authorize('s3:PutObject', bucket, key);
@@ -113,7 +117,7 @@ async function storeFile(
   const { version } = await store.objects.put(authz, {
     ...objectHeaders,
     encryption: parseEncryptionRequest(upload),
-    body: createFileBody(upload, { fields, file }, sizes, verifyRequest),
+    body: createFileBody(upload, form, sizes, verifyRequest),
     event: 'ObjectCreated:Post',
     isClientWaiting: context.isClientWaiting,
   });
@@ -218,7 +222,7 @@ function respond(
  */
 function createFileBody(
   upload: S3Request,
-  { fields, file }: PostForm,
+  { fields, file, finish }: PostForm,
   sizes: { readonly min: number; readonly max: number },
   verifyRequest: VerifyRequest,
 ): BodyInput {
@@ -237,6 +241,7 @@ function createFileBody(
     checksumAlgorithm: checksum?.algorithm ?? null,
     needsSha256: sha256 !== null,
     verify: async (digests) => {
+      await finish();
       await verifyRequest(digests);
       if (digests.size < sizes.min)
         throw new S3Error('EntityTooSmall', 'Your proposed upload is smaller than the minimum allowed size');

@@ -3,13 +3,14 @@ import { S3Error } from '../../http/errors/s3-error.ts';
 import { buildSourceVersionHeader, openCopySource, rejectCopyPayload } from '../copy-source.ts';
 import { formatIsoDate } from '../dates.ts';
 import { buildEncryptionHeaders, parseCustomerKey } from '../encryption-headers.ts';
-import { getUploadId, parsePartNumber } from '../multipart-request.ts';
+import { checkUploadProtection, getUploadId, parsePartNumber } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
 
 export async function uploadPartCopy(request: S3Request, authz: Authorization): Promise<void> {
   const partNumber = parsePartNumber(request);
   const { uploads } = request.store;
   const upload = await uploads.get(authz, getUploadId(request));
+  checkUploadProtection(request, upload);
   await rejectCopyPayload(request);
   const rangeHeader = request.header('x-amz-copy-source-range');
   const source = await openCopySource(request, (size) => parseCopyRange(rangeHeader, size).length);

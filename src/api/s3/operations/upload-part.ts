@@ -2,7 +2,7 @@ import type { Authorization } from '../../../iam/access/decision.ts';
 import { MAX_PART_BYTES } from '../../../model/uploads/uploads.ts';
 import { buildChecksumHeaders, parseExpectedChecksum } from '../checksum-headers.ts';
 import { buildEncryptionHeaders, parseCustomerKey } from '../encryption-headers.ts';
-import { getUploadId, parsePartNumber } from '../multipart-request.ts';
+import { checkUploadProtection, getUploadId, parsePartNumber } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import { withUploadBody } from '../upload-body.ts';
 
@@ -10,6 +10,7 @@ export async function uploadPart(request: S3Request, authz: Authorization): Prom
   const partNumber = parsePartNumber(request);
   const { uploads, uploadActivity } = request.store;
   const upload = await uploads.get(authz, getUploadId(request));
+  checkUploadProtection(request, upload);
   const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.context.isClientWaiting };
   const expected = parseExpectedChecksum(request, upload.checksum?.algorithm ?? null);
   // A small body is received before `putPart` is called.
