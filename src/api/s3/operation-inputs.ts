@@ -137,7 +137,7 @@ function rejectMinioReplication(
     throw new S3Error(
       'NotImplemented',
       'dht cannot be a target of MinIO\'s replication. Run "dht import" on a schedule to copy all versions, or ' +
-        '"mc mirror --watch" to copy current objects continuously.',
+        '"mc mirror --watch --overwrite" to copy current objects continuously.',
     );
 }
 

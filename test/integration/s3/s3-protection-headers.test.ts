@@ -46,7 +46,8 @@ async function uploadParts(key: string, first: Headers, later: Headers): Promise
   const { text } = await gateway.send('POST', `/files/${key}?uploads`, { headers: first });
   const target = `/files/${key}?uploadId=${/<UploadId>(.*?)</.exec(text)?.[1]}`;
   const { etag } = (await gateway.send('PUT', `${target}&partNumber=1`, { body: 'data' })).headers;
-  const body = `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part></CompleteMultipartUpload>`;
+  const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
+  const body = `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
   return [
     await gateway.send('PUT', `${target}&partNumber=2`, { headers: later, body: 'data' }),
     await gateway.send('PUT', `${target}&partNumber=3`, { headers: { ...later, 'x-amz-copy-source': 'files/source' } }),

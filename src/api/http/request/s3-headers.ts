@@ -1,6 +1,6 @@
 /**
- * /v1 shares its port and its objects with S3, so clients send it S3's headers. It implements none of them, and ignoring
- * one could leave an object unencrypted or unlocked. Their whole namespace is therefore denied by default.
+ * /v1 shares its port and its objects with S3, so clients send it S3's headers. It implements none of them, and
+ * ignoring one could leave an object unencrypted or unlocked. Their whole namespace is therefore denied by default.
  */
 import type { HttpRequest } from '../../../common/ports/http-exchange.ts';
 import { TRANSIT_HEADER } from '../auth/signature.ts';

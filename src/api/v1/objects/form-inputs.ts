@@ -6,14 +6,18 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { PartHeaders } from '../../http/bodies/part-headers.ts';
 import { describeS3Input, isS3Header } from '../../http/request/s3-headers.ts';
 import { MAX_ECHOED_LENGTH } from '../../http/request/request-target.ts';
+import { InputSet } from '../../s3/operation-inputs.ts';
 import { announcesDigestTrailer } from './body-digest.ts';
 
-const PUT_HEADER =
-  /^(?:if-(?:match|none-match|unmodified-since)|content-(?:encoding|language|range)|idempotency-key|expires|x-dht-meta-.*)$/;
+/** These only make sense for a single object. */
+const PUT_HEADERS = new InputSet([
+  ...['if-match', 'if-none-match', 'if-unmodified-since', 'idempotency-key'],
+  ...['content-encoding', 'content-language', 'content-range', 'expires', 'x-dht-meta-*'],
+]);
 /** A part may have these, but for the whole form they would mean nothing. */
-const PART_HEADER = /^(?:content-(?:md5|disposition)|(?:content|repr)-digest)$/;
-/** The fields of S3's POST Object that affect what is stored, apart from those in S3's namespace. */
-const POST_OBJECT_FIELD = /^(?:key|acl|tagging|policy|content-type|cache-control)$/;
+const PART_HEADERS = new InputSet(['content-disposition', 'content-md5', 'content-digest', 'repr-digest']);
+/** The other fields of S3's POST Object that affect what is stored. */
+const POST_OBJECT_FIELDS = new InputSet(['key', 'acl', 'tagging', 'policy', 'content-type', 'cache-control']);
 /** Browsers and HTTP clients add these directives to requests on their own. */
 const REQUEST_DIRECTIVES = /^(?:[ ,]|max-age=0|no-cache|no-store|must-revalidate)*$/i;
 const PLAIN_ENCODINGS = ['7bit', '8bit', 'binary'];
@@ -21,7 +25,7 @@ const PLAIN_ENCODINGS = ['7bit', '8bit', 'binary'];
 export function checkFormHeaders(headers: IncomingHttpHeaders): string | null {
   if (announcesDigestTrailer(headers)) return describePutInput('A digest in a trailer');
   if (!REQUEST_DIRECTIVES.test(headers['cache-control'] ?? '')) return describePutInput('cache-control');
-  const name = Object.keys(headers).find((header) => PUT_HEADER.test(header) || PART_HEADER.test(header));
+  const name = Object.keys(headers).find((header) => PUT_HEADERS.has(header) || PART_HEADERS.has(header));
   return name === undefined ? null : describePutInput(name);
 }
 
@@ -30,7 +34,7 @@ export function checkFormField({ field, fileName }: PartHeaders): string | null 
   const name = field.toLowerCase();
   // With a file name, it may be an SSE-C key that was read from a file, which must not become an object.
   if (isS3PartInput(name)) return describeS3Input(name);
-  const isOption = [POST_OBJECT_FIELD, PUT_HEADER, PART_HEADER].some((pattern) => pattern.test(name));
+  const isOption = [POST_OBJECT_FIELDS, PUT_HEADERS, PART_HEADERS].some((names) => names.has(name));
   return isOption && fileName === null ? describePutInput(`The field ${name}`) : null;
 }
 
@@ -39,7 +43,7 @@ export function checkFileHeaders({ all, encoding }: PartHeaders): string | null 
     return 'Content-Transfer-Encoding is not supported. Send the part unencoded.';
   for (const name of all.keys()) {
     if (isS3PartInput(name)) return describeS3Input(name);
-    if (PUT_HEADER.test(name) || name === 'cache-control') return describePutInput(name);
+    if (PUT_HEADERS.has(name) || name === 'cache-control') return describePutInput(name);
   }
   return null;
 }
