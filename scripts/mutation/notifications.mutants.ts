@@ -4,6 +4,7 @@ import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts
 const TESTS = ['test/integration/services/notifications.slow.test.ts'];
 const SIMULATION = ['test/simulation/must-fail/notification-rules.slow.test.ts'];
 const OUTBOX = ['test/unit/model/jobs/outbox.test.ts'];
+const PACING = ['test/simulation/cluster/model/webhook-pacing.slow.test.ts'];
 const DIRECTORY = 'src/services/notifications';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -69,6 +70,31 @@ export const MUTANTS: readonly Mutant[] = [
       'return error instanceof BrokerError',
     ],
     ['the events of a key share a message ID', '[targetId, key, eventId]', '[targetId, key]'],
-    ['an error status counts as a delivery', 'response.status > 299', 'false'],
+    ['an error status counts as a delivery', 'status <= 299', 'true'],
+  ]),
+  ...createMutants(`${DIRECTORY}/notification-client.ts`, TESTS, [
+    ['the token follows a redirect to another origin', 'next?.origin !== url.origin', 'next === null'],
+    ['every redirect is followed', 'REPEATING_REDIRECTS.includes(status)', 'true'],
+  ]),
+  ...createMutants('src/common/domain/targets/webhook.ts', TESTS, [
+    ['the password stays in the endpoint', ".replace(URL_CREDENTIALS, '$1')", ''],
+    ['credentials silently replace a token', 'authToken === null || !URL_CREDENTIALS.test(endpoint)', 'true'],
+  ]),
+  ...createMutants(`${DIRECTORY}/delivery-window.ts`, PACING, [
+    ['every overdue request frees its slot', 'Math.min(MAX_OVERDUE, this.#overdue.size)', 'this.#overdue.size'],
+    ['a stuck event keeps its slot', 'this.#overdue.add(slot);', ''],
+    ['the window grows while it is unused', 'MAX_SIZE, demand,', 'MAX_SIZE,'],
+  ]),
+  ...createMutants(`${DIRECTORY}/delivery-leases.ts`, PACING, [
+    ["a node sends a key in another node's lease", 'isTaken = this.#foreignKeys.has(key) ||', 'isTaken ='],
+    ['the nodes together flood a slow receiver', 'count >= limit;', 'false;'],
+    ['a lease expires during its request', "'webhook-leases', () => this.#publish())", "'webhook-leases', () => null)"],
+    ['a lease never expires', 'share.renewedMs) < LEASE_MS', 'share.renewedMs) < Infinity'],
+  ]),
+  ...createMutants(`${DIRECTORY}/webhook-pacer.ts`, PACING, [
+    ['an overdue request takes no lease', 'this.#leases.hold(key);', ''],
+    ['an old backlog takes no lease', 'sinceMs < BACKLOG_AGE_MS', 'sinceMs < Infinity'],
+    ['one node sends a key twice', 'if (this.#active.has(name)) return false;', ''],
+    ['retries of hung keys fill the window', 'this.#hung.has(name) ?', 'false ?'],
   ]),
 ];

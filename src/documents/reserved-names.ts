@@ -14,6 +14,7 @@
  *   resync/BUCKET          progress of the comparison of a replicated bucket with its destination
  *   replication-lease/...  held during a comparison or a large transfer
  *   replication-probe/HASH what the destination bucket with this URL does not preserve
+ *   webhook-leases/NAME    the keys that each node is delivering to a slow webhook
  *   restore/HASH           progress of the restore of a large object from its off-site copy
  *   revoked/...            deleted users, groups and access keys, which an import must not bring back
  *   revoked/members/GROUP  present if the group, while it is disabled, denies its members everything
@@ -53,6 +54,7 @@ export const FSCK_RESULTS_NAME = `${SYSTEM_PREFIX}fsck`;
 export const RESYNC_PREFIX = `${SYSTEM_PREFIX}resync/`;
 export const REPLICATION_LEASE_PREFIX = `${SYSTEM_PREFIX}replication-lease/`;
 export const REPLICATION_PROBE_PREFIX = `${SYSTEM_PREFIX}replication-probe/`;
+export const WEBHOOK_LEASES_PREFIX = `${SYSTEM_PREFIX}webhook-leases/`;
 export const SNAPSHOT_RESTORE_PREFIX = `${SYSTEM_PREFIX}snapshots/`;
 export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
 export const SSO_SESSIONS_PREFIX = `${SYSTEM_PREFIX}sso-sessions/`;
@@ -77,6 +79,7 @@ const UNANNOUNCED_PREFIXES = [
   RESYNC_PREFIX,
   REPLICATION_LEASE_PREFIX,
   REPLICATION_PROBE_PREFIX,
+  WEBHOOK_LEASES_PREFIX,
   RESTORE_PREFIX,
   REVOKED_PREFIX,
   DECLARATION_PREFIX,

@@ -15,6 +15,7 @@ export function createTestNotifications(
     region: 'us-east-1',
     declaredTargets: [],
     createBrokerPublisher,
+    getClusterNodeId: () => null,
     getDisplayName: (id) => Promise.resolve(id),
     createHttpClient: (ca) => new NodeHttpClient({ bytesMax: 0, connect: ca === null ? {} : { ca } }),
     fetchChanges: (feed, cursors) =>

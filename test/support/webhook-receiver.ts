@@ -27,6 +27,7 @@ export class WebhookReceiver {
   readonly requests: { path: string; authorization: string | undefined; body: EventEnvelope }[] = [];
   /** Null closes the connection without a response. 102 is repeated, and has no final response. */
   getStatus: (path: string) => number | null = () => 200;
+  getLocation: (path: string) => string = () => '/elsewhere';
   readonly #server: Server = createServer((req, res) => {
     const { url: path = '', headers } = req;
     const respond = (body: unknown): void => {
@@ -34,7 +35,7 @@ export class WebhookReceiver {
       if (status === null) return void res.destroy();
       if (status === 102) return void res.socket?.write('HTTP/1.1 102 Processing\r\n\r\n'.repeat(10));
       if (status < 300) this.requests.push({ path, authorization: headers.authorization, body: body as EventEnvelope });
-      res.writeHead(status, { location: '/elsewhere' }).end();
+      res.writeHead(status, { location: this.getLocation(path) }).end();
     };
     json(req).then(respond, () => res.destroy());
   });

@@ -413,6 +413,7 @@ function createDeliveryServices(
     region: settings.s3Region,
     declaredTargets: deps.declaredTargets ?? [],
     createBrokerPublisher,
+    getClusterNodeId: () => (isSingleNode() ? null : (node()?.localReplica.getOwnership()?.nodeId ?? null)),
     getDisplayName: (id) => identities.getDisplayName(id),
     // Responses are streamed, so none is buffered.
     createHttpClient: (ca) => new NodeHttpClient({ bytesMax: 0, connect: ca === null ? {} : { ca } }),

@@ -37,7 +37,7 @@ import { JobMetrics } from './job-metrics.ts';
 import type { JobsOptions } from './jobs-options.ts';
 import { Lifecycle, type LifecycleAction } from './lifecycle.ts';
 import { OutboxBacklog } from './outbox-backlog.ts';
-import { Outbox, type OutboxConsumer } from './outbox.ts';
+import { Outbox, type FindPacer, type OutboxConsumer } from './outbox.ts';
 import { Scanner } from './scanner.ts';
 import { StaleUploads } from './stale-uploads.ts';
 import { UsageRecounts, type CurrentUsage } from './usage-recounts.ts';
@@ -159,8 +159,8 @@ export class Jobs {
   }
 
   /** Sets the consumer of a subscription, in every bucket. Every node needs it. Until then, its events are kept. */
-  registerConsumer(subscriptionId: string, consumer: OutboxConsumer): void {
-    this.#outbox.register(subscriptionId, consumer);
+  registerConsumer(subscriptionId: string, consumer: OutboxConsumer, findPacer?: FindPacer): void {
+    this.#outbox.register(subscriptionId, consumer, findPacer);
   }
 
   /** @see Outbox.markChanged */

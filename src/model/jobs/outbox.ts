@@ -40,12 +40,25 @@ export interface Delivery {
 }
 
 /**
- * Resolves once the changes are durable at their destination. After a rejection or 30 seconds, they are delivered
+ * Resolves once the changes are durable at their destination. After a rejection or a timeout, they are delivered
  * again. An event is first delivered after all earlier events of its key, but can be repeated at any later time, even
  * concurrently through another node. Its `seq` identifies it. An ItemError delays only this key, and any other error
  * can also delay the retries of the bucket's other keys.
  */
 export type OutboxConsumer = (delivery: Delivery, subscription: string) => Promise<void>;
+
+/** Reads, sends and trims a key's changes. @param onSent - See `DeliveryOptions`. */
+export type PacedDelivery = (onSent?: () => void) => Promise<void>;
+
+/** Decides when the deliveries of one subscription run. They read the key only then, so no wait makes them stale. */
+export interface DeliveryPacer {
+  /** Replaces DELIVERY_TIMEOUT_MS. */
+  readonly timeoutMs: number;
+  /** Resolves to false, without calling `deliver`, if another delivery of the key is in progress on any node. */
+  run(name: string, options: DeliveryOptions, deliver: PacedDelivery): Promise<boolean>;
+}
+
+export type FindPacer = (subscription: string) => DeliveryPacer | null;
 
 export interface OutboxDeps {
   readonly registers: Registers;
@@ -56,7 +69,10 @@ export interface OutboxDeps {
 export interface DeliveryOptions {
   /** A segment that is known to have events for the subscription, or null. */
   readonly segmentId: Seq | null;
-  readonly maxBatches: number;
+  /** This node is not the key's owner, and delivers only one batch. */
+  readonly isTakeover: boolean;
+  /** The time of the oldest waiting event, in Unix milliseconds, or 0 if it is unknown. */
+  readonly sinceMs: number;
   /** Called once the consumer has received the key's last batch, before that is removed from the outbox. */
   readonly onSent?: (() => void) | undefined;
 }
@@ -83,12 +99,16 @@ interface Progress {
 const SEGMENTS_PER_BATCH = 16;
 export const DELIVERY_TIMEOUT_MS = 30_000;
 const FLUSH_TIMEOUT_MS = 10_000;
+const FLUSH_POLL_MS = 50;
 const FLUSH_PAGE_SIZE = 100;
 const MAX_PROGRESS_BYTES = 8 * 2 ** 20;
 
 export class Outbox {
   readonly #deps: OutboxDeps;
-  readonly #consumers = new Map<string, OutboxConsumer>();
+  readonly #consumers = new Map<
+    string,
+    { readonly consumer: OutboxConsumer; readonly findPacer?: FindPacer | undefined }
+  >();
   readonly #progress = new LRUCache<string, Progress>({
     maxSize: MAX_PROGRESS_BYTES,
     sizeCalculation: ({ delivered }, key) => 128 + 2 * key.length + 64 * delivered.length,
@@ -99,16 +119,36 @@ export class Outbox {
   }
 
   /** The consumer also serves the subscriptions named "SUBSCRIPTION/...". */
-  register(subscription: string, consumer: OutboxConsumer): void {
-    this.#consumers.set(subscription, consumer);
+  register(subscription: string, consumer: OutboxConsumer, findPacer?: FindPacer): void {
+    this.#consumers.set(subscription, { consumer, findPacer });
   }
 
   /**
-   * Delivers a key's waiting changes to one subscription.
+   * Delivers a key's waiting changes to one subscription. Returns false if its pacer leaves them to another delivery.
    *
    * @throws DhtError, or the consumer's error. Whatever has not been delivered then stays in the outbox.
    */
-  async deliver(name: string, subscription: string, { segmentId, maxBatches, onSent }: DeliveryOptions): Promise<void> {
+  async deliver(name: string, subscription: string, options: DeliveryOptions): Promise<boolean> {
+    const deliver: PacedDelivery = (onSent) =>
+      this.#deliverBatches(name, subscription, {
+        ...options,
+        onSent: () => {
+          options.onSent?.();
+          onSent?.();
+        },
+      });
+    const { pacer } = this.#findConsumer(subscription);
+    return await (pacer?.run(name, options, deliver) ?? deliver().then(() => true));
+  }
+
+  #findConsumer(subscription: string): { consumer: OutboxConsumer | undefined; pacer: DeliveryPacer | null } {
+    const { consumer, findPacer } = this.#consumers.get(subscription.split('/', 1)[0] ?? '') ?? {};
+    return { consumer, pacer: findPacer?.(subscription) ?? null };
+  }
+
+  async #deliverBatches(name: string, subscription: string, options: DeliveryOptions): Promise<void> {
+    const { segmentId, isTakeover, onSent } = options;
+    const maxBatches = isTakeover ? 1 : Infinity;
     const key = new KeyRegisters(this.#deps.registers, name, true);
     const progressKey = JSON.stringify([name, subscription]);
     let progress = this.#progress.get(progressKey) ?? { segmentId: null, delivered: [] };
@@ -157,14 +197,18 @@ export class Outbox {
     const { scope } = this.#deps;
     const startedAt = scope.clock.monotonicNow();
     const failed = new Set<string>();
+    const isOver = (): boolean =>
+      scope.isStopped || elapsedMs(startedAt, scope.clock.monotonicNow()) >= FLUSH_TIMEOUT_MS;
     const deliverAll = async (): Promise<void> => {
       for await (const { name, subscriptions, segmentId } of this.#listWaiting(bucket)) {
-        if (elapsedMs(startedAt, scope.clock.monotonicNow()) >= FLUSH_TIMEOUT_MS) return;
-        const deliver = (id: string): Promise<unknown> =>
-          this.deliver(name, id, { segmentId, maxBatches: Infinity }).catch(
-            (error: unknown) => isItemFailure(error) || failed.add(id),
-          );
-        const deliveries = subscriptions.filter((id) => !failed.has(id)).map(deliver);
+        if (isOver()) return;
+        const deliver = async (id: string): Promise<void> => {
+          while (!isOver() && !(await this.deliver(name, id, { segmentId, isTakeover: false, sinceMs: 0 })))
+            await scope.wait(FLUSH_POLL_MS);
+        };
+        const deliveries = subscriptions
+          .filter((id) => !failed.has(id))
+          .map((id) => deliver(id).catch((error: unknown) => isItemFailure(error) || failed.add(id)));
         await Promise.all(deliveries);
       }
     };
@@ -238,10 +282,10 @@ export class Outbox {
     const { bucket: bucketName = '', key = '' } = splitName(name) ?? {};
     const bucket = await this.#findSubscribedBucket(bucketName, bucketId, subscription);
     if (bucket === null) return;
-    const consumer = this.#consumers.get(subscription.split('/', 1)[0] ?? '');
+    const { consumer, pacer } = this.#findConsumer(subscription);
     if (consumer === undefined) throw new Error(`Subscription ${subscription} has no consumer.`);
     const delivery = consumer({ bucket, key, events }, subscription).then(() => true);
-    if ((await this.#deps.scope.withTimeout(delivery, DELIVERY_TIMEOUT_MS)) === null)
+    if ((await this.#deps.scope.withTimeout(delivery, pacer?.timeoutMs ?? DELIVERY_TIMEOUT_MS)) === null)
       throw new Error(`The consumer of subscription ${subscription} timed out.`);
   }
 

@@ -87,23 +87,17 @@ function createDeliveries(
   changes: Pick<Head, 'events' | 'dirty'>,
   segmentId: Seq | null,
 ): Task[] {
-  return listSubscriptions(changes).map((subscription) => ({
-    job: 'outbox',
-    bucket: getBucketName(name),
-    subscription,
-    id: name,
-    delayMs: 0,
-    sinceMs: Math.min(...changes.events.filter((it) => it.subscriptions.includes(subscription)).map(getEventTimeMs)),
-    run: async (isTakeover, releaseSlot) => {
+  return listSubscriptions(changes).map((subscription) => {
+    const sinceMs = Math.min(
+      ...changes.events.filter((it) => it.subscriptions.includes(subscription)).map(getEventTimeMs),
+    );
+    const run: Task['run'] = async (isTakeover, releaseSlot) => {
       // The slots protect the receiver. Holding one through an fsync would keep deliveries far below the write rate.
-      await outbox.deliver(name, subscription, {
-        segmentId,
-        maxBatches: isTakeover ? 1 : Infinity,
-        onSent: releaseSlot,
-      });
+      await outbox.deliver(name, subscription, { segmentId, isTakeover, sinceMs, onSent: releaseSlot });
       return null;
-    },
-  }));
+    };
+    return { job: 'outbox', bucket: getBucketName(name), subscription, id: name, delayMs: 0, sinceMs, run };
+  });
 }
 
 function createRecovery(deps: KeyWorkDeps, name: string): Task {

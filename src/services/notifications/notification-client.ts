@@ -4,15 +4,10 @@ import { LRUCache } from 'lru-cache';
 import type { BrokerDefinition } from '../../common/domain/targets/broker.ts';
 import { toTargetId } from '../../common/domain/targets/notification-target.ts';
 import type { BodyReader } from '../../common/domain/registers/object-operation.ts';
-import type { WebhookDefinition } from '../../common/domain/targets/webhook.ts';
+import { DEFAULT_WEBHOOK_TIMEOUT_SECONDS, type WebhookDefinition } from '../../common/domain/targets/webhook.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import {
-  BrokerError,
-  PUBLISH_TIMEOUT_MS,
-  type BrokerPublisher,
-  type CreateBrokerPublisher,
-} from '../../common/ports/broker-publisher.ts';
-import { NoResponseError, type HttpClient } from '../../common/ports/http-client.ts';
+import { BrokerError, type BrokerPublisher, type CreateBrokerPublisher } from '../../common/ports/broker-publisher.ts';
+import { NoResponseError, type HttpClient, type HttpDownload } from '../../common/ports/http-client.ts';
 import type { NotificationTarget } from './notification-targets.ts';
 
 export interface NotificationClientDeps {
@@ -41,8 +36,8 @@ export class DeliveryError extends Error {
   }
 }
 
-const REQUEST_TIMEOUT_MS = 10_000;
-export const SEND_TIMEOUT_MS = Math.max(REQUEST_TIMEOUT_MS, PUBLISH_TIMEOUT_MS);
+const REPEATING_REDIRECTS = [307, 308];
+const MAX_REDIRECTS = 5;
 /** These usually describe the receiver, so they count against one event only if it accepts others. */
 const OUTAGE_STATUSES = [401, 408, 429, 502, 503, 504];
 const DRAIN_TIMEOUT_MS = 1_000;
@@ -67,10 +62,16 @@ export class NotificationClient {
    * Resolves once the target has confirmed the event, with a webhook's status or null.
    *
    * @param eventId - Is the same for each attempt, and differs between the events of a key.
+   * @param maxSeconds - Shortens a webhook's timeout.
    * @throws DeliveryError
    */
-  send(target: NotificationTarget, message: EventMessage, eventId: string): Promise<number | null> {
-    return 'type' in target ? this.#publish(target, message, eventId) : this.#post(target, message);
+  send(
+    target: NotificationTarget,
+    message: EventMessage,
+    eventId: string,
+    maxSeconds = Infinity,
+  ): Promise<number | null> {
+    return 'type' in target ? this.#publish(target, message, eventId) : this.#post(target, message, maxSeconds);
   }
 
   async #publish(broker: BrokerDefinition, message: EventMessage, eventId: string): Promise<null> {
@@ -94,27 +95,46 @@ export class NotificationClient {
     return publisher;
   }
 
-  /** Redirects are not followed, because the token would follow them. */
-  async #post({ endpoint, authToken, ca }: WebhookDefinition, payload: EventMessage): Promise<number> {
+  /** Follows only the redirects that repeat the POST, and only within the origin, because the token follows them. */
+  async #post(webhook: WebhookDefinition, message: EventMessage, maxSeconds: number): Promise<number> {
+    const { clock } = this.#scope;
+    const timeoutSeconds = Math.min(maxSeconds, webhook.timeoutSeconds ?? DEFAULT_WEBHOOK_TIMEOUT_SECONDS);
+    const deadline = clock.monotonicNow() + 1000 * timeoutSeconds;
+    const body = Buffer.from(JSON.stringify(message));
+    let url = new URL(webhook.endpoint);
+    for (let redirects = 0; ; redirects++) {
+      const timeoutMs = Math.max(1, Math.ceil(deadline - clock.monotonicNow()));
+      const { status, headers } = await this.#request(webhook, url, body, timeoutMs);
+      if (status >= 200 && status <= 299) return status;
+      const failure = `${url.origin} responded with status ${status}`;
+      const location = REPEATING_REDIRECTS.includes(status) ? headers.get('location') : undefined;
+      if (location === undefined) throw new DeliveryError(failure, !OUTAGE_STATUSES.includes(status));
+      const next = URL.parse(location, url.href);
+      if (next?.origin !== url.origin) throw new DeliveryError(`${failure}, a redirect to another origin`, true);
+      if (redirects === MAX_REDIRECTS) throw new DeliveryError(`${failure} after ${redirects} redirects`, true);
+      url = next;
+    }
+  }
+
+  async #request(
+    { authToken, ca }: WebhookDefinition,
+    url: URL,
+    body: Buffer,
+    idleTimeoutMs: number,
+  ): Promise<Omit<HttpDownload, 'body'>> {
     const headers = {
       'content-type': 'application/json',
       ...(authToken !== null && { authorization: authToken.includes(' ') ? authToken : `Bearer ${authToken}` }),
     };
-    const body = Buffer.from(JSON.stringify(payload));
     const response = await this.#clients
       .memo(ca ?? '')
-      .download({ method: 'POST', url: new URL(endpoint).href, headers, body, idleTimeoutMs: REQUEST_TIMEOUT_MS })
+      .download({ method: 'POST', url: url.origin + url.pathname + url.search, headers, body, idleTimeoutMs })
       .catch((error: unknown) => {
         throw error instanceof NoResponseError ? new DeliveryError(error.message) : error;
       });
     await this.#scope.withTimeout(drain(response.body), DRAIN_TIMEOUT_MS).catch(() => null);
     response.body.cancel();
-    if (response.status < 200 || response.status > 299)
-      throw new DeliveryError(
-        `${new URL(endpoint).origin} responded with status ${response.status}`,
-        !OUTAGE_STATUSES.includes(response.status),
-      );
-    return response.status;
+    return response;
   }
 }
 

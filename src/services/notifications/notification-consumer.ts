@@ -7,7 +7,7 @@ import {
   getTargetType,
   NOTIFICATION_TARGET_TYPES,
 } from '../../common/domain/targets/notification-target.ts';
-import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import { PUBLISH_TIMEOUT_MS } from '../../common/ports/broker-publisher.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import { findNotificationRule, getTargetId } from '../../model/buckets/notification-rules.ts';
@@ -15,20 +15,23 @@ import { DeliveryEvidence, ItemError } from '../../model/jobs/item-error.ts';
 import { DELIVERY_TIMEOUT_MS, type Delivery } from '../../model/jobs/outbox.ts';
 import type { OutboxEvent } from '../../model/records/records.ts';
 import type { Seq } from '../../model/records/seq.ts';
+import type { DeliveryLeasesDeps } from './delivery-leases.ts';
 import { buildEventRecord, type EventRecordDeps } from './event-record.ts';
-import { DeliveryError, SEND_TIMEOUT_MS, type NotificationClient } from './notification-client.ts';
+import { DeliveryError, type NotificationClient } from './notification-client.ts';
 import type { NotificationTargets } from './notification-targets.ts';
+import { WEBHOOK_TIME_SLICE_MS, WebhookPacer } from './webhook-pacer.ts';
 
-export interface NotificationConsumerDeps extends EventRecordDeps {
+export interface NotificationConsumerDeps extends EventRecordDeps, DeliveryLeasesDeps {
   readonly targets: Pick<NotificationTargets, 'find'>;
   readonly client: Pick<NotificationClient, 'send'>;
-  readonly scope: TaskScope;
   readonly meter: Meter;
   readonly log: Log;
 }
 
 /** No request starts later than this, so that a delivery ends before the outbox starts another for the same key. */
-const TIME_SLICE_MS = DELIVERY_TIMEOUT_MS - 2 * SEND_TIMEOUT_MS;
+const BROKER_TIME_SLICE_MS = DELIVERY_TIMEOUT_MS - 2 * PUBLISH_TIMEOUT_MS;
+/** More than a cluster has webhooks. */
+const MAX_PACERS = 2048;
 const MAX_PROGRESS_BYTES = 4 * 2 ** 20;
 const WARNING_INTERVAL_MS = 60_000;
 const MAX_FAILING_TARGETS = 256;
@@ -50,6 +53,10 @@ export class NotificationConsumer {
   /** Monotonic milliseconds, by target. */
   readonly #warnedAt = new LRUCache<string, number>({ max: MAX_FAILING_TARGETS });
   readonly #lastErrors = new LRUCache<string, { detail: string; at: number }>({ max: MAX_FAILING_TARGETS });
+  readonly #pacers = new LRUCache<string, WebhookPacer>({
+    max: MAX_PACERS,
+    memoMethod: (id) => new WebhookPacer(this.#deps, id),
+  });
 
   constructor(deps: NotificationConsumerDeps) {
     this.#deps = deps;
@@ -60,19 +67,28 @@ export class NotificationConsumer {
     });
   }
 
+  /** Returns null for a broker, which queues messages itself. */
+  findPacer(subscription: string): WebhookPacer | null {
+    const id = getTargetId(subscription) ?? '';
+    return getTargetType(id) === 'webhook' ? this.#pacers.memo(id) : null;
+  }
+
   /** @see OutboxConsumer */
   async deliver(delivery: Delivery, subscription: string): Promise<void> {
     const { scope } = this.#deps;
     const { bucket, key, events } = delivery;
     const startedAt = scope.clock.monotonicNow();
+    const pacer = this.findPacer(subscription);
+    const timeSliceMs = pacer === null ? BROKER_TIME_SLICE_MS : WEBHOOK_TIME_SLICE_MS;
     const progressKey = JSON.stringify([subscription, bucket.name, key]);
     const earlier = this.#accepted.get(progressKey);
     const accepted = new Set(events.map(({ seq }) => seq).filter((seq) => earlier?.has(seq)));
     try {
       for (const event of events.filter(({ seq }) => !accepted.has(seq))) {
-        if (scope.isStopped || elapsedMs(startedAt, scope.clock.monotonicNow()) >= TIME_SLICE_MS)
+        if (scope.isStopped || elapsedMs(startedAt, scope.clock.monotonicNow()) >= timeSliceMs)
           throw new Error('The delivery ran out of time and will be continued.');
-        await this.#send(getTargetId(subscription) ?? '', delivery, event);
+        const send = (): Promise<void> => this.#send(getTargetId(subscription) ?? '', delivery, event);
+        await (pacer?.measure(`${bucket.name}/${key}`, send) ?? send());
         accepted.add(event.seq);
       }
     } catch (error) {

@@ -82,7 +82,9 @@ export class NotificationTargets {
    */
   async add(webhook: WebhookDefinition, mayReplace: boolean): Promise<NotificationTargetSummary> {
     this.#rejectIfDeclared(webhook.name);
-    return summarize(await this.#stored.put(webhook, mayReplace ? 'any' : 'create'), 'api');
+    // A replacement would otherwise keep the stored timeout.
+    const record = { timeoutSeconds: undefined, ...webhook };
+    return summarize(await this.#stored.put(record, mayReplace ? 'any' : 'create'), 'api');
   }
 
   /** @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the webhook is declared or a bucket uses it. */

@@ -11,6 +11,7 @@ import { WEBHOOK_CONSUMER, type NotificationRule } from '../../model/buckets/not
 import type { Documents } from '../../documents/documents.ts';
 import type { Ciphers } from '../../model/encryption/object-cipher.ts';
 import type { Jobs } from '../../model/jobs/jobs.ts';
+import type { DeliveryLeasesDeps } from './delivery-leases.ts';
 import { Listeners, type ListenersDeps } from './listeners.ts';
 import { NotificationClient, DeliveryError, type NotificationClientDeps } from './notification-client.ts';
 import { NotificationConsumer } from './notification-consumer.ts';
@@ -20,6 +21,7 @@ export interface NotificationsDeps
   extends
     Omit<NotificationTargetsDeps, 'documents'>,
     Omit<ListenersDeps, 'buckets' | 'ciphers' | 'scope'>,
+    Pick<DeliveryLeasesDeps, 'getClusterNodeId'>,
     Omit<NotificationClientDeps, 'scope'> {
   readonly store: {
     readonly scope: TaskScope;
@@ -30,6 +32,9 @@ export interface NotificationsDeps
   };
   readonly log: Log;
 }
+
+/** An administrator's client does not wait as long as a delivery does. */
+const MAX_TEST_SECONDS = 40;
 
 /** Every method throws DhtError if the system records have no quorum. */
 export class Notifications {
@@ -50,7 +55,11 @@ export class Notifications {
     const consumer = new NotificationConsumer({ ...base, targets: this.targets, client: this.#client });
     this.#consumer = consumer;
     this.#clock = scope.clock;
-    jobs.registerConsumer(WEBHOOK_CONSUMER, (delivery, subscription) => consumer.deliver(delivery, subscription));
+    jobs.registerConsumer(
+      WEBHOOK_CONSUMER,
+      (delivery, subscription) => consumer.deliver(delivery, subscription),
+      (subscription) => consumer.findPacer(subscription),
+    );
   }
 
   /**
@@ -87,10 +96,12 @@ export class Notifications {
   async testTarget(id: string): Promise<number | null> {
     const target = await this.targets.require(id);
     const event = { EventName: 's3:TestEvent', Key: '', Records: [] };
-    return await this.#client.send(target, event, String(this.#clock.wallNow())).catch((error: unknown) => {
-      if (!(error instanceof DeliveryError)) throw error;
-      const kind = 'type' in target ? 'Broker' : 'Webhook';
-      throw new DhtError('DHT_ERR_CONFLICT', `${kind} ${id} failed the test: ${error.message}.`);
-    });
+    return await this.#client
+      .send(target, event, String(this.#clock.wallNow()), MAX_TEST_SECONDS)
+      .catch((error: unknown) => {
+        if (!(error instanceof DeliveryError)) throw error;
+        const kind = 'type' in target ? 'Broker' : 'Webhook';
+        throw new DhtError('DHT_ERR_CONFLICT', `${kind} ${id} failed the test: ${error.message}.`);
+      });
   }
 }

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import type { WebhookDefinition } from '../../../src/common/domain/targets/webhook.ts';
 import { toNotificationSettings } from '../../../src/model/buckets/bucket.ts';
 import { findNotificationRule } from '../../../src/model/buckets/notification-rules.ts';
 import type { Credential } from '../../../src/iam/identity/identities.ts';
@@ -74,6 +75,48 @@ describe('webhooks', () => {
   });
 
   test.each([
+    ['anna:hunter2', 'anna:hunter2'],
+    ['anna%40corp:hunter2%2F%C3%BC%3A', 'anna@corp:hunter2/ü:'],
+    ['anna:hunter2@ü%zz', 'anna:hunter2@ü%zz'],
+    ['hunter2', 'hunter2:'],
+  ])('the credentials %s in the URL are sent, but are never stored or shown', async (written, sent) => {
+    const endpoint = `${receiver.url.replace('//', `//${written}@`)}/a@b?c`;
+    const added = await (await callApi('PUT', '/v1/webhooks/A', { endpoint, replace: true })).text();
+    expect(JSON.parse(added)).toMatchObject({ endpoint: `${receiver.url}/a@b?c`, hasAuthToken: true });
+    await putRules(toRule('A', [CREATED]));
+    await gateway.send('PUT', '/files/a');
+    receiver.getStatus = () => null;
+    await deliver();
+    const responses = await Promise.all([
+      callApi('POST', '/v1/webhooks/A/test'),
+      callApi('GET', '/v1/webhooks'),
+      callApi('POST', '/v1/config/export', {}),
+    ]);
+    const stored = JSON.stringify(await gateway.store.documents.readPage('\0', {}, ({ value }) => value));
+    const shown = [
+      added,
+      stored,
+      ...audit,
+      ...(await Promise.all(responses.map((response) => response.text()))),
+    ].join();
+    const encoded = Buffer.from(sent).toString('base64');
+    expect(shown).toContain('no response from');
+    for (const secret of ['hunter2', encoded]) expect(shown).not.toContain(secret);
+    receiver.getStatus = () => 200;
+    await deliver();
+    expect(receiver.requests).toMatchObject([{ path: '/a@b?c', authorization: `Basic ${encoded}` }]);
+  });
+
+  test('a replacement without a timeout has the default one', async () => {
+    const timeouts: unknown[] = [];
+    for (const fields of [{ timeoutSeconds: 5 }, {}]) {
+      await callApi('PUT', '/v1/webhooks/A', { endpoint: receiver.url, replace: true, ...fields });
+      timeouts.push(((await gateway.notifications.targets.require('A')) as WebhookDefinition).timeoutSeconds);
+    }
+    expect(timeouts).toEqual([5, undefined]);
+  });
+
+  test.each([
     ['GET', '/v1/webhooks', undefined],
     ['PUT', '/v1/webhooks/C', { endpoint: 'http://internal' }],
     ['DELETE', '/v1/webhooks/A', undefined],
@@ -85,7 +128,11 @@ describe('webhooks', () => {
 
   test.each([
     ['C', { endpoint: 'ftp://host' }, 400],
-    ['C', { endpoint: 'http://user:password@host/' }, 400],
+    ['C', { endpoint: 'http://user:hunter2@host/', authToken: 'token' }, 400],
+    ['C', { endpoint: 'http://user:hunter2/@host/' }, 400],
+    ['C', { endpoint: 'http://user:hunter2#@host/' }, 400],
+    ['C', { endpoint: 'ftp://user:hunter2@host/' }, 400],
+    ['C', { endpoint: 'http://host', timeoutSeconds: 0 }, 400],
     ['C', { endpoint: 'http://host', authToken: 'a\r\nb: c' }, 400],
     ['C', { endpoint: 'https://host', ca: 'not a certificate' }, 400],
     ['C', { endpoint: 'http://host', queueLimit: 1 }, 400],
@@ -93,7 +140,9 @@ describe('webhooks', () => {
     ['A', { endpoint: 'http://host' }, 409],
   ])('registering %s with %j is rejected', async (name, body, status) => {
     const before = await gateway.notifications.targets.list();
-    expect((await callApi('PUT', `/v1/webhooks/${name}`, body)).status).toBe(status);
+    const response = await callApi('PUT', `/v1/webhooks/${name}`, body);
+    expect(response.status).toBe(status);
+    expect((await response.text()) + audit.join()).not.toContain('hunter2');
     expect(await gateway.notifications.targets.list()).toEqual(before);
   });
 
@@ -298,13 +347,43 @@ describe('delivery', () => {
     expect(Object.keys(receiver.records[0]?.s3.object ?? {})).toEqual(['key', 'size', 'sequencer']);
   });
 
-  test.each([302, 404, 503])('keeps an event that gets status %i, and serves other webhooks', async (status) => {
-    await putRules(toRule('A', [CREATED]) + toRule('B', [CREATED]));
+  test.each([301, 302, 303, 404, 503])(
+    'keeps an event that gets status %i, and serves other webhooks',
+    async (status) => {
+      await putRules(toRule('A', [CREATED]) + toRule('B', [CREATED]));
+      await gateway.send('PUT', '/files/a');
+      receiver.getStatus = (path) => (path === '/a' ? status : 200);
+      expect(await deliver()).toEqual(['/b s3:ObjectCreated:Put files/a']);
+      receiver.getStatus = () => 204;
+      expect(await deliver()).toEqual(['/a s3:ObjectCreated:Put files/a']);
+    },
+  );
+
+  test.each([307, 308])('repeats the POST and its token after status %i', async (status) => {
+    await putRules(toRule('A', [CREATED]));
     await gateway.send('PUT', '/files/a');
-    receiver.getStatus = (path) => (path === '/a' ? status : 200);
-    expect(await deliver()).toEqual(['/b s3:ObjectCreated:Put files/a']);
-    receiver.getStatus = () => 204;
-    expect(await deliver()).toEqual(['/a s3:ObjectCreated:Put files/a']);
+    receiver.getStatus = (path) => (path === '/c?d' ? 200 : status);
+    receiver.getLocation = (path) => (path === '/a' ? 'a/' : `${receiver.url}/c?d#e`);
+    expect(await deliver()).toEqual(['/c?d s3:ObjectCreated:Put files/a']);
+    expect(receiver.requests[0]?.authorization).toBe(`Bearer ${TOKEN}`);
+  });
+
+  test('follows no redirect to another origin, and no loop', async () => {
+    const other = await WebhookReceiver.start();
+    const errors: (string | null)[] = [];
+    await putRules(toRule('A', [CREATED]));
+    await gateway.send('PUT', '/files/a');
+    receiver.getStatus = () => 307;
+    for (const location of [other.url, receiver.url.replace('http', 'https'), 'http://', '/a']) {
+      receiver.getLocation = () => location;
+      await deliver();
+      errors.push(gateway.notifications.getLastError('A'));
+    }
+    await other.stop();
+    expect(other.requests).toEqual([]);
+    const failure = `${receiver.url} responded with status 307`;
+    const foreign = `${failure}, a redirect to another origin`;
+    expect(errors).toEqual([foreign, foreign, foreign, `${failure} after 5 redirects`]);
   });
 
   test('gives up on a receiver that keeps sending informational responses', async () => {

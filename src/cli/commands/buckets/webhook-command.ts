@@ -2,11 +2,18 @@
 import type { Command } from 'commander';
 import { formatDuration } from '../../../common/domain/formatting/duration-text.ts';
 import { describeTargetId } from '../../../common/domain/targets/notification-target.ts';
-import { MAX_WEBHOOK_CA_BYTES } from '../../../common/domain/targets/webhook.ts';
+import {
+  DEFAULT_WEBHOOK_TIMEOUT_SECONDS,
+  MAX_WEBHOOK_CA_BYTES,
+  MAX_WEBHOOK_TIMEOUT_SECONDS,
+  WEBHOOK_NAME,
+} from '../../../common/domain/targets/webhook.ts';
 import { decodePem, decodeText } from '../../../common/domain/text/decode-text.ts';
 import { GetWebhookLag } from '../../../common/operations/cluster.ts';
 import { DeleteWebhook, ListWebhooks, PutWebhook, TestWebhook } from '../../../common/operations/configuration.ts';
 import type { CommandContext } from '../command-context.ts';
+import { createUsageError } from '../command-failure.ts';
+import { createIntegerParser } from '../option-parsers.ts';
 import { printLostRecords } from '../recovery/lost-commands.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { printNotice, printResult } from '../output.ts';
@@ -15,6 +22,7 @@ import { readTextFile } from '../input-files.ts';
 interface AddFlags {
   readonly authTokenFile?: string;
   readonly webhookCaFile?: string;
+  readonly responseTimeout?: number;
   readonly replace?: boolean;
 }
 
@@ -34,6 +42,11 @@ export function registerWebhookCommand(program: Command, context: CommandContext
     .description('register a URL to which bucket owners can send events')
     .option('--auth-token-file <file>', 'file containing the bearer token that the receiver expects')
     .option('--webhook-ca-file <file>', "PEM file of the authority that signed the receiver's certificate")
+    .option(
+      '--response-timeout <seconds>',
+      `how long to wait for a response (default: ${DEFAULT_WEBHOOK_TIMEOUT_SECONDS})`,
+      createIntegerParser(1, MAX_WEBHOOK_TIMEOUT_SECONDS),
+    )
     .option('--replace', 'replace an existing webhook; its queued events go to the new URL')
     .action((name: string, url: string, flags: AddFlags) => addWebhook(context, name, url, flags));
   webhook
@@ -81,13 +94,16 @@ async function showStatus(context: CommandContext): Promise<void> {
 }
 
 async function addWebhook(context: CommandContext, name: string, endpoint: string, flags: AddFlags): Promise<void> {
+  // With swapped arguments, the URL and its password would become part of the request's path, which is logged.
+  if (!WEBHOOK_NAME.test(name))
+    throw createUsageError('the name must come first, and have 1 to 64 letters, digits, hyphens or underscores');
   const authToken = await readOptionalFile(context, '--auth-token-file', flags.authTokenFile);
   const ca = await readOptionalFile(context, '--webhook-ca-file', flags.webhookCaFile, decodePem);
-  const body = { endpoint, authToken, ca, replace: flags.replace ?? false };
+  const body = { endpoint, authToken, ca, timeoutSeconds: flags.responseTimeout, replace: flags.replace ?? false };
   const webhook = await new NodeClient(context).call(PutWebhook, { webhook: name, body });
   printResult(context, webhook, [`${webhook.name}  ${webhook.arn}  ${webhook.endpoint}`]);
-  if (authToken !== null && endpoint.startsWith('http:'))
-    printNotice(context.deps.terminal, 'this URL does not use TLS, so the token travels in plaintext');
+  if (webhook.hasAuthToken && endpoint.startsWith('http:'))
+    printNotice(context.deps.terminal, 'this URL does not use TLS, so the token or password travels in plaintext');
 }
 
 async function removeWebhook(context: CommandContext, name: string, dryRun: boolean): Promise<void> {

@@ -5,18 +5,22 @@ import * as z from 'zod';
 /** As in MinIO, where the name is the suffix of an environment variable, or "_" without one. */
 export const WEBHOOK_NAME = /^[\w-]{1,64}$/;
 export const MAX_WEBHOOK_CA_BYTES = 32 * 1024;
+export const DEFAULT_WEBHOOK_TIMEOUT_SECONDS = 120;
+export const MAX_WEBHOOK_TIMEOUT_SECONDS = 600;
 
+/** Matches the scheme, and the credentials up to their last "@". */
+const URL_CREDENTIALS = /^(https?:\/\/)[^/?#]*@/;
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
 export const WEBHOOK_FIELDS = {
-  // A user name and password in the URL would be stored and listed in plaintext.
   endpoint: z
     .string()
     .max(2048)
     .refine(
-      (text) => /^https?:\/\/[^/?#@\\\s]+(?:[/?][^#\s]*)?$/.test(text) && URL.canParse(text),
-      'Expected an https:// or http:// URL without credentials or a fragment',
-    ),
+      (text) => /^https?:\/\/[^/?#\\\s]+(?:[/?][^#\s]*)?$/.test(text) && URL.canParse(text),
+      'Expected an https:// or http:// URL without a fragment, in which any user name and password are percent-encoded',
+    )
+    .describe('A user name and password in the URL are sent with Basic authentication, and are never returned.'),
   authToken: z
     .string()
     .regex(/^[!-~](?:[ -~]{0,4094}[!-~])?$/, 'Expected up to 4096 printable ASCII characters')
@@ -30,6 +34,12 @@ export const WEBHOOK_FIELDS = {
     .nullable()
     .default(null)
     .describe('PEM certificates to trust instead of the default authorities.'),
+  timeoutSeconds: z
+    .int()
+    .min(1)
+    .max(MAX_WEBHOOK_TIMEOUT_SECONDS)
+    .optional()
+    .describe(`How long to wait for a response. The default is ${DEFAULT_WEBHOOK_TIMEOUT_SECONDS}.`),
 };
 
 export const webhookDefinitionSchema = z
@@ -37,10 +47,28 @@ export const webhookDefinitionSchema = z
     name: z.string().regex(WEBHOOK_NAME, 'Expected 1 to 64 letters, digits, hyphens or underscores'),
     ...WEBHOOK_FIELDS,
   })
-  .refine(({ endpoint, ca }) => ca === null || endpoint.startsWith('https:'), 'A CA requires an https:// endpoint');
+  .refine(({ endpoint, ca }) => ca === null || endpoint.startsWith('https:'), 'A CA requires an https:// endpoint')
+  .refine(
+    ({ endpoint, authToken }) => authToken === null || !URL_CREDENTIALS.test(endpoint),
+    'Use either credentials in the URL or a token, because both set the Authorization header',
+  )
+  .overwrite(moveCredentialsToToken)
+  .refine(({ authToken }) => WEBHOOK_FIELDS.authToken.safeParse(authToken).success, 'The credentials are invalid');
 
 /** Includes the token in plaintext. All property names are part of the configuration file format. */
 export type WebhookDefinition = Readonly<z.infer<typeof webhookDefinitionSchema>>;
+
+/** The endpoint is stored in plaintext and listed, whereas the token is encrypted and never shown. */
+function moveCredentialsToToken<T extends { endpoint: string; authToken: string | null }>(webhook: T): T {
+  const url = URL_CREDENTIALS.test(webhook.endpoint) ? URL.parse(webhook.endpoint) : null;
+  if (url === null) return webhook;
+  const credentials = btoa(
+    `${url.username}:${url.password}`.replace(/%([\da-f]{2})/gi, (_, hex: string) =>
+      String.fromCharCode(parseInt(hex, 16)),
+    ),
+  );
+  return { ...webhook, endpoint: webhook.endpoint.replace(URL_CREDENTIALS, '$1'), authToken: `Basic ${credentials}` };
+}
 
 export function isCertificateBundle(text: string): boolean {
   try {

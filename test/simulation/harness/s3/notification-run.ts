@@ -108,7 +108,7 @@ class NotificationRun {
 
   async main(): Promise<void> {
     const random = this.#random;
-    this.#processes = Array.from({ length: NODES }, () => this.#startProcess());
+    this.#processes = Array.from({ length: NODES }, (_, index) => this.#startProcess(index));
     await this.#createBucket();
     this.#registers.rates = this.#sim.choose('register faults', {
       rejection: pick(random, [0, 0.01, 0.04]),
@@ -135,11 +135,13 @@ class NotificationRun {
   }
 
   #restart(victim: Process): void {
-    this.#processes = this.#processes.map((process) => (process === victim ? this.#startProcess() : process));
+    this.#processes = this.#processes.map((process, index) =>
+      process === victim ? this.#startProcess(index) : process,
+    );
     victim.kill();
   }
 
-  #startProcess(): Process {
+  #startProcess(index: number): Process {
     const gate = new ProcessGate(this.#sim.clock);
     const clock = new ProcessClock(this.#sim.clock, gate, { skewMs: 0 });
     const random = this.#sim.random.fork(`model ${++this.#startCount}`);
@@ -159,6 +161,7 @@ class NotificationRun {
       ...{ ...ports, store: model, keyring, region: '' },
       declaredTargets: lacksBroker ? webhooks : [...webhooks, BROKER],
       createBrokerPublisher: () => this.#createBroker(gate),
+      getClusterNodeId: () => `node-${index}`,
       getDisplayName: (id) => Promise.resolve(id),
       createHttpClient: () => this.#createReceiver(gate),
       fetchChanges: () => Promise.resolve(new Map()),

@@ -14,7 +14,7 @@ test('combines the variable and the file', async () => {
 
 test.each([
   '[{"authToken": SECRET}]',
-  '[{"name": "a", "endpoint": "http://user:SECRET@a"}]',
+  '[{"name": "a", "endpoint": "http://user:SECRET/@a"}]',
   '[{"name": "a", "endpoint": "http://a", "authToken": "SECRET\\n"}]',
   '[{"name": "file", "endpoint": "http://a", "authToken": "SECRET"}]',
 ])('rejects %s without quoting it', async (text) => {
@@ -38,4 +38,18 @@ test.each([
   const error = String(await load(null, JSON.stringify(brokers)).catch((failure: unknown) => failure));
   expect(error).toContain(message);
   expect(error).not.toContain('SECRET');
+});
+
+test('turns the credentials in a URL into a token, and quotes them in no error', async () => {
+  const toSetting = (fields: object): string => JSON.stringify([{ name: 'a', ...fields }]);
+  const endpoint = 'https://user:hunter%32@b/c';
+  expect(await load(toSetting({ endpoint }))).toContainEqual({
+    name: 'a',
+    endpoint: 'https://b/c',
+    authToken: `Basic ${btoa('user:hunter2')}`,
+    ca: null,
+  });
+  const tooLong = endpoint.replace('@', `${'写'.repeat(2000)}@`);
+  for (const fields of [{ endpoint, authToken: 't' }, { endpoint: `${endpoint}#` }, { endpoint: tooLong }])
+    await expect(load(toSetting(fields))).rejects.toThrow(/^invalid DHT_WEBHOOKS(?!.*hunter)/);
 });

@@ -1,5 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
+import type { Documents } from '../../../../src/documents/documents.ts';
 import { WEBHOOK_CONSUMER } from '../../../../src/model/buckets/notification-rules.ts';
 import { isItemFailure } from '../../../../src/model/jobs/item-error.ts';
 import type { Delivery } from '../../../../src/model/jobs/outbox.ts';
@@ -23,6 +24,8 @@ async function listBlame(targetId: string, keys: readonly string[]): Promise<boo
     ciphers: { revealEtag: () => Promise.resolve('') },
     getDisplayName: (id) => Promise.resolve(id),
     region: '',
+    documents: {} as Documents,
+    getClusterNodeId: () => null,
     scope: new TaskScope(new NodeClock(), silentLog),
     meter: new RecordingMeter(),
     log: silentLog,

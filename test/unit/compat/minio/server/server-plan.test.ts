@@ -472,7 +472,13 @@ describe('webhook variables', () => {
     expect(warnings).toEqual([expect.stringContaining('webhook IDLE is disabled')]);
   });
 
+  test('send the credentials in a URL as a token', async () => {
+    const { settings } = await plan('/data', toVariables({ ENABLE: 'on', ENDPOINT: 'http://u:p@a/', AUTH_TOKEN: '' }));
+    expect(JSON.parse(settings.webhooks ?? '')).toMatchObject([{ endpoint: 'http://a/', authToken: 'Basic dTpw' }]);
+  });
+
   test.each([
+    [{ ENABLE: 'on', ENDPOINT: 'http://u:p@a/', AUTH_TOKEN: 't' }, 'either credentials in the URL or a token'],
     [{ ENABLE_A: 'on' }, 'invalid MINIO_NOTIFY_WEBHOOK_*_A: endpoint'],
     [{ ENABLE: 'on', ENDPOINT: 'https://a/', CLIENT_CERT: '/a.crt' }, 'CLIENT_CERT is not supported'],
   ])('%j are rejected', async (settings, message) => {
