@@ -222,7 +222,8 @@ declaration:
   policies: []
 
 # -- Webhooks for bucket notifications, each with the ARN arn:minio:sqs::NAME:webhook. An entry has `name`, `endpoint`,
-# and optionally `authTokenSecret` (`name` and `key` of a Secret) and `ca` (PEM). With a NetworkPolicy, also allow the
+# and optionally `authTokenSecret` (`name` and `key` of a Secret), `ca` (PEM) and `timeoutSeconds`. For a URL with a
+# password, `endpointSecret` (`name` and `key`) replaces `endpoint`. With a NetworkPolicy, also allow the
 # receivers in networkPolicy.extraEgress.
 webhooks: []
 

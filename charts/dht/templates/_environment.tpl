@@ -197,7 +197,21 @@
 {{- if .Values.webhooks }}
 {{- $webhooks := list }}
 {{- range $index, $webhook := .Values.webhooks }}
-{{- $entry := omit $webhook "authTokenSecret" }}
+{{- $entry := omit $webhook "authTokenSecret" "endpointSecret" }}
+{{- if eq (empty $webhook.endpoint) (empty $webhook.endpointSecret) }}
+{{- fail (printf "webhook %s: set either endpoint or endpointSecret" $webhook.name) }}
+{{- else if not (regexMatch "^(https?://|$)" (default "" $webhook.endpoint)) }}
+{{- /* The schema's error would quote the URL, which may contain a password. */}}
+{{- fail (printf "webhook %s: the endpoint must begin with http:// or https://" $webhook.name) }}
+{{- else if regexMatch "^https?://[^/?#]*@" (default "" $webhook.endpoint) }}
+{{- fail (printf "webhook %s: the pod's spec would show the credentials in its endpoint; put the URL in a Secret, and name that in endpointSecret" $webhook.name) }}
+{{- end }}
+{{- with $webhook.endpointSecret }}
+{{- $_ := set $entry "endpoint" (printf "$(WEBHOOK_ENDPOINT_%d)" $index) }}
+- name: WEBHOOK_ENDPOINT_{{ $index }}
+  valueFrom:
+    secretKeyRef: {{ dict "name" (include "dht.resolveSecret" (list $ .name)) "key" .key | toJson }}
+{{- end }}
 {{- with $webhook.authTokenSecret }}
 {{- $_ := set $entry "authToken" (printf "$(WEBHOOK_TOKEN_%d)" $index) }}
 - name: WEBHOOK_TOKEN_{{ $index }}

@@ -15,7 +15,7 @@
 {{- $names := include "dht.declaredSecrets" . | fromJsonArray -}}
 {{- with .Values -}}
 {{- $values := list .cluster.existingSecret .gateway.auth.rootKeySecret .gateway.tls.existingSecret .brokersSecret .oidc.existingSecret .vault.tokenSecret .vault.caSecret .metrics.tokenSecret (.minio).secret -}}
-{{- range .webhooks }}{{ $values = append $values (.authTokenSecret).name }}{{ end -}}
+{{- range .webhooks }}{{ $values = concat $values (list (.authTokenSecret).name (.endpointSecret).name) }}{{ end -}}
 {{- range compact $values }}{{ $names = append $names (include "dht.resolveSecret" (list $ .)) }}{{ end -}}
 {{- end -}}
 {{- toJson $names -}}
