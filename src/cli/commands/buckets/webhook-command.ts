@@ -6,7 +6,6 @@ import {
   DEFAULT_WEBHOOK_TIMEOUT_SECONDS,
   MAX_WEBHOOK_CA_BYTES,
   MAX_WEBHOOK_TIMEOUT_SECONDS,
-  WEBHOOK_NAME,
 } from '../../../common/domain/targets/webhook.ts';
 import { decodePem, decodeText } from '../../../common/domain/text/decode-text.ts';
 import { GetWebhookLag } from '../../../common/operations/cluster.ts';
@@ -59,6 +58,14 @@ export function registerWebhookCommand(program: Command, context: CommandContext
     .command('test <name>')
     .description('send a test event; name a broker as NAME:kafka, NAME:amqp or NAME:nats')
     .action((name: string) => testWebhook(context, name));
+  for (const command of webhook.commands) command.allowExcessArguments().hook('preAction', rejectMisplacedUrl);
+}
+
+/** A URL may contain a password. A usage error would quote it, and as a name it would reach the node's logs. */
+function rejectMisplacedUrl(command: Command): void {
+  const { args, registeredArguments } = command;
+  if (args.length > registeredArguments.length) throw createUsageError(`too many arguments for '${command.name()}'`);
+  if (args[0]?.includes('://')) throw createUsageError("the webhook's name must come first, not its URL");
 }
 
 async function listWebhooks(context: CommandContext): Promise<void> {
@@ -94,9 +101,6 @@ async function showStatus(context: CommandContext): Promise<void> {
 }
 
 async function addWebhook(context: CommandContext, name: string, endpoint: string, flags: AddFlags): Promise<void> {
-  // With swapped arguments, the URL and its password would become part of the request's path, which is logged.
-  if (!WEBHOOK_NAME.test(name))
-    throw createUsageError('the name must come first, and have 1 to 64 letters, digits, hyphens or underscores');
   const authToken = await readOptionalFile(context, '--auth-token-file', flags.authTokenFile);
   const ca = await readOptionalFile(context, '--webhook-ca-file', flags.webhookCaFile, decodePem);
   const body = { endpoint, authToken, ca, timeoutSeconds: flags.responseTimeout, replace: flags.replace ?? false };
