@@ -5,6 +5,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/s3/sdk-retries.test.ts'];
+const QUOTA_TESTS = ['test/integration/s3/quota-retries.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/common/domain/registers/write-attempt.ts', TESTS, [
@@ -35,6 +36,12 @@ export const MUTANTS: readonly Mutant[] = [
     ['inherited tags are not compared', 'metadata, protection.tags]', 'metadata]'],
     ['a retry counts toward the quota', 'if (commit?.change === null) reservation?.settle(false);', ''],
     ['a retry may exceed the quota', 'request.rejection ? rejectAfter', 'false ? rejectAfter'],
+  ]),
+  ...createMutants('src/model/objects/objects.ts', QUOTA_TESTS, [
+    ['an unconfirmed retry passes the quota', 'if (rejection !== undefined && !isRepeated) throw rejection;', ''],
+    ["the client's word confirms a retry", ' && (await hasCommitted(transactions, call))', ''],
+    ['the body of a confirmed retry is stored', 'const body = await (isRepeated', 'const body = await (false'],
+    ['a retry of unknown length fails on the quota', ' || (reservation !== null && size === null)', ''],
   ]),
   ...createMutants(
     'src/kv/register/write-operation.ts',

@@ -70,6 +70,7 @@ import {
 } from '../transaction/plans.ts';
 import type { Commit, TransactionRequest, Transactions } from '../transaction/transaction.ts';
 import type { FoundObject } from './object-reader.ts';
+import { explainMismatch, hashBody, hasCommitted } from './repeated-writes.ts';
 import type { UploadData } from '../uploads/upload-data.ts';
 
 export interface ObjectsDeps extends BodyPipelineDeps {
@@ -141,6 +142,13 @@ export interface ProtectionUpdate {
   readonly change: (version: ObjectVersion) => Partial<ObjectProtection>;
   /** The change can revoke access or permit a deletion, so it may use the reserve of a full disk. */
   readonly freesSpace?: boolean;
+}
+
+interface ChangeRequest extends Omit<TransactionRequest, 'name' | 'bucket' | 'event'> {
+  readonly event: NonNullable<TransactionRequest['event']>['type'];
+  readonly reservation?: QuotaReservation | null;
+  /** The request changes nothing, and fails with this unless an earlier attempt has committed it. */
+  readonly rejection?: Error | undefined;
 }
 
 /** During a longer upload the head is more likely to change, and one round trip matters less. */
@@ -330,11 +338,11 @@ export class Objects {
     if (encryption !== null) await requireProtectedKey(this.#deps.ciphers, encryption, bucket.encryption ?? null);
     const operation = request.identity?.opId ?? request.attempt?.invocation;
     const cipher = encryption === null ? null : await this.#deps.ciphers.create(authz.name, encryption, operation);
-    const isRetry = request.attempt?.isRetry === true;
+    const isRetry = request.attempt?.isRetry === true || Boolean(request.identity?.opId);
     const size = getDeclaredSize(request.body);
     const isAlwaysInline = Buffer.isBuffer(request.body.data) && request.body.data.length < MIN_CODED_BODY_BYTES;
     // A retry must reach the Paxos round, because its own earlier attempt may be what fails the precondition.
-    if (precondition !== null && (size ?? Infinity) > MAX_INLINE_BODY_BYTES && !request.identity?.opId && !isRetry)
+    if (precondition !== null && (size ?? Infinity) > MAX_INLINE_BODY_BYTES && !isRetry)
       await this.#deps.transactions.check({ name: authz.name, bucket }, guard);
     const { quotas, transactions } = this.#deps;
     const requestQuota = (settings: Bucket, bytes: number): QuotaRequest => {
@@ -343,11 +351,18 @@ export class Objects {
     };
     const quota = requestQuota(bucket, size ?? 0);
     return await withReservation(quotas, bucket, { ...quota, isRetry }, async (reservation, rejection) => {
+      // A body of unknown length would exceed the quota only once some of it is stored.
+      const mayNotFit = rejection !== undefined || (reservation !== null && size === null);
+      const call = { name: authz.name, bucket, identity: request.identity, attempt: request.attempt };
+      const isRepeated = isRetry && mayNotFit && (await hasCommitted(transactions, call));
+      if (rejection !== undefined && !isRepeated) throw rejection;
       // The fingerprint of an idempotent write covers its content.
       const input = request.identity?.opId ? { ...request.body, needsSha256: true } : request.body;
       const readsEarly = bucket.versioning !== 'off' && isBriefUpload(size);
       const earlyHead = readsEarly ? this.#deps.transactions.readHeadEarly(authz.name) : null;
-      const body = await stageBody(this.#deps, authz.name, input, cipher, reservation);
+      const body = await (isRepeated
+        ? hashBody(this.#deps, authz.name, input, cipher)
+        : stageBody(this.#deps, authz.name, input, cipher, reservation));
       const { checksum, sha256 } = body.digests;
       const { salt } = body.stored;
       const etag = imported?.etag ?? body.etag;
@@ -369,27 +384,29 @@ export class Objects {
             // The settings may have changed while the body arrived.
             findAuthorizedBucket(this.#deps.buckets, authz),
           ]).catch((error: unknown) => {
-            this.#deps.registers.discardBody(body.staged);
+            if (!isRepeated) this.#deps.registers.discardBody(body.staged);
             throw error;
           });
       const draft: ObjectDraft = { kind: 'object', content: signed, metadata, protection };
       // MD5 has known collisions. A copy within the key relies on its checksum, because its retry may share the body.
       const digest = cipher === null && source === undefined ? body.staged.descriptor.digest : undefined;
       const getRequest = (): QuotaRequest => requestQuota(currentBucket, content.size);
-      const commit = await commitUpload(quotas, { bucket: currentBucket, reservation }, getRequest, (charged) =>
+      const run = (terms: Pick<ChangeRequest, 'body' | 'reservation' | 'rejection'>): Promise<Commit | null> =>
         this.#run(authz, currentBucket, {
+          ...terms,
           plan: (context) => planAdd(context, { draft, guard, imported, source }),
           attempt: identifyAttempt(request, bucket, cipher, describeObject({ etag, checksum }, request, digest)),
-          reservation: charged,
-          rejection,
           event: request.event ?? 'ObjectCreated:Put',
-          body: body.staged,
           earlyHead,
           replacesLost: source === undefined && isUnconditional(authz, request),
           identity,
           isClientWaiting: request.isClientWaiting,
-        }),
-      );
+        });
+      const commit = await (isRepeated
+        ? run({ rejection: rejection ?? (await explainMismatch(reservation, content.size)) })
+        : commitUpload(quotas, { bucket: currentBucket, reservation }, getRequest, (charged) =>
+            run({ body: body.staged, reservation: charged }),
+          ));
       return toWriteResult(commit, draft, imported, { ...content, etag, checksum }, sha256 ?? '');
     });
   }
@@ -477,11 +494,7 @@ export class Objects {
   async #run(
     { name, principal }: Authorization,
     bucket: Bucket,
-    request: Omit<TransactionRequest, 'name' | 'bucket' | 'event'> & {
-      readonly event: NonNullable<TransactionRequest['event']>['type'];
-      readonly reservation?: QuotaReservation | null;
-      readonly rejection?: ModelError | undefined;
-    },
+    request: ChangeRequest,
     keptBytes = 0,
   ): Promise<Commit | null> {
     const event = { type: request.event, principal: getCanonicalId(principal) };

@@ -21,6 +21,9 @@ export interface WriteAttempt {
   readonly result: number;
 }
 
+/** Matches every write of the invocation. It is only for lookups, and shorter than any real fingerprint. */
+export const ANY_FINGERPRINT = '0'.repeat(12);
+
 const INVOCATION_DIGITS = 8;
 const WRITE_DIGITS = 20;
 const RETRY_FLAG = 8;
@@ -43,6 +46,7 @@ export function findOtherAttempt(ops: readonly OpResult[], opId: OpId, attempt: 
   // If the invocation ID was reused for another write since, the earlier call has ended and this is a later one.
   const invocation = opId.slice(0, INVOCATION_DIGITS);
   const latest = ops.findLast((op) => op.opId.startsWith(invocation));
+  if (attempt.fingerprint === ANY_FINGERPRINT) return latest;
   if (latest?.opId.startsWith(opId.slice(0, WRITE_DIGITS)) !== true) return undefined;
   // A first attempt repeats nothing, but it can be so slow that its own retry commits while it runs.
   const isOvertaken = getFlags(latest.opId) >= RETRY_FLAG && getBallotWallMs(latest.version) > attempt.receivedMs;
