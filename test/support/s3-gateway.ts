@@ -273,7 +273,13 @@ export class S3Gateway {
 
   /** Reserves the whole memory budget. Returns a function that releases it. */
   exhaustMemory(): () => void {
-    const holder = { isClientWaiting: () => true, isBlockedOnClient: () => false, evict: () => undefined };
+    const holder = {
+      isClientWaiting: () => true,
+      isBlockedOnClient: () => false,
+      isResponding: () => false,
+      transferredBytes: () => 0,
+      evict: () => undefined,
+    };
     const reservation = new Reservation(holder, { key: 'test', groups: [], isAnonymous: false });
     this.memoryBudget.resize(reservation, BUDGET_BYTES);
     return () => this.memoryBudget.resize(reservation, 0);

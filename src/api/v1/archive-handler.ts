@@ -66,8 +66,9 @@ export function implementArchive(store: ObjectModel, bucketTraffic: BucketTraffi
 async function planEntries(download: Download): Promise<Entry[]> {
   const { context, input } = download;
   const { bucket } = await authorizeListing(download, input.prefix);
-  let bytes = estimateListingBytes(SKIP_PAGE_SIZE) + estimatePolicyBytes(context.identity.principal, bucket?.policy);
-  await context.memory.reserve(bytes);
+  const listingBytes = estimateListingBytes(SKIP_PAGE_SIZE);
+  let bytes = estimatePolicyBytes(context.identity.principal, bucket?.policy);
+  await context.memory.reserve(listingBytes + bytes);
   const names = new ArchiveNames();
   const entries: Entry[] = [];
   for await (const { key, version } of selectObjects(download)) {
@@ -79,9 +80,10 @@ async function planEntries(download: Download): Promise<Entry[]> {
       throw invalidRequest(`Too many objects for one archive (limit ${MAX_ENTRIES}).`);
     entries.push({ key, name: names.add(key.slice(input.prefix.lastIndexOf('/') + 1)), size });
     bytes += ENTRY_BYTES + BYTES_PER_KEY_CHARACTER * key.length;
-    await context.memory.reserve(bytes + NAME_BYTES * names.size);
+    await context.memory.reserve(listingBytes + bytes + NAME_BYTES * names.size);
   }
   if (entries.length === 0) throw new DhtError('DHT_ERR_NOT_FOUND', 'There are no objects to download.');
+  context.memory.holdStream(bytes + NAME_BYTES * names.size);
   return entries;
 }
 

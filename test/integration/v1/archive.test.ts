@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import * as http from 'node:http';
 import { setTimeout } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
+import { MIN_HOLD_MS } from '../../../src/api/http/admission/memory-budget.ts';
 import { SKIP_PAGE_SIZE } from '../../../src/common/domain/limits.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
 import { unzip } from '../../support/unzip.ts';
@@ -116,6 +117,27 @@ test.each([
   await change();
   expect(response.status).toBe(200);
   await expect(response.arrayBuffer()).rejects.toThrow('terminated');
+});
+
+test('listings that wait for memory do not close a download', async () => {
+  await put('big', LARGE);
+  for (let i = 0; i < 5; i++) await put(`${'n'.repeat(500)}${i}`, 'x');
+  const response = await download({}, ROOT_KEY);
+  expect(gateway.memoryBudget.usedBytes).toBeGreaterThan(0);
+  // A nearly full heap evicts whatever may be evicted.
+  jest.spyOn(gateway.memoryBudget, 'hasHeapFor').mockReturnValue(false);
+  const credential = await gateway.addUser('bob', [{ resource: '', permissions: ['list'] }]);
+  const listing = gateway.send('GET', '/data', { credential });
+  expect(await Promise.race([listing, setTimeout(MIN_HOLD_MS + 1200, 'waiting')])).toBe('waiting');
+  jest.restoreAllMocks();
+  expect((await response.arrayBuffer()).byteLength).toBeGreaterThan(LARGE.length);
+  expect((await listing).status).toBe(200);
+}, 20_000);
+
+test.each([{}, { dryRun: 'true' }])('%j is refused at its start if other archives leave no room', async (query) => {
+  jest.spyOn(gateway.memoryBudget, 'startStream').mockReturnValue(false);
+  const response = await download(query);
+  expect([response.status, await response.text()]).toEqual([503, expect.stringContaining('Too many large archives')]);
 });
 
 test('a disconnect cancels the read, and opens no further object', async () => {

@@ -6,6 +6,8 @@
  * holds memory never waits for more, which rules out deadlock. Object data is not counted: it is streamed through
  * buffers of a fixed size, which the request slots bound.
  *
+ * Only a stalled request body is evicted. A response keeps its memory until it ends or times out.
+ *
  * Estimates can be wrong, so while the measured heap is nearly full, large reservations run one at a time.
  *
  * Source: [DynamicThresholds] "The DT scheme".
@@ -19,6 +21,7 @@ import type { Clock } from '../../../common/ports/clock.ts';
 import type { Heap } from '../../../common/ports/heap.ts';
 import { getGroupKey, type Client } from './client.ts';
 import { HeapPressure } from './heap-pressure.ts';
+import { SLOW_BYTES_PER_SECOND, type EvictableRequest } from './request-slots.ts';
 
 /** With the request slots, the connections and the node itself, this fits in 1 GiB and a heap of 512 MiB. */
 export const BUDGET_BYTES = 256 * 2 ** 20;
@@ -30,21 +33,20 @@ const IMMEDIATE_SHARE_FACTOR = 3;
 const MAX_QUEUED_BYTES = BUDGET_BYTES / 4;
 /** A waiting client that holds less has priority. Not zero, because a busy client always has a response in transit. */
 const STARVED_BYTES = BUDGET_BYTES / 64;
+/** Streams can last for hours, so together they leave enough for MAX_QUEUED_BYTES to start, beside some other work. */
+const MAX_STREAM_BYTES = (BUDGET_BYTES * 7) / 16;
 /** Reservations up to this size are granted even if the heap is nearly full. */
 const SMALL_BYTES = 64 * 1024;
 const MAX_WAITERS = 1024;
 /** Shorter than the read timeout of the AWS SDKs, so that they get an error that they retry. */
 export const MAX_WAIT_MS = 30_000;
 const CHECK_INTERVAL_MS = 1_000;
-/** A request may be evicted once its reservation has not changed for this long. */
+/** A request may be evicted once its body has been slow for this long. */
 export const MIN_HOLD_MS = 3_000;
 
-export interface MemoryHolder {
+/** An eviction must eventually release the memory. */
+export interface MemoryHolder extends Omit<EvictableRequest, 'startedAt'> {
   isClientWaiting(): boolean;
-  /** Whether progress depends on the client sending more of the body or reading more of the response. */
-  isBlockedOnClient(): boolean;
-  /** Closes the connection, which must eventually release the memory. */
-  evict(): void;
 }
 
 /** The memory of one request. Only the budget changes it. */
@@ -53,7 +55,10 @@ export class Reservation {
   readonly client: Client;
   bytes = 0;
   /** Set while `bytes` is not 0. */
-  slot: { readonly id: number; readonly resizedAt: MonotonicMs } | null = null;
+  id: number | null = null;
+  /** The latest resize, or the latest check that found the request above the minimum transfer rate. */
+  progress = { at: 0 as MonotonicMs, bytes: 0 };
+  isStream = false;
 
   constructor(holder: MemoryHolder, client: Client) {
     this.holder = holder;
@@ -129,14 +134,24 @@ export class MemoryBudget {
 
   /** Sets the size of a reservation without checking the client's share. 0 releases it. */
   resize(reservation: Reservation, bytes: number): void {
-    const { client, slot } = reservation;
+    const { client, holder, id } = reservation;
     const addedBytes = bytes - reservation.bytes;
     this.#byteShares.add(client.key, client.groups, addedBytes);
     reservation.bytes = bytes;
-    if (slot !== null) this.#reservations.delete(slot.id);
-    reservation.slot =
-      bytes > 0 ? { id: this.#reservations.add(reservation), resizedAt: this.#clock.monotonicNow() } : null;
+    if (id !== null) this.#reservations.delete(id);
+    reservation.id = bytes > 0 ? this.#reservations.add(reservation) : null;
+    if (bytes > 0) reservation.progress = { at: this.#clock.monotonicNow(), bytes: holder.transferredBytes() };
     if (addedBytes < 0) this.#startWaiters();
+  }
+
+  /**
+   * Lets a reservation last for a whole download. Returns false if the other streams leave no room for it. A lone
+   * stream always has room, and so has a client that holds little.
+   */
+  startStream(reservation: Reservation): boolean {
+    const otherBytes = [...this.#reservations.values()].reduce((sum, it) => sum + (it.isStream ? it.bytes : 0), 0);
+    const fits = otherBytes === 0 || otherBytes + reservation.bytes <= MAX_STREAM_BYTES;
+    return (reservation.isStream = fits || this.#isStarved(getGroupKey(reservation.client)));
   }
 
   #fits({ client }: Reservation, addedBytes: number, shareFactor: number, freedBytes = 0): boolean {
@@ -209,16 +224,15 @@ export class MemoryBudget {
   }
 
   /**
-   * Makes room for a starved client, by disconnecting slow requests of the clients that hold the most.
-   * Shares alone would let a few clients keep the whole budget by never reading their responses.
+   * Makes room for a starved client, by disconnecting stalled requests of the clients that hold the most.
+   * Shares alone would let a few clients keep the whole budget by withholding their bodies.
    */
   #evictFor({ reservation, bytes }: Waiter): void {
-    const now = this.#clock.monotonicNow();
     const getClientBytes = ({ client }: Reservation): number => this.#byteShares.getUsedBy(client.key);
     const hasPriority = this.#hasPriority(reservation.client);
     const candidates = [...this.#reservations.values()]
       .filter(({ client }) => hasPriority || getGroupKey(client) === getGroupKey(reservation.client))
-      .filter(({ holder, slot }) => elapsedMs(slot?.resizedAt ?? now, now) >= MIN_HOLD_MS && holder.isBlockedOnClient())
+      .filter((candidate) => this.#checkStalled(candidate))
       .sort((a, b) => getClientBytes(b) - getClientBytes(a) || b.bytes - a.bytes);
     if (!this.hasHeapFor(reservation, bytes)) {
       // The estimates have proved wrong, so they cannot tell how many evictions are enough.
@@ -235,5 +249,17 @@ export class MemoryBudget {
     }
     // If running work holds too much, evictions would not help.
     if (fits()) for (const victim of victims) victim.evict();
+  }
+
+  /** Updates the reservation's progress, and returns whether its request may be evicted. */
+  #checkStalled(reservation: Reservation): boolean {
+    const { holder, progress } = reservation;
+    if (holder.isResponding()) return false;
+    const sample = { at: this.#clock.monotonicNow(), bytes: holder.transferredBytes() };
+    const ms = elapsedMs(progress.at, sample.at);
+    if (sample.bytes - progress.bytes < (SLOW_BYTES_PER_SECOND * ms) / 1000)
+      return ms >= MIN_HOLD_MS && holder.isBlockedOnClient();
+    reservation.progress = sample;
+    return false;
   }
 }

@@ -124,6 +124,17 @@ export class RequestMemory {
     else this.#budget.resize(this.#reservation, bytes);
   }
 
+  /**
+   * Lowers the reservation to what a streamed response keeps until it ends. Call it before the response begins.
+   *
+   * @throws DhtError DHT_ERR_OVERLOADED if such responses would leave too little for other requests.
+   */
+  holdStream(bytes: number): void {
+    this.holdResponse(bytes, false);
+    if (!this.#budget.startStream(this.#reservation))
+      throw this.#reject('Too many large archives are being downloaded. Retry later, or select fewer objects.');
+  }
+
   release(): void {
     this.#budget.resize(this.#reservation, 0);
   }
@@ -133,9 +144,9 @@ export class RequestMemory {
     this.#budget.resize(this.#reservation, bytes);
   }
 
-  #reject(): DhtError {
+  #reject(message = 'Too many large requests or unread responses are in flight.'): DhtError {
     this.#request.metrics?.recordRejection('overload');
-    return new DhtError('DHT_ERR_OVERLOADED', 'Too many large requests or unread responses are in flight.');
+    return new DhtError('DHT_ERR_OVERLOADED', message);
   }
 }
 

@@ -11,7 +11,7 @@ import type { Clock } from '../../../common/ports/clock.ts';
 import { getGroupKey, type Client } from './client.ts';
 
 /** Requests below this rate may be evicted. It is far below the speed of any usable link. */
-const SLOW_BYTES_PER_SECOND = 16 * 1024;
+export const SLOW_BYTES_PER_SECOND = 16 * 1024;
 /** If a client's requests average less, no shared link explains it. */
 const STALLED_BYTES_PER_SECOND = 1024;
 /** The minimum period over which a rate is measured. */
@@ -24,6 +24,11 @@ export interface EvictableRequest {
   transferredBytes(): number;
   /** Whether progress depends on the client sending more of the body or reading more of the response. */
   isBlockedOnClient(): boolean;
+  /**
+   * Whether the response has begun. The kernel can hide a steady reader's progress for over a minute, so only the
+   * progress watchdog can tell that such a request has stalled.
+   */
+  isResponding(): boolean;
   evict(): void;
 }
 
@@ -85,7 +90,7 @@ export class RequestSlots {
   evictSlowest(claimant: Client): boolean {
     const now = this.#clock.monotonicNow();
     const findCandidate = (): number =>
-      this.#evictionCandidates.findLastIndex(({ client }) => this.#mayEvict(claimant, client));
+      this.#evictionCandidates.findLastIndex((slot) => this.#mayEvict(claimant, slot));
     if (findCandidate() < 0 && (this.#scannedAt === null || elapsedMs(this.#scannedAt, now) >= MEASUREMENT_WINDOW_MS))
       this.#scan(now);
     for (let index = findCandidate(); index >= 0; index = findCandidate()) {
@@ -98,13 +103,16 @@ export class RequestSlots {
     return false;
   }
 
-  #mayEvict(claimant: Client, holder: Client): boolean {
+  #mayEvict(claimant: Client, { client: holder, request }: Slot): boolean {
     // Anonymous clients could otherwise exceed the cap that they share.
     if (claimant.isAnonymous && !holder.isAnonymous) return false;
     const isProtected = this.#evictsOnlyLargerShares && !this.#stalledClients.has(holder.key);
     if (isProtected && !this.#holdsFarMore(holder, claimant)) return false;
     // Any visitor can use up its own share, which must not end the paused transfers of those who are within theirs.
-    return claimant.groups.length === 0 || !this.#shares.canAcquire(holder.key, holder.groups);
+    // Nor may any client end their downloads, which can seem paused although they are not.
+    return (
+      (claimant.groups.length === 0 && !request.isResponding()) || !this.#shares.canAcquire(holder.key, holder.groups)
+    );
   }
 
   /** Against a client outside their group, visitors count as one. */

@@ -532,6 +532,10 @@ export class RequestContext implements EvictableRequest {
     return res.writableEnded || res.writableNeedDrain || (!req.complete && !req.isPaused() && hasRequestBody(req));
   }
 
+  isResponding(): boolean {
+    return this.res.headersSent;
+  }
+
   /** Ends the request of a slow client. An incomplete upload is not stored. */
   evict(): void {
     this.metrics?.recordRejection('too_slow');

@@ -7,7 +7,7 @@
  * the send buffer is free, and a TLS write counts only when it completes. Each check is O(connections). Source:
  * protocol#overload.
  */
-import { countTransferredBytes, timeOutRequest } from '../../../common/pacing/socket-progress.ts';
+import { countSentBytes, countTransferredBytes, timeOutRequest } from '../../../common/pacing/socket-progress.ts';
 import type { SocketCounters } from '../../../common/ports/http-exchange.ts';
 import type { HttpExchange } from './http-connection.ts';
 
@@ -54,7 +54,8 @@ export class ProgressWatchdog {
       const { socket, exchange } = connection;
       const previous = this.#progress.get(connection) ?? { bytes: 0, phase: 'idle', stalledChecks: 0 };
       const phase = exchange === null ? 'idle' : getTransferPhase(exchange);
-      const bytes = countTransferredBytes(socket);
+      // A client that reads nothing could otherwise keep its response alive by sending a byte now and then.
+      const bytes = phase === 'download' ? countSentBytes(socket) : countTransferredBytes(socket);
       const [minBytes, maxChecks] =
         phase === 'upload' ? [sentBytesMin, stalledChecksMax] : [1, DOWNLOAD_FACTOR * stalledChecksMax];
       const isStalled = phase !== 'idle' && phase === previous.phase && bytes - previous.bytes < minBytes;

@@ -60,6 +60,8 @@ class FakeRequest {
   }
 
   isClientWaiting = (): boolean => this.isConnected;
+  isResponding = (): boolean => false;
+  transferredBytes = (): number => 0;
   isBlockedOnClient = (): boolean => this.isStalled;
   waitUntilDequeued = (ready: Promise<void>): Promise<boolean> => ready.then(this.isClientWaiting);
 
@@ -152,6 +154,48 @@ test.each([
   await jest.advanceTimersByTimeAsync(2000);
   expect([count(holders.slice(0, 4), 'evicted'), count(holders.slice(4), 'evicted')]).toEqual([evicted, 0]);
   expect(count(waiter, 'running')).toBe(evicted > 0 ? 1 : 0);
+});
+
+test.each([0.1, 0.9])('a response is never evicted, with %d of the heap in use', async (live) => {
+  const holders = [...(await send('anna', 32, 4)), ...(await send('ben', 32, 2))];
+  for (const holder of holders) Object.assign(holder, { isStalled: true, isResponding: () => true });
+  heap.live = live;
+  const waiter = await send('carl', 64);
+  await jest.advanceTimersByTimeAsync(MAX_WAIT_MS + 1000);
+  expect([count(holders, 'running'), count(waiter, 'rejected')]).toEqual([6, 1]);
+});
+
+test('a request body is evicted only once it has become slow', async () => {
+  const startMs = Date.now();
+  const holders = [...(await send('anna', 32, 4)), ...(await send('ben', 32, 2))];
+  const transferredBytes = (): number => 100 * Math.min(Date.now() - startMs, 10_000);
+  for (const holder of holders) Object.assign(holder, { isStalled: true, transferredBytes });
+  const waiter = await send('carl', 64);
+  await jest.advanceTimersByTimeAsync(10_000);
+  expect(count(holders, 'evicted')).toBe(0);
+  await jest.advanceTimersByTimeAsync(MIN_HOLD_MS + 1000);
+  expect([count(holders, 'evicted'), count(waiter, 'running')]).toEqual([2, 1]);
+});
+
+test('streams leave room for the largest request, and for the small stream of another client', async () => {
+  const stream = async (client: string, mebibytes: number): Promise<RequestMemory> => {
+    const [{ memory }] = (await send(client, 1)) as [FakeRequest];
+    await memory.reserve(mebibytes * MIB);
+    try {
+      memory.holdStream(mebibytes * MIB);
+    } catch (error) {
+      memory.release();
+      throw error;
+    }
+    return memory;
+  };
+  const lone = await stream('anna', 150);
+  await expect(stream('ben', 5)).rejects.toThrow('Too many large archives');
+  lone.release();
+  for (const client of ['anna', 'ben']) await stream(client, 56);
+  await expect(stream('anna', 1)).rejects.toThrow('Too many large archives');
+  await stream('carl', 1);
+  expect(count(await send('dora', 64), 'running')).toBe(1);
 });
 
 test('a slow request is not evicted if that would not make room', async () => {

@@ -12,6 +12,7 @@ class FakeRequest implements EvictableRequest {
   startedAt: MonotonicMs | null = nowMs as MonotonicMs;
   isBlocked: boolean;
   isEvicted = false;
+  isResponding = (): boolean => false;
 
   constructor(isBlocked = true) {
     this.isBlocked = isBlocked;
@@ -87,6 +88,15 @@ describe('RequestSlots', () => {
     advance(3, []);
     for (let i = 0; i < 200; i++) slots.acquire(new FakeRequest(), anonymous('2'));
     expect(paused.isEvicted).toBe(false);
+  });
+
+  test('a download that seems paused is evicted only if its own client has used up its share', () => {
+    const slots = new RequestSlots(clock, 100);
+    const downloads = [...acquireMany(slots, 'a', 1), ...acquireMany(slots, 'b', 1)];
+    for (const download of downloads) download.isResponding = () => true;
+    advance(3, []);
+    for (let i = 0; i < 200; i++) slots.acquire(new FakeRequest(false), user('b'));
+    expect(downloads.map(({ isEvicted }) => isEvicted)).toEqual([false, true]);
   });
 
   test('a visitor evicts a slow request once its group has no slot left', () => {

@@ -33,6 +33,10 @@ class Upload {
     return this.isSlow;
   }
 
+  isResponding(): boolean {
+    return false;
+  }
+
   evict(): void {
     this.state = 'evicted';
   }

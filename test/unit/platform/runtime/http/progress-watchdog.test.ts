@@ -71,12 +71,13 @@ describe('ProgressWatchdog', () => {
     expect(socket.isDestroyed).toBe(false);
   });
 
-  test('disconnects a stalled download, and does not count queued bytes as progress', () => {
+  test('disconnects a stalled download, and counts neither queued nor received bytes as progress', () => {
     req.complete = true;
     res.writableEnded = true;
     for (let i = 0; i <= 2 * MAX_STALLED_CHECKS; i++) {
       expect(socket.isDestroyed).toBe(false);
       socket.bytesWritten = socket.writableLength = 100_000 * i;
+      socket.bytesRead += 100;
       check();
     }
     expect(socket.isDestroyed).toBe(true);
