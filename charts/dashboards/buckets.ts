@@ -50,6 +50,7 @@ function buildSpaceRow(): Row {
         queries: [
           query(share('dht_bucket_size_bytes', 'dht_bucket_quota_bytes'), '{{bucket}} size'),
           query(share('dht_bucket_objects', 'dht_bucket_quota_objects'), '{{bucket}} objects'),
+          query(byBucket(selector('dht_bucket_quota_used_ratio', 'bucket="(other)"')), 'fullest of {{bucket}}'),
         ],
       }),
       timeSeries({

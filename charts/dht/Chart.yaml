@@ -18,7 +18,7 @@ annotations:
     - kind: added
       description: Upgrades from every earlier chart. Before 0.7.0, all pods must be stopped first.
     - kind: added
-      description: A Buckets dashboard and a quota alert. A PodMonitor or ServiceMonitor gets a token to see bucket names.
+      description: A Buckets dashboard and a quota alert. A monitor sees bucket names with metrics.tokenSecret.
     - kind: changed
       description: The runbooks are one page. To link the alerts to your own copy, set metrics.prometheusRule.runbookUrl.
     - kind: fixed

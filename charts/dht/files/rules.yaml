@@ -445,13 +445,13 @@ groups:
           runbook: docs/operations/runbooks.md#events-are-not-delivered
       - alert: DhtBucketNearQuota
         expr: |
-          max by (namespace, job, bucket) (dht_bucket_size_bytes{job="dht"} / (dht_bucket_quota_bytes{job="dht"} > 0)) >= 0.9 or max by (namespace, job, bucket) (dht_bucket_objects{job="dht"} / (dht_bucket_quota_objects{job="dht"} > 0)) >= 0.9
+          max by (namespace, job, bucket) (dht_bucket_quota_used_ratio{job="dht"}) >= 0.9
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "A bucket has nearly used its quota."
-          description: "The bucket {{ $labels.bucket }} uses {{ $value | humanizePercentage }} of its quota. At 100%, its uploads fail."
+          description: "{{ if eq $labels.bucket `(other)` }}A bucket{{ else }}The bucket {{ $labels.bucket }}{{ end }} uses {{ $value | humanizePercentage }} of its quota. At 100%, its uploads fail."
           runbook: docs/operations/runbooks.md#a-bucket-is-near-its-quota
       - alert: DhtBucketReplicationIncomplete
         expr: |

@@ -3,10 +3,16 @@ import { elapsedMs } from '../../common/domain/instant.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
-import { REMAINDER, selectFullest, type BucketSpace } from '../../common/domain/status/bucket-figures.ts';
+import {
+  getQuotaShare,
+  REMAINDER,
+  selectFullest,
+  type BucketSpace,
+} from '../../common/domain/status/bucket-figures.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Gauge, Meter } from '../../common/ports/meter.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
@@ -20,6 +26,7 @@ export interface BucketMetricsDeps {
   readonly buckets: Pick<Buckets, 'listFor'>;
   readonly listBusiest: () => ReadonlySet<string>;
   readonly clock: Clock;
+  readonly standby?: Pick<Standby, 'isActive'>;
   readonly meter: Pick<Meter, 'gauge' | 'onScrape'>;
 }
 
@@ -33,12 +40,18 @@ const GAUGES = [
   ['quota', 'objects', 'dht_bucket_quota_objects', 'Object limit of a named bucket that has one.'],
 ] as const;
 
+interface ExportedSpace extends BucketSpace {
+  /** Null for a named bucket without a quota. */
+  readonly quotaRatio: number | null;
+}
+
 export class BucketMetrics {
   readonly #deps: BucketMetricsDeps;
   readonly #count: number;
   readonly #gauges: readonly (readonly [keyof BucketSpace, 'bytes' | 'objects', Gauge])[];
+  readonly #quotaRatio: Gauge;
   #usage: ReadonlyMap<string, UsageRecord> = new Map();
-  /** Has every bucket. Read only for the scrapes that name buckets. */
+  /** Has every bucket. */
   #quotas: ReadonlyMap<string, Pick<Bucket, 'id' | 'quota'>> = new Map();
   #exported: readonly string[] = [];
   /** Monotonic milliseconds. Infinite during a refresh. */
@@ -53,27 +66,37 @@ export class BucketMetrics {
       kind,
       deps.meter.gauge({ name, help: `${help} One node exports all buckets.`, labelNames: ['bucket'] }),
     ]);
+    this.#quotaRatio = deps.meter.gauge({
+      name: 'dht_bucket_quota_used_ratio',
+      help: `Used share of the size or object limit, whichever is higher. ${REMAINDER} is the fullest unnamed bucket.`,
+      labelNames: ['bucket'],
+    });
     deps.meter.onScrape((namesBuckets = false) => this.#export(this.#collect(namesBuckets)));
   }
 
-  #collect(namesBuckets: boolean): ReadonlyMap<string, BucketSpace> {
+  #collect(namesBuckets: boolean): ReadonlyMap<string, ExportedSpace> {
     if (this.#deps.localReplica.getRank(SYSTEM_POSITION) !== 0)
-      return new Map([[REMAINDER, { used: NO_STORAGE, quota: null }]]);
+      return new Map([[REMAINDER, { used: NO_STORAGE, quota: null, quotaRatio: 0 }]]);
     this.#refresh('usage', () => this.#readUsage());
-    if (namesBuckets) this.#refresh('quotas', () => this.#readQuotas());
-    const spaces = new Map<string, BucketSpace>();
+    if (namesBuckets || this.#deps.standby?.isActive() !== true) this.#refresh('quotas', () => this.#readQuotas());
+    const spaces = new Map<string, ExportedSpace>();
     // The usage of a deleted bucket remains until the next scan, and counts toward the remainder.
-    for (const [name, { id, quota }] of namesBuckets ? this.#quotas : []) {
+    for (const [name, { id, quota }] of this.#quotas) {
       const used = this.#usage.get(name);
-      spaces.set(name, { used: used?.bucketId === id ? used : NO_STORAGE, quota });
+      const space = { used: used?.bucketId === id ? used : NO_STORAGE, quota };
+      spaces.set(name, { ...space, quotaRatio: getQuotaRatio(space) });
     }
-    const names = selectFullest(spaces, this.#count).union(namesBuckets ? this.#deps.listBusiest() : new Set());
+    const names = namesBuckets ? selectFullest(spaces, this.#count).union(this.#deps.listBusiest()) : new Set();
     const named = new Map([...spaces].filter(([name]) => names.has(name)));
     const used = [...this.#usage].reduce(
       (sum, [name, it]) => (named.get(name)?.used === it ? sum : addAmounts(sum, it)),
       NO_STORAGE,
     );
-    return named.set(REMAINDER, { used, quota: null });
+    const quotaRatio = [...spaces].reduce(
+      (max, [name, it]) => Math.max(max, named.has(name) ? 0 : (it.quotaRatio ?? 0)),
+      0,
+    );
+    return named.set(REMAINDER, { used, quota: null, quotaRatio });
   }
 
   /** A scrape must not wait for a quorum. It exports the previous reading, which also remains if this one fails. */
@@ -104,7 +127,7 @@ export class BucketMetrics {
     this.#quotas = new Map(await this.#deps.buckets.listFor(createAdminUser(ROOT_USER), summarize, () => true));
   }
 
-  #export(spaces: ReadonlyMap<string, BucketSpace>): void {
+  #export(spaces: ReadonlyMap<string, ExportedSpace>): void {
     for (const [field, kind, gauge] of this.#gauges) {
       for (const bucket of this.#exported) gauge.remove({ bucket });
       for (const [bucket, space] of spaces) {
@@ -112,6 +135,14 @@ export class BucketMetrics {
         if (value !== null) gauge.set(value, { bucket });
       }
     }
+    for (const bucket of this.#exported) this.#quotaRatio.remove({ bucket });
+    for (const [bucket, { quotaRatio }] of spaces)
+      if (quotaRatio !== null) this.#quotaRatio.set(quotaRatio, { bucket });
     this.#exported = [...spaces.keys()];
   }
+}
+
+/** A limit of 0 freezes a bucket on purpose, which must not raise an alert. */
+function getQuotaRatio({ used, quota }: BucketSpace): number | null {
+  return getQuotaShare({ used, quota: quota && { bytes: quota.bytes || null, objects: quota.objects || null } });
 }

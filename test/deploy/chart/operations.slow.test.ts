@@ -61,11 +61,11 @@ describeIfHelm('pods', () => {
   });
 
   test.each([
-    ['PodMonitor', 'metrics.podMonitor.enabled=true', 'dht-metrics'],
-    ['ServiceMonitor', 'metrics.serviceMonitor.enabled=true', 'dht-metrics'],
+    ['PodMonitor', 'metrics.podMonitor.enabled=true', null],
+    ['ServiceMonitor', 'metrics.serviceMonitor.enabled=true', null],
+    ['ServiceMonitor', 'metrics.serviceMonitor.enabled=true,metrics.tokenSecret=own', 'own'],
     ['PodMonitor', 'metrics.podMonitor.enabled=true,metrics.podMonitor.namespace=other,metrics.tokenSecret=own', 'own'],
-    ['PodMonitor', 'metrics.podMonitor.enabled=true,metrics.podMonitor.namespace=other', null],
-  ])('share a token with the %s, given %s', (kind, values, secretName) => {
+  ])('share a token with the %s only if the values name one: %s', (kind, values, secretName) => {
     const outcome = render('dht', 'dht', ['--set', values]);
     const manifests = outcome.kind === 'failed' ? [] : parseManifests(outcome.text);
     const toText = (wanted: string): string => JSON.stringify(manifests.filter((it) => it.kind === wanted));
@@ -74,8 +74,7 @@ describeIfHelm('pods', () => {
     const volume = /"metrics-token","secret":{"secretName":"([\w-]+)","optional":true}/.exec(toText('StatefulSet'));
     expect(volume?.[1] ?? null).toBe(secretName);
     expect(toText('StatefulSet').includes('DHT_METRICS_TOKEN_FILE')).toBe(secretName !== null);
-    expect(toText('Secret').includes('service-account-token')).toBe(secretName === 'dht-metrics');
-    expect(toText('RoleBinding') + toText('ClusterRoleBinding')).not.toContain('dht-metrics');
+    expect(toText('Secret')).not.toContain('service-account-token');
   });
 
   test('are scraped while they are not ready', () => {

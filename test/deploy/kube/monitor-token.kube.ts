@@ -25,8 +25,10 @@ async function send(method: string, url: string, token: string | null): Promise<
   return { status: response.status, text: await response.text() };
 }
 
-test("the monitor's token reveals bucket names, and permits nothing else", async () => {
-  const values = `replicaCount=1,metrics.podMonitor.enabled=true,${SHORT_DELAYS}`;
+test('the token of metrics.tokenSecret reveals bucket names, and permits nothing else', async () => {
+  const body = { metadata: { name: 'metrics-token' }, stringData: { token: randomBytes(32).toString('hex') } };
+  await client.core.createNamespacedSecret({ namespace, body });
+  const values = `replicaCount=1,metrics.podMonitor.enabled=true,metrics.tokenSecret=metrics-token,${SHORT_DELAYS}`;
   const flags = ['--namespace', namespace, '--skip-tests', '--set', values, ...buildImageArguments()];
   const manifests = parseManifests(await runHelm('template', 'dht', CHART, ...flags));
   // The test cluster lacks the operator's CRDs.
@@ -48,16 +50,4 @@ test("the monitor's token reveals bucket names, and permits nothing else", async
   expect(await isNamed(null)).toBe(false);
   for (const target of [`${url}/payroll`, `${nodeUrl}/v1/activity/buckets`])
     expect([401, 403]).toContain((await send('GET', target, token)).status);
-
-  const listPermissions = (account: string): Promise<string> =>
-    runCommand('kubectl', [
-      'auth',
-      'can-i',
-      '--list',
-      '-n',
-      namespace,
-      '--as',
-      `system:serviceaccount:${namespace}:${account}`,
-    ]);
-  expect(await listPermissions(name)).toBe(await listPermissions('without-any-role'));
 });

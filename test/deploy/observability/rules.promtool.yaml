@@ -365,32 +365,22 @@ tests:
       - { series: 'dht_jobs_backlog_age_seconds{namespace="s",job="dht",instance="a",kind="outbox"}', values: '0+60x14 0x110' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtOutboxBacklog",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
-  - name: DhtBucketNearQuota fires on size
+  - name: DhtBucketNearQuota fires for a named bucket
     interval: 1m
     input_series:
-      - { series: 'dht_bucket_size_bytes{namespace="s",job="dht",instance="a",bucket="a"}', values: '90x120' }
-      - { series: 'dht_bucket_quota_bytes{namespace="s",job="dht",instance="a",bucket="a"}', values: '100x120' }
-      - { series: 'dht_bucket_objects{namespace="s",job="dht",instance="a",bucket="a"}', values: '1x120' }
-      - { series: 'dht_bucket_quota_objects{namespace="s",job="dht",instance="a",bucket="a"}', values: '100x120' }
+      - { series: 'dht_bucket_quota_used_ratio{namespace="s",job="dht",instance="a",bucket="a"}', values: '0.9x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtBucketNearQuota",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
-  - name: DhtBucketNearQuota fires on objects
+  - name: DhtBucketNearQuota fires without bucket names
     interval: 1m
     input_series:
-      - { series: 'dht_bucket_size_bytes{namespace="s",job="dht",instance="a",bucket="a"}', values: '1x120' }
-      - { series: 'dht_bucket_quota_bytes{namespace="s",job="dht",instance="a",bucket="a"}', values: '100x120' }
-      - { series: 'dht_bucket_objects{namespace="s",job="dht",instance="a",bucket="a"}', values: '90x120' }
-      - { series: 'dht_bucket_quota_objects{namespace="s",job="dht",instance="a",bucket="a"}', values: '100x120' }
+      - { series: 'dht_bucket_quota_used_ratio{namespace="s",job="dht",instance="a",bucket="(other)"}', values: '0.9x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtBucketNearQuota",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
   - name: DhtBucketNearQuota does not fire
     interval: 1m
     input_series:
-      - { series: 'dht_bucket_size_bytes{namespace="s",job="dht",instance="a",bucket="a"}', values: '89x120' }
-      - { series: 'dht_bucket_quota_bytes{namespace="s",job="dht",instance="a",bucket="a"}', values: '100x120' }
-      - { series: 'dht_bucket_size_bytes{namespace="s",job="dht",instance="a",bucket="unlimited"}', values: '1000x120' }
-      - { series: 'dht_bucket_size_bytes{namespace="s",job="dht",instance="a",bucket="frozen"}', values: '5x120' }
-      - { series: 'dht_bucket_quota_bytes{namespace="s",job="dht",instance="a",bucket="frozen"}', values: '0x120' }
+      - { series: 'dht_bucket_quota_used_ratio{namespace="s",job="dht",instance="a",bucket="(other)"}', values: '0.89x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtBucketNearQuota",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtBucketReplicationIncomplete fires on failures

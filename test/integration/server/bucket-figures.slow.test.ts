@@ -1,8 +1,12 @@
 /** What an operator sees of each bucket on a host with two drives: the metrics, the console's figures and `dht du`. */
 import { expect, test } from '@jest/globals';
+import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import * as path from 'node:path';
-import { parseExposition } from '../../deploy/observability/exposition.ts';
+import { parse } from 'yaml';
+import { CHART, readText } from '../../deploy/chart/chart-files.ts';
+import { formatSeries, parseExposition } from '../../deploy/observability/exposition.ts';
+import { extractSeriesNames } from '../../deploy/observability/series-names.ts';
 import { runCli } from '../../e2e/providers/cli.ts';
 import { directory, Program, useTestDirectory, waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
@@ -12,6 +16,43 @@ useTestDirectory();
 const KEY = { id: 'root', secret: 'a-secret-of-the-tests' };
 const ROOT = `${KEY.id}:${KEY.secret}`;
 const TOKEN = 'the-metrics-token-of-the-tests-0123456789';
+const HAS_PROMTOOL = spawnSync('promtool', ['--version']).status === 0;
+const { groups } = parse(readText(path.join(CHART, 'files/rules.yaml'))) as {
+  groups: { rules: { alert?: string; expr: string }[] }[];
+};
+const RULES = groups.flatMap(({ rules }) => rules);
+
+/** Returns the bucket metrics that the rules query and that have a sample. Only those depend on credentials. */
+function listAlertInputs(text: string): string[] {
+  const queried = RULES.flatMap(({ expr }) => extractSeriesNames(expr));
+  return parseExposition(text)
+    .filter(({ name, series }) => queried.includes(name) && series.some(({ labels }) => 'bucket' in labels))
+    .map(({ name }) => name);
+}
+
+/** Asserts that the chart's alert fires if every scrape returns this text. */
+function expectAlert(name: string, text: string): void {
+  const series = parseExposition(text)
+    .filter((family) => family.name.startsWith('dht_bucket_'))
+    .flatMap((family) => family.series)
+    .map((it) => ({ series: formatSeries({ ...it, labels: { ...it.labels, job: 'dht' } }), values: `${it.value}x10` }));
+  const expr = `count(ALERTS{alertname="${name}",alertstate="firing"})`;
+  const check = { expr, eval_time: '10m', exp_samples: [{ labels: '{}', value: 1 }] };
+  const files = {
+    'rules.json': { groups: [{ name, rules: RULES.filter(({ alert }) => alert === name) }] },
+    'test.json': {
+      rule_files: ['rules.json'],
+      tests: [{ interval: '1m', input_series: series, promql_expr_test: [check] }],
+    },
+  };
+  for (const [file, value] of Object.entries(files))
+    fs.writeFileSync(path.join(directory, file), JSON.stringify(value));
+  const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', 'test.json'], {
+    cwd: directory,
+    encoding: 'utf8',
+  });
+  expect({ status, output: stdout + stderr }).toMatchObject({ status: 0, output: expect.stringContaining('SUCCESS') });
+}
 
 test('credentials reveal the figures of each bucket, and the metrics token nothing else', async () => {
   const drives = ['a', 'b'].map((name) => path.join(directory, name));
@@ -59,12 +100,17 @@ test('credentials reveal the figures of each bucket, and the metrics token nothi
     (parseExposition(text).find(({ name }) => name === metric)?.series ?? [])
       .filter(({ labels }) => labels['bucket'] === 'payroll')
       .reduce((total, { value }) => total + value, 0);
+  // No scrape with credentials has read the quotas yet.
+  let anonymous = '';
+  await waitFor(async () => /^dht_bucket_quota_used_ratio\S+ 0\.91/m.test((anonymous = await scrape(''))));
   let named = '';
   await waitFor(async () => {
     named = await scrape(TOKEN);
     return sum(named, 'dht_bucket_quota_bytes') === 4500 && sum(named, 'dht_bucket_sent_bytes_total') === 40;
   });
   expect(sum(named, 'dht_bucket_errors_total')).toBe(1);
+  expect(listAlertInputs(anonymous)).toEqual(listAlertInputs(named));
+  if (HAS_PROMTOOL) for (const text of [anonymous, named]) expectAlert('DhtBucketNearQuota', text);
   const headers = { authorization: `Bearer ${ROOT}` };
   const archive = await (await fetch(`${url}/v1/buckets/payroll/archive`, { headers })).bytes();
   await send('GET', `${url}/v1/buckets/payroll/archive?prefix=missing`);
