@@ -47,6 +47,7 @@ const COMPONENT_SEEDS: Readonly<Record<Component, number>> = {
   restore: 100,
   notifications: 2000,
   offsite: 500,
+  archive: 500,
   sessions: 200,
 };
 

@@ -50,10 +50,12 @@ export function buildJobsRow(): Row {
         unit: 'short',
         description:
           'stuck: keys that a replication target or webhook rejects, or that are damaged. gaps: objects that a ' +
-          'restore would miss or get outdated. "dht status" has the details.',
+          'restore would miss or get outdated. waiting: objects that are due to expire, but have no confirmed copy. ' +
+          '"dht status" has the details.',
         queries: [
           query(`sum(${selector('dht_jobs_stuck_deliveries')})`, 'stuck'),
           query(`max(${selector('dht_jobs_replication_gaps')})`, 'gaps'),
+          query(`sum(${selector('dht_jobs_expirations_awaiting_replication')})`, 'waiting'),
         ],
       }),
       timeSeries({

@@ -38,7 +38,11 @@ export function ReplicationForm({ bucket }: { readonly bucket: string }): JSX.El
   return (
     <details>
       <summary>Replication</summary>
-      <p class="muted">Keeps a copy of the current versions in a bucket of another S3 service, the target.</p>
+      <p class="muted">
+        Keeps a copy of the current versions in a bucket of another S3 service, the target. For an archive, leave
+        "Replicate deletes" (DeleteMarkerReplication) off: lifecycle rules then expire an object only once it is copied,
+        and the copy stays.
+      </p>
       <ReadStatus value={value && targets.value} error={error || targets.error} />
       <button type="button" onClick={() => setAddingTarget(!isAddingTarget)}>
         {isAddingTarget ? 'Cancel' : 'Add target'}

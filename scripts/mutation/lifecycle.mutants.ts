@@ -94,7 +94,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['an object expires under a stale versioning state', '|| bucket.versioning !== planned.versioning', ''],
       [
         'an object expires although its rule was removed or no longer matches',
-        '&& isCurrentVersionDue(rules, object, isMarker, this.getTime())',
+        '&& isCurrentVersionDue(bucket.lifecycle, object, isMarker, this.getTime())',
         '',
       ],
       ['a noncurrent delete marker counts as expired', 'version === head.current &&', ''],

@@ -6,7 +6,7 @@ const DIRECTORY = 'src/services/bucket-replication';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${DIRECTORY}/comparison.ts`, TESTS, [
-    ['a verification ignores metadata', 'diffFields(getFields(current), fields).length > 0', 'false'],
+    ['a verification ignores metadata', 'diffFields(getFields(current.version), fields).length > 0', 'false'],
   ]),
   ...createMutants(`${DIRECTORY}/copy-upload.ts`, TESTS, [
     ['a changed value is accepted', 'differing.length === 0 || isPartial', 'true'],

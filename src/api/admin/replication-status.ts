@@ -4,13 +4,19 @@ import type { RingJson } from '../../common/domain/http/cluster-types.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { RESYNC_PREFIX } from '../../documents/reserved-names.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
+import { WAIT_CAUSES, type WaitCause, type WaitCounts } from '../../model/buckets/copy-state.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { hasEnabledRule, isReplicated } from '../../services/bucket-replication/replicator.ts';
 import { readVerification } from '../../services/bucket-replication/resync.ts';
 import { createStatusReader, formatBuckets, MAX_LISTED_NAMES } from './bucket-status.ts';
 
-type Copy = NonNullable<RingJson['offsiteCopies']>[number] & { readonly bucket: string; readonly hasFailed: boolean };
+type Copy = NonNullable<RingJson['offsiteCopies']>[number] & {
+  readonly bucket: string;
+  readonly hasFailed: boolean;
+  readonly waitCounts: WaitCounts;
+};
 
 interface Snapshot {
   readonly held: readonly string[];
@@ -20,6 +26,18 @@ interface Snapshot {
 const MAX_LISTED_COPIES = 100;
 const MAX_AGE_MS = 2 * DAY_MS;
 const READ_CONCURRENCY = 16;
+const WAIT_REASONS: Record<WaitCause, string> = {
+  queued: 'queued for replication',
+  unverified: 'not yet reached by the first copy or a verification',
+  unavailable: 'not copied because the target is unavailable',
+  'sse-c': 'encrypted with SSE-C',
+  'kms-key': 'encrypted with a disabled KMS key',
+  'object-key': 'with a key that the target cannot store',
+  metadata: 'with metadata that does not fit the target',
+  rejected: 'rejected by the target',
+  conflict: 'with a newer object or delete marker at the target',
+  corrupt: 'with a corrupt copy',
+};
 
 /** Returns a function that reads the status. It returns the previous one if the buckets cannot be read in time. */
 export function createReplicationStatus(
@@ -40,12 +58,13 @@ export function createReplicationStatus(
     const warnings = [
       ...formatHoldWarnings(held, showsNames),
       ...formatCopyWarnings(copies, clock.wallNow(), showsNames),
+      ...formatWaitWarnings(copies, showsNames),
     ];
     return { offsiteCopies, warnings };
   };
 }
 
-async function readSnapshot({ documents, buckets }: ObjectModel): Promise<Snapshot> {
+async function readSnapshot({ documents, buckets, jobs }: ObjectModel): Promise<Snapshot> {
   const [held, active]: [string[], string[]] = [[], []];
   // Every replicated or held bucket has a resync record, so the others need not be read.
   await buckets.scan(
@@ -65,6 +84,7 @@ async function readSnapshot({ documents, buckets }: ObjectModel): Promise<Snapsh
     return {
       bucket,
       hasFailed,
+      waitCounts: (await readWaitCounts(jobs, await buckets.find(bucket))) ?? {},
       verifiedAt: last && new Date(last.finishedMs).toISOString(),
       objects: last?.objects ?? 0,
       pending: last?.pending ?? 0,
@@ -74,6 +94,24 @@ async function readSnapshot({ documents, buckets }: ObjectModel): Promise<Snapsh
   };
   const copies = await pMap(active.sort(), describe, { concurrency: READ_CONCURRENCY });
   return { held, copies: copies.sort((a, b) => b.gaps - a.gaps) };
+}
+
+async function readWaitCounts(jobs: ObjectModel['jobs'], bucket: Bucket | null): Promise<WaitCounts | undefined> {
+  return bucket === null || bucket.lifecycle.length === 0 ? undefined : (await jobs.getUsage(bucket))?.waiting;
+}
+
+function formatWaitWarnings(copies: readonly Copy[], showsNames: boolean): string[] {
+  return WAIT_CAUSES.flatMap((cause) => {
+    const affected = copies.filter(({ waitCounts }) => waitCounts[cause] !== undefined);
+    const count = affected.reduce((sum, { waitCounts }) => sum + (waitCounts[cause] ?? 0), 0);
+    if (count === 0) return [];
+    const names = affected.map(({ bucket }) => bucket);
+    const objects = `${count} ${count === 1 ? 'object' : 'objects'} ${WAIT_REASONS[cause]}`;
+    return (
+      `Expiration in ${formatBuckets(names, 'waits for replication', showsNames)}: ${objects}. ` +
+      'See docs/operations/replication.md#objects-that-wait.'
+    );
+  });
 }
 
 function formatCopyWarnings(copies: readonly Copy[], nowMs: number, showsNames: boolean): string[] {

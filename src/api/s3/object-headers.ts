@@ -4,6 +4,8 @@ import type { Meta } from '../../common/domain/registers/object-operation.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
+import { getCopyState } from '../../model/buckets/copy-state.ts';
+import type { FoundMetadata } from '../../model/objects/object-reader.ts';
 import { findExpiration, findUploadAbort, type LifecycleUpload } from '../../model/buckets/lifecycle-rules.ts';
 import type {
   ObjectDraft,
@@ -163,6 +165,8 @@ export function parseRetention(mode: string, retainUntil: string, nowMs: number)
   return { mode, untilMs };
 }
 
+const PENDING_STATES = new Set(['queued', 'unverified', 'unavailable']);
+
 /** The stored headers that the query parameter "response-NAME" overrides. */
 const OVERRIDABLE_HEADERS = (
   ['content-type', 'cache-control', 'content-disposition', 'content-encoding', 'content-language', 'expires'] as const
@@ -243,6 +247,18 @@ function buildExpirationHeader({ store, key }: S3Request, { lifecycle }: Bucket,
   if (expiry === null || expiry.atMs >= HTTP_DATE_END_MS) return [];
   const rule = encodeURIComponent(expiry.rule.toWellFormed());
   return ['x-amz-expiration', `expiry-date="${formatHttpDate(expiry.atMs)}", rule-id="${rule}"`];
+}
+
+/**
+ * Returns the x-amz-replication-status header if a rule replicates the version. No rule replicates a noncurrent one.
+ * Source: [S3] "Getting replication status information".
+ */
+export function buildReplicationHeader({ store, key }: S3Request, bucket: Bucket, found: FoundMetadata): string[] {
+  const state = found.copyFacts ? getCopyState(bucket, key, found.version, found.copyFacts) : null;
+  if (state === null) return [];
+  // The records of a restored bucket describe the destination as it was before the restore.
+  const isPending = PENDING_STATES.has(state) || store.buckets.isReplicationHeld(bucket);
+  return ['x-amz-replication-status', isPending ? 'PENDING' : state === 'copied' ? 'COMPLETED' : 'FAILED'];
 }
 
 /** Returns the x-amz-abort-* headers if a lifecycle rule will abort the multipart upload. */

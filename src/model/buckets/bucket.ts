@@ -15,6 +15,7 @@ import type { ManagedKey } from '../encryption/object-cipher.ts';
 import type { RetentionMode, Tags } from '../records/object-version.ts';
 import type { Seq } from '../records/seq.ts';
 import { BUILT_IN_STAMP } from '../records/records.ts';
+import type { WaitCounts } from './copy-state.ts';
 import type { LifecycleRule } from './lifecycle-rules.ts';
 import { getTargetId, toSubscriptionId, type NotificationRule } from './notification-rules.ts';
 import type { ReplicationConfig } from './replication-rules.ts';
@@ -49,6 +50,8 @@ export interface StorageAmount {
   readonly metadataBytes: number;
   /** The versions and uploads that are encrypted with a key that the cluster stores. Only the scan counts them. */
   readonly encryptedObjects?: number | undefined;
+  /** Only the scan counts them. */
+  readonly waiting?: WaitCounts | undefined;
 }
 
 export interface Usage extends StorageAmount {

@@ -18,6 +18,7 @@ import { decodeRow, encodeRow } from '../records/record-codec.ts';
 import { scanRecords } from '../records/scan.ts';
 import type { Seq } from '../records/seq.ts';
 import type { Bucket, StorageAmount, Usage } from './bucket.ts';
+import { addWaitCounts } from './copy-state.ts';
 
 /** Followed by a bucket name. */
 export const BUCKET_USAGE_PREFIX = `${USAGE_PREFIX}bucket/`;
@@ -146,8 +147,10 @@ export async function updateValue<T extends object>(
 /** Returns `a + factor * b`. */
 export function addAmounts(a: StorageAmount, b: StorageAmount, factor: 1 | -1 = 1): StorageAmount {
   const encryptedObjects = (a.encryptedObjects ?? 0) + factor * (b.encryptedObjects ?? 0);
+  const waiting = (a.waiting ?? b.waiting) && addWaitCounts(a.waiting, b.waiting, factor);
   return {
     ...(encryptedObjects !== 0 && { encryptedObjects }),
+    ...(waiting && { waiting }),
     bytes: a.bytes + factor * b.bytes,
     objects: a.objects + factor * b.objects,
     metadataBytes: a.metadataBytes + factor * b.metadataBytes,

@@ -9,6 +9,7 @@ import { equalBallots, type Ballot } from '../../common/domain/registers/ballot.
 import { isHeld } from '../buckets/bucket.ts';
 import { decodeBucketRecord } from '../buckets/bucket-codec.ts';
 import type { Buckets } from '../buckets/buckets.ts';
+import type { CopySettings } from '../buckets/copy-state.ts';
 import { listAbortPrefixes, type LifecycleRule } from '../buckets/lifecycle-rules.ts';
 import type { Documents } from '../../documents/documents.ts';
 import { BUCKET_PREFIX } from '../../documents/reserved-names.ts';
@@ -30,6 +31,8 @@ export interface BucketSummary extends ListedBucket {
   readonly retainsSlash: boolean;
   /** The enabled rules. None while replication is held. */
   readonly rules: readonly LifecycleRule[];
+  /** Null unless the bucket has both replication and `rules`. */
+  readonly copySettings: CopySettings | null;
   /** See `listAbortPrefixes`. */
   readonly abortPrefixes: readonly string[];
 }
@@ -45,8 +48,8 @@ export class BucketDirectory {
   readonly #buckets: Pick<Buckets, 'getRecoveryEpoch'>;
   readonly #summaries = new LRUCache<string, BucketSummary & { readonly recoveryEpoch: number }>({
     maxSize: MAX_CACHED_BYTES,
-    sizeCalculation: ({ rules, abortPrefixes }) =>
-      SUMMARY_BYTES + BYTES_PER_JSON_CHARACTER * JSON.stringify([rules, abortPrefixes]).length,
+    sizeCalculation: ({ rules, copySettings, abortPrefixes }) =>
+      SUMMARY_BYTES + BYTES_PER_JSON_CHARACTER * JSON.stringify([rules, copySettings, abortPrefixes]).length,
   });
 
   constructor(registers: Pick<Registers, 'list'>, documents: Documents, buckets: Pick<Buckets, 'getRecoveryEpoch'>) {
@@ -81,6 +84,10 @@ export class BucketDirectory {
     const rules =
       isDeleted || isHeld(record, recoveryEpoch) ? [] : record.lifecycle.filter(({ isEnabled }) => isEnabled);
     const retainsSlash = !isDeleted && record.leadingSlash === 'retained';
+    const copySettings =
+      isDeleted || rules.length === 0 || record.replication === null
+        ? null
+        : { id: record.id, replication: record.replication, recoveryEpoch: record.recoveryEpoch };
     const summary = {
       name,
       version,
@@ -89,6 +96,7 @@ export class BucketDirectory {
       isDeleted,
       retainsSlash,
       rules,
+      copySettings,
       abortPrefixes: isDeleted ? [] : listAbortPrefixes(record.lifecycle),
       recoveryEpoch,
     };

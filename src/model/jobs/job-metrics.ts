@@ -1,5 +1,7 @@
 import type { Log } from '../../common/ports/log.ts';
 import { declareLabels, type Counter, type Gauge, type Meter } from '../../common/ports/meter.ts';
+import type { StorageAmount } from '../buckets/bucket.ts';
+import { WAIT_CAUSES } from '../buckets/copy-state.ts';
 
 /** The jobs that find their work through the `work` bit. */
 export const WORK_JOBS = ['recovery', 'outbox', 'gc'] as const;
@@ -27,6 +29,7 @@ export class JobMetrics {
   readonly #backlog: Gauge;
   readonly #backlogAge: Gauge;
   readonly #events: Gauge;
+  readonly #waiting: Gauge;
   /** The keys that the log has named since the outbox was last empty. */
   readonly #named = new Set<string>();
 
@@ -58,6 +61,11 @@ export class JobMetrics {
     this.#events = meter.gauge({
       name: 'dht_jobs_outbox_events',
       help: "Events in this node's own token ranges that a webhook, broker or replication target still awaits.",
+    });
+    this.#waiting = meter.gauge({
+      name: 'dht_jobs_expirations_awaiting_replication',
+      help: "Objects in this node's own token ranges that are due to expire, but have no confirmed off-site copy.",
+      ...declareLabels({ reason: WAIT_CAUSES }),
     });
     this.#freedBytes = meter.counter({
       name: 'dht_jobs_freed_bytes_total',
@@ -129,6 +137,14 @@ export class JobMetrics {
 
   setScanBacklog(kind: 'lifecycle' | 'orphans', items: number): void {
     this.#backlog.set(items, { kind });
+  }
+
+  /** @param totals - Of each bucket, from a whole scan. */
+  setWaitingExpirations(totals: readonly StorageAmount[]): void {
+    for (const reason of WAIT_CAUSES) {
+      const count = totals.reduce((sum, { waiting }) => sum + (waiting?.[reason] ?? 0), 0);
+      this.#waiting.set(count, { reason });
+    }
   }
 
   setOutboxEvents(events: number): void {

@@ -10,6 +10,7 @@ import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
+import { findWaitCause } from '../buckets/copy-state.ts';
 import {
   findExpiration,
   isCurrentVersionDue,
@@ -91,11 +92,11 @@ export interface ScannedKey extends Pick<Head, 'revision'> {
   readonly name: string;
 }
 
-interface KeyWithRules {
+interface KeyWithBucket {
   readonly name: string;
   readonly head: Head;
   /** Read after the head's current version had reached this state. */
-  readonly rules: readonly LifecycleRule[];
+  readonly bucket: Bucket;
 }
 
 type PreparedPlan = Pick<TransactionRequest, 'plan' | 'readsRows'>;
@@ -283,7 +284,7 @@ export class Lifecycle {
     const latest = canExpireInRound(cached, candidate) ? await this.#deps.buckets.findLatest(cached.name) : null;
     if (latest?.id !== cached.id || !canExpireInRound(latest, candidate)) return { plan, readsRows: true };
     const guard: Guard = (found, { head }) =>
-      this.#checkCurrent({ name, head, rules: latest.lifecycle }, requireNominated(candidate, found), []);
+      this.#checkCurrent({ name, head, bucket: latest }, requireNominated(candidate, found), []);
     return {
       plan: (context) => (context.head.revision === revision ? planDelete(context, guard, null) : plan(context)),
     };
@@ -308,7 +309,7 @@ export class Lifecycle {
 
   /** @param versions - Those of the batch, as the transaction has read them. */
   *#requireDue(name: string, batch: Batch, versions: Version[], context: PlanContext): Plan<void> {
-    const key = { name, head: context.head, rules: yield* this.#readRules(context) };
+    const key = { name, head: context.head, bucket: yield* this.#readBucket(context) };
     const noncurrent = versions.filter((_, i) => batch[i]?.successor !== null);
     const current = versions[noncurrent.length];
     if (noncurrent.length > 0) yield* this.#checkNoncurrent(key, batch[0], noncurrent);
@@ -316,22 +317,23 @@ export class Lifecycle {
   }
 
   /** @param expired - The noncurrent versions that the same commit deletes, newest first. */
-  *#checkCurrent({ name, head, rules }: KeyWithRules, version: Version, expired: Version[]): Plan<void> {
+  *#checkCurrent({ name, head, bucket }: KeyWithBucket, version: Version, expired: Version[]): Plan<void> {
     const object = describeVersion(name, version);
     const isMarker = version.kind === 'delete-marker';
-    const isDue = version === head.current && isCurrentVersionDue(rules, object, isMarker, this.getTime());
+    const isDue = version === head.current && isCurrentVersionDue(bucket.lifecycle, object, isMarker, this.getTime());
+    if (findWaitCause(bucket, object.key, head) !== null) throw createNotDueError();
     // Removing a marker that hides a version would restore the object.
     if (!isDue || (isMarker && (yield* hasOtherVersion([version, ...expired])))) throw createNotDueError();
   }
 
   /** @param candidate - That of the newest of the versions. */
-  *#checkNoncurrent({ name, head, rules }: KeyWithRules, candidate: Candidate, versions: Version[]): Plan<void> {
+  *#checkNoncurrent({ name, head, bucket }: KeyWithBucket, candidate: Candidate, versions: Version[]): Plan<void> {
     if (head.current === null || candidate.successor === null) throw createNotDueError();
     // While the successor exists, these versions have been noncurrent ever since the successor was created.
     const successor = yield* findBySeq(head, candidate.successor);
     if (successor === null || isLostVersion(successor)) throw createNotDueError();
     const countRequired = (version: Version): number =>
-      newerVersionsRequired(rules, describeVersion(name, version), successor.modifiedMs, this.getTime());
+      newerVersionsRequired(bucket.lifecycle, describeVersion(name, version), successor.modifiedMs, this.getTime());
     const required = Math.max(...versions.map(countRequired));
     // Behind a lost head, the newest row may be the current version.
     const margin = isLostVersion(head.current) && required > 0 ? 1 : 0;
@@ -339,13 +341,13 @@ export class Lifecycle {
     if (!(yield* read(() => this.#hasVersionsBetween(between, required + margin)))) throw createNotDueError();
   }
 
-  *#readRules({ bucket: planned }: PlanContext): Plan<readonly LifecycleRule[]> {
+  *#readBucket({ bucket: planned }: PlanContext): Plan<Bucket> {
     const bucket = yield* read(() => this.#deps.buckets.findLatest(planned.name));
     // The versioning state decides whether an expiration destroys the object.
     if (bucket?.id !== planned.id || bucket.versioning !== planned.versioning) throw createNotDueError();
     // A recovery since the nomination may have rolled the key back.
     if (this.#deps.buckets.isReplicationHeld(bucket)) throw createNotDueError();
-    return bucket.lifecycle;
+    return bucket;
   }
 
   async #hasVersionsBetween(range: { name: string; above: Seq; below: Seq }, required: number): Promise<boolean> {

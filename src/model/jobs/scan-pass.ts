@@ -9,6 +9,7 @@ import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';
 import type { StorageAmount } from '../buckets/bucket.ts';
+import { findWaitCause } from '../buckets/copy-state.ts';
 import { addAmounts, NO_STORAGE } from '../buckets/usage.ts';
 import { hasStoredKey, type Encryption } from '../encryption/object-cipher.ts';
 import { isLostVersion } from '../records/lost-versions.ts';
@@ -129,6 +130,7 @@ export class ScanPass {
     if (scope.isStopped) return null;
     this.#actions.finishScan();
     this.#getSpans();
+    if (this.#counts !== null) this.#deps.metrics.setWaitingExpirations([...this.#counts.totals.values()]);
     return this.#counts;
   }
 
@@ -260,11 +262,13 @@ export class ScanPass {
     const candidates: Candidate[] = [];
     for await (const version of versions) {
       if (scope.isStopped) return;
-      const amount = measureScannedVersion(name, version);
-      this.#count(bucket, amount);
-      this.#result.amount = addAmounts(this.#result.amount ?? NO_STORAGE, amount);
+      this.#countInResult(bucket, measureScannedVersion(name, version));
       const candidate = finder?.visit(version);
-      if (candidate) candidates.push(candidate);
+      const settings = candidate?.successor === null ? bucket.copySettings : null;
+      const cause = settings && findWaitCause(settings, name.slice(bucket.name.length + 1), head);
+      // The copy's confirmation changes the head, so the key needs no visit until then.
+      if (cause !== null) this.#countInResult(bucket, { ...NO_STORAGE, waiting: { [cause]: 1 } });
+      else if (candidate) candidates.push(candidate);
       if (candidates.length === MAX_CANDIDATES) await this.#expire(key, candidates.splice(0));
     }
     const marker = finder?.finish();
@@ -322,6 +326,12 @@ export class ScanPass {
     const totals = this.#counts?.totals;
     const total = totals?.get(name);
     totals?.set(name, { bucketId: id, ...addAmounts(total?.bucketId === id ? total : NO_STORAGE, amount, factor) });
+  }
+
+  /** Counts an amount that later scans may reuse. */
+  #countInResult(bucket: BucketSummary, amount: StorageAmount): void {
+    this.#count(bucket, amount);
+    this.#result.amount = addAmounts(this.#result.amount ?? NO_STORAGE, amount);
   }
 
   #start(job: ScanJob, action: () => Promise<void>): Promise<void> {

@@ -157,9 +157,10 @@ export class UsageRecounts {
     const bucket = await buckets.find(bucketName);
     const usage = bucket && (await this.#measure(bucket));
     if (bucket === null || usage === null) return;
-    await updateValue<UsageRecord>(registers, BUCKET_USAGE_PREFIX + bucketName, (stored) =>
-      stored !== null && stored.bucketId > bucket.id ? null : { ...usage, bucketId: bucket.id },
-    );
+    await updateValue<UsageRecord>(registers, BUCKET_USAGE_PREFIX + bucketName, (stored) => {
+      if (stored !== null && stored.bucketId > bucket.id) return null;
+      return { ...usage, bucketId: bucket.id, waiting: stored?.bucketId === bucket.id ? stored.waiting : undefined };
+    });
     quotas.invalidateUsage(bucket);
   }
 

@@ -13,6 +13,7 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica, Ownership, Span } from '../../common/ports/local-replica.ts';
 import type { StorageAmount } from '../buckets/bucket.ts';
+import type { WaitCounts } from '../buckets/copy-state.ts';
 import type { Quotas } from '../buckets/quotas.ts';
 import {
   addAmounts,
@@ -56,6 +57,7 @@ type ReportRow = readonly [
   objects: number,
   metadataBytes: number,
   encryptedObjects?: number,
+  waiting?: WaitCounts,
 ];
 
 interface Report extends ReportHeader {
@@ -104,6 +106,7 @@ export class UsageReports {
       t.objects,
       t.metadataBytes,
       t.encryptedObjects ?? 0,
+      ...(t.waiting === undefined ? ([] as const) : ([t.waiting] as const)),
     ]);
     const staged = await registers.stage(name, Buffer.from(JSON.stringify(rows)));
     if (staged.kind !== 'staged') throw new DhtError(staged.code, staged.detail);
@@ -197,11 +200,12 @@ export class UsageReports {
   async #addUp(reports: readonly Report[]): Promise<Map<string, BucketTotal>> {
     const totals = new Map<string, BucketTotal>();
     for (const report of reports)
-      for (const [bucket, bucketId, bytes, objects, metadataBytes, encryptedObjects] of await this.#readRows(report)) {
+      for (const row of await this.#readRows(report)) {
+        const [bucket, bucketId, bytes, objects, metadataBytes, encryptedObjects, waiting] = row;
         const total = totals.get(bucket);
         // The bucket was deleted and re-created between the scans of two nodes.
         if (total !== undefined && total.bucketId > bucketId) continue;
-        const amount = { bytes, objects, metadataBytes, encryptedObjects };
+        const amount = { bytes, objects, metadataBytes, encryptedObjects, waiting };
         const sum = addAmounts(total?.bucketId === bucketId ? total : NO_STORAGE, amount);
         totals.set(bucket, { bucketId, ...sum });
       }

@@ -7,6 +7,7 @@ import type { LiveRecord } from '../../common/domain/registers/stored-object.ts'
 import type { Authorization } from '../../iam/access/decision.ts';
 import { splitName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
+import type { CopyFacts } from '../buckets/copy-state.ts';
 import { isProtectedEtag, type Ciphers, type CustomerKey, type ObjectCipher } from '../encryption/object-cipher.ts';
 import { openVerified } from '../records/checked-reader.ts';
 import { verifyContent } from '../records/content-mac.ts';
@@ -49,6 +50,8 @@ export interface FoundMetadata {
   readonly version: ObjectVersion;
   /** The `x-dht-version` token of the key's current version. */
   readonly revision: string;
+  /** Absent for a noncurrent version. */
+  readonly copyFacts?: CopyFacts | undefined;
 }
 
 export interface FoundObject extends FoundMetadata {
@@ -71,6 +74,7 @@ export interface Absent {
 interface StoredVersion {
   readonly version: Version;
   readonly revision: string;
+  readonly copyFacts?: CopyFacts;
   /** The head or row that holds the version and its body. */
   readonly register: FoundRegister;
 }
@@ -113,7 +117,7 @@ export class ObjectReader {
     const { name } = authz;
     const stored = checkAccess(authz, await this.#read(name, getBucketId(authz), options.versionId, options));
     if (stored?.version.kind !== 'object') return toAbsent(stored);
-    const { register, revision } = stored;
+    const { register, revision, copyFacts } = stored;
     const { encryption } = stored.version.content;
     const needsCipher = encryption !== null || options.customerKey !== null;
     const cipher = needsCipher ? await this.#deps.ciphers.open(name, encryption, options.customerKey) : null;
@@ -123,7 +127,7 @@ export class ObjectReader {
     const { digest, body, open: openData } = this.#openData(name, stored.version, register, cipher);
     const open: FoundObject['open'] = register.isDamaged === true ? (range) => openVerified(openData, range) : openData;
     const requestedVersionId = options.versionId;
-    return { kind: 'found', name, version, revision, requestedVersionId, cipher, digest, body, open };
+    return { kind: 'found', name, version, revision, copyFacts, requestedVersionId, cipher, digest, body, open };
   }
 
   #openData(
@@ -165,7 +169,7 @@ export class ObjectReader {
     const stored = checkAccess(authz, await this.#read(name, getBucketId(authz), versionId, METADATA_ONLY));
     if (stored?.version.kind !== 'object') return toAbsent(stored);
     const version = await revealDigests(this.#deps.ciphers, name, stored.version, null);
-    return { kind: 'found', name, version, revision: stored.revision };
+    return { kind: 'found', name, version, revision: stored.revision, copyFacts: stored.copyFacts };
   }
 
   /**
@@ -221,7 +225,8 @@ export class ObjectReader {
           continue;
         }
         const isCurrent = id === null || id === current.id;
-        if (isCurrent && !needsRow(head, isMetadataOnly)) return { version: current, revision, register: found };
+        if (isCurrent && !needsRow(head, isMetadataOnly))
+          return { version: current, revision, copyFacts: head, register: found };
         const stored = await (isCurrent
           ? readCurrentRow(key, head, current, wantBody)
           : readNoncurrent(key, head, id, wantBody));
@@ -305,7 +310,7 @@ async function readCurrentRow(
 ): Promise<StoredVersion | null> {
   const stored = await readVersionRow(key, head, current.seq, wantBody);
   // The row may already have the tags of a later commit.
-  return stored !== null && head.isBodyInRow ? { ...stored, version: current } : stored;
+  return stored !== null && head.isBodyInRow ? { ...stored, version: current, copyFacts: head } : stored;
 }
 
 async function readNoncurrent(

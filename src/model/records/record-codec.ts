@@ -49,7 +49,7 @@ export function encodePlaceholderHead(head: Head): RegisterWrite {
  * An unconverted record counts as a head without versions, so that it blocks neither listings nor its replacement.
  * Reads of the key must reject it with `requireValue`.
  *
- * A stored head may lack `isNullDeleted` and `clientWrite` even if they were set before its last write.
+ * A stored head may lack `isNullDeleted`, `clientWrite` and `copy` even if they were set before its last write.
  */
 export function decodeHead(record: LiveRecord): Head {
   if (isUnconverted(record)) return EMPTY_HEAD;
@@ -69,6 +69,7 @@ export function decodeHead(record: LiveRecord): Head {
     pending: stored.pending ?? EMPTY_HEAD.pending,
     events: stored.events ?? EMPTY_HEAD.events,
     dirty: stored.dirty ?? EMPTY_HEAD.dirty,
+    copy: stored.copy ?? EMPTY_HEAD.copy,
   };
 }
 

@@ -93,6 +93,18 @@ export interface ClientWrite {
   readonly modifiedMs: number;
 }
 
+/** Why bucket replication has not copied a version. Each lasts until a client or an operator removes its cause. */
+export const COPY_FAILURES = ['sse-c', 'kms-key', 'object-key', 'metadata', 'rejected', 'conflict', 'corrupt'] as const;
+export type CopyFailure = (typeof COPY_FAILURES)[number];
+export type CopyOutcome = 'copied' | 'unavailable' | CopyFailure;
+
+/** What bucket replication last found out about the copy of the current version. */
+export interface CopyRecord {
+  /** The record counts only while this equals `computeCopyId`. */
+  readonly id: string;
+  readonly outcome: CopyOutcome;
+}
+
 export interface Head {
   /** Null if the key has no versions. */
   readonly current: Version | null;
@@ -122,6 +134,8 @@ export interface Head {
   readonly events: readonly OutboxEvent[];
   /** For each `latest-state` subscription that has yet to see it, the last commit to the key. */
   readonly dirty: Readonly<Record<string, Seq>>;
+  /** Null if unknown. A commit that changes the current version or its tags removes it. */
+  readonly copy: CopyRecord | null;
 }
 
 export const EMPTY_HEAD: Head = {
@@ -138,6 +152,7 @@ export const EMPTY_HEAD: Head = {
   pending: [],
   events: [],
   dirty: {},
+  copy: null,
 };
 
 /** A row's stamp is the version of the head on whose behalf it was last written. */

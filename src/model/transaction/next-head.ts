@@ -1,4 +1,5 @@
 /** Builds the head that commits a planned change, including its outbox entries. Pure. Source: protocol#outbox. */
+import { isDeepStrictEqual } from 'node:util';
 import { formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { findNotificationRule, getTargetId } from '../buckets/notification-rules.ts';
@@ -75,10 +76,17 @@ export function buildNextHead(
     pending: added === null ? change.pending : change.pending.map((pending) => recordCompletion(pending, added)),
     events: isOutboxFull(head) ? [] : head.events,
     dirty: head.dirty,
+    copy: head.copy !== null && hasSameCopy(head.current, current) ? head.copy : null,
   };
   if (bucket.subscriptions.length === 0 || source === null) return committed;
   const event = describeChange(bucket, change, source, stamp);
   return event === null ? committed : publish(committed, bucket, name, { ...event, ...selectMetadata(bucket, added) });
+}
+
+/** Of all that bucket replication copies, only the tags can change within a version. */
+function hasSameCopy(before: Version | null, after: Version | null): boolean {
+  if (before?.kind !== 'object' || after?.kind !== 'object') return false;
+  return before.seq === after.seq && isDeepStrictEqual(before.protection.tags, after.protection.tags);
 }
 
 function isBodyInRow(head: Head, { body }: Change): boolean {

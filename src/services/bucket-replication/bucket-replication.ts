@@ -24,6 +24,7 @@ import { getTablePrefix } from '../../model/records/row-names.ts';
 import { scanRecords } from '../../model/records/scan.ts';
 import type { Uploads } from '../../model/uploads/uploads.ts';
 import { comparePage, type ComparisonDeps } from './comparison.ts';
+import { CopyRecords } from './copy-records.ts';
 import { HiddenKeys } from './hidden-keys.ts';
 import { ReplicationMetrics } from './replication-metrics.ts';
 import { hasEnabledRule, isReplicated, Replicator, type ReplicatedBucket } from './replicator.ts';
@@ -49,7 +50,7 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
     readonly uploads: Uploads;
     readonly jobs: Jobs;
   };
-  readonly registers: Pick<Registers, 'list'>;
+  readonly registers: Pick<Registers, 'list' | 'update'>;
   readonly random: Random;
   readonly log: Log;
   readonly meter: Meter;
@@ -93,6 +94,7 @@ export class BucketReplication {
       jobs,
       scope,
       metrics: new ReplicationMetrics(deps),
+      copyRecords: new CopyRecords({ registers: deps.registers, buckets }),
     };
     const targets = new Targets(base);
     const probes = new TargetProbes(base);
@@ -105,7 +107,7 @@ export class BucketReplication {
       reportHiddenKeys: (...args) => this.resync.reportHiddenKeys(...args),
       hasAncestor: (...args) => hiddenKeys.hasAncestor(...args),
     });
-    this.#comparison = { listings, targets, probes, replicator };
+    this.#comparison = { listings, targets, probes, replicator, copyRecords: base.copyRecords };
     const hiddenKeys = new HiddenKeys({ ...base, ...this.#comparison });
     const getSettleMs = (): number => (deps.isSingleNode() ? 0 : SETTINGS_CACHE.maxAgeMs);
     this.targets = targets;
@@ -181,6 +183,8 @@ export class BucketReplication {
     const changes: Change[] = [];
     for (const bucketName of names) changes.push(await this.#checkNewEndpoint(bucketName, connection));
     return await this.#applyChanges(changes, async () => {
+      // Also first, so that a crash after the next step leaves no old copy confirmed.
+      for (const bucketName of names) await this.#touchConfig(bucketName);
       const target = await this.targets.add(name, connection, mayReplace);
       for (const bucketName of names) await this.#touchConfig(bucketName);
       return target;
@@ -326,13 +330,14 @@ export class BucketReplication {
     return { ...change, client };
   }
 
-  /** Makes earlier writes a part of the backfill, so that they do not count as pending. */
+  /** Makes earlier writes a part of the backfill, so that they count neither as pending nor as copied. */
   async #touchConfig(name: string): Promise<void> {
     const { buckets, clusterTime } = this.#deps.store;
-    const configuredMs = clusterTime.getEstimate();
-    await buckets.update(name, ({ replication }) =>
-      replication ? { replication: { ...replication, configuredMs } } : null,
-    );
+    await buckets.update(name, ({ replication }) => {
+      if (replication === null) return null;
+      const configuredMs = Math.max(clusterTime.getEstimate(), replication.configuredMs + 1);
+      return { replication: { ...replication, configuredMs } };
+    });
   }
 
   /** A cycle would copy each object forever, and could overwrite new data with old. */

@@ -10,8 +10,17 @@ import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import { findReplicationRule } from '../../model/buckets/replication-rules.ts';
 import { isItemFailure } from '../../model/jobs/item-error.ts';
 import type { ListedKey, Listings } from '../../model/objects/listings.ts';
+import type { FoundMetadata } from '../../model/objects/object-reader.ts';
 import { diffFields, getFields } from './copy-fields.ts';
-import { findObstacle, isAmbiguousKey, isCurrentCopy, isOwnCopy, isReservedKey } from './object-copy.ts';
+import type { CopyEvidence, CopyRecords } from './copy-records.ts';
+import {
+  classifyObstacle,
+  findObstacle,
+  isAmbiguousKey,
+  isCurrentCopy,
+  isOwnCopy,
+  isReservedKey,
+} from './object-copy.ts';
 import { authorizeRead, type ReplicatedBucket, type Replicator } from './replicator.ts';
 import { MAX_RANGE_BYTES, type TargetClient } from './target-client.ts';
 import type { TargetProbes } from './target-probe.ts';
@@ -23,6 +32,7 @@ export interface ComparisonDeps {
   readonly targets: Targets;
   readonly probes: TargetProbes;
   readonly replicator: Replicator;
+  readonly copyRecords: CopyRecords;
 }
 
 export interface ComparisonPage {
@@ -40,6 +50,9 @@ interface Comparison extends ComparisonDeps {
 }
 
 type Finding = ReplicationDifferenceJson | null;
+
+/** The difference, if any, and what that proves about the copy, if anything. */
+type Verdict = readonly [kind: ReplicationDifferenceJson['kind'] | null, evidence: CopyEvidence | null];
 
 export const FIRST_CURSOR = 'source:';
 const PAGE_SIZE = 200;
@@ -62,7 +75,7 @@ export async function comparePage(
 ): Promise<ComparisonPage> {
   const [, side, seq = '', offset = '0', position = ''] = CURSOR.exec(cursor ?? FIRST_CURSOR) ?? [];
   if (side === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Expected the cursor of a previous page.');
-  const client = await deps.targets.connect(bucket.replication.destination);
+  const client = await deps.targets.connectFor(bucket.replication);
   if (side === 'target') return await compareTargetPage(deps, client, bucket, position || null);
   const { objects, next } = await listSourcePage(deps, bucket, position);
   const comparison = { ...deps, client, bucket, isListed: createListingCheck(client, position) };
@@ -96,7 +109,7 @@ export async function findDeliveryGap(
   if (version === null) return 'deleted';
   if (findObstacle(key, version) !== null) return { key, kind: 'not-replicable' };
   if (!wasStale && !replicator.isFailing(bucket, key)) return null;
-  const client = await targets.connect(bucket.replication.destination);
+  const client = await targets.connectFor(bucket.replication);
   const comparison = { ...deps, client, bucket, isListed: () => client.isListed(key) };
   return await compareObject(comparison, { key, version, revision: '' }, null);
 }
@@ -145,8 +158,26 @@ async function compareDeepPage(
 }
 
 /** @param range - The bytes to compare, or null for none. */
-function compareObject(comparison: Comparison, object: ListedKey, range: ByteRange | null): Promise<Finding> {
-  return isolateFailure(comparison.client, object.key, () => compareCopy(comparison, object, range));
+async function compareObject(comparison: Comparison, object: ListedKey, range: ByteRange | null): Promise<Finding> {
+  const { client, bucket, replicator, copyRecords } = comparison;
+  const { key } = object;
+  let current = null as FoundMetadata | null;
+  let evidence = null as CopyEvidence | null;
+  const finding = await isolateFailure(client, key, async () => {
+    // A listing omits the metadata, and shows a stand-in for a lost record, whose read fails.
+    current = await replicator.find(bucket, key);
+    const [kind, proof] = await compareCopy(comparison, object, current, range);
+    evidence = proof;
+    return kind && { key, kind };
+  });
+  if (finding?.kind === 'unreadable') evidence = 'absent';
+  if (current === null || evidence === null) return finding;
+  const isConfirmation = evidence === 'matching' || evidence === 'intact';
+  // Only a confirmation can safely wait for the next comparison.
+  await copyRecords.update(bucket, current, evidence).catch((error: unknown) => {
+    if (!isConfirmation) throw error;
+  });
+  return finding;
 }
 
 /**
@@ -165,25 +196,29 @@ async function isolateFailure(client: TargetClient, key: string, compare: () => 
   return { key, kind: 'unreadable' };
 }
 
-async function compareCopy(comparison: Comparison, object: ListedKey, range: ByteRange | null): Promise<Finding> {
+async function compareCopy(
+  comparison: Comparison,
+  object: ListedKey,
+  current: FoundMetadata | null,
+  range: ByteRange | null,
+): Promise<Verdict> {
   const { key, version } = object;
-  const { client, bucket, probes, replicator } = comparison;
+  const { client, bucket, probes } = comparison;
+  const isListedVersion = current?.version.seq === version.seq;
   const obstacle = findObstacle(key, version) ?? (await probes.findKeyObstacle(client, bucket, key));
-  if (obstacle !== null) return { key, kind: 'not-replicable' };
+  if (obstacle !== null) return ['not-replicable', isListedVersion ? classifyObstacle(version) : null];
   const copy = await client.headObject(key);
-  // A listing omits the metadata, and shows a stand-in for a lost record, whose read fails.
-  const current = await replicator.findCurrent(bucket, key);
-  if (copy === null) return { key, kind: 'missing' };
-  if (current === null || !isCurrentCopy(copy, bucket, current)) return { key, kind: 'outdated' };
+  if (copy === null) return ['missing', 'absent'];
+  if (current === null || !isCurrentCopy(copy, bucket, current.version)) return ['outdated', 'absent'];
   const { fields, isPartial } = await client.readFields(key, copy);
-  if (isPartial) return { key, kind: 'not-replicable' };
-  if (diffFields(getFields(current), fields).length > 0) return { key, kind: 'outdated' };
-  if (!(await comparison.isListed(key))) return { key, kind: 'unlisted' };
-  if (range === null) return null;
-  return await compareBytes(comparison, object, copy, range).catch((error: unknown): Finding => {
-    if (error instanceof ModelError && error.code === 'KmsKeyDisabled') return { key, kind: 'not-replicable' };
-    if (error instanceof S3ClientError && (error.status === 404 || error.status === 412))
-      return { key, kind: 'outdated' };
+  if (isPartial) return ['not-replicable', 'metadata'];
+  if (diffFields(getFields(current.version), fields).length > 0) return ['outdated', 'absent'];
+  if (!(await comparison.isListed(key))) return ['unlisted', 'matching'];
+  if (range === null) return [null, 'matching'];
+  if (!isListedVersion) return ['outdated', null];
+  return await compareBytes(comparison, object, copy, range).catch((error: unknown): Verdict => {
+    if (error instanceof ModelError && error.code === 'KmsKeyDisabled') return ['not-replicable', 'matching'];
+    if (error instanceof S3ClientError && (error.status === 404 || error.status === 412)) return ['outdated', 'absent'];
     throw error;
   });
 }
@@ -206,15 +241,16 @@ async function compareBytes(
   { key, version }: ListedKey,
   copy: HttpClientResponse['headers'],
   { offset: start, length }: ByteRange,
-): Promise<Finding> {
+): Promise<Verdict> {
   const source = await replicator.open(bucket, key, version);
-  if (source === null) return { key, kind: 'outdated' };
+  if (source === null) return ['outdated', null];
   for (let offset = start; offset < start + length; offset += MAX_RANGE_BYTES) {
     const range = { offset, length: Math.min(MAX_RANGE_BYTES, start + length - offset) };
     const [ours, theirs] = await Promise.all([readRange(source, range), client.getRange(key, copy, range)]);
-    if (!ours.equals(theirs)) return { key, kind: 'corrupt' };
+    if (!ours.equals(theirs)) return ['corrupt', 'corrupt'];
   }
-  return null;
+  // A range follows only those that were equal.
+  return [null, start + length === version.content.size ? 'intact' : 'matching'];
 }
 
 async function compareTargetPage(

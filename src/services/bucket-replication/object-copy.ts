@@ -7,6 +7,7 @@ import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { wasRestored, type Bucket } from '../../model/buckets/bucket.ts';
 import type { ManagedKey } from '../../model/encryption/object-cipher.ts';
 import { getImportOrigin, type ObjectVersion } from '../../model/records/object-version.ts';
+import type { CopyFailure } from '../../model/records/records.ts';
 import { parseSeq, toSeq } from '../../model/records/seq.ts';
 import {
   decodeFields,
@@ -121,6 +122,11 @@ export function findObstacle(key: string, { content }: ObjectVersion): string | 
   if (content.encryption?.kind === 'sse-c') return 'it is encrypted with SSE-C';
   if (isReservedKey(key)) return 'its key is reserved for gap reports and probes';
   return isAmbiguousKey(key) ? 'its key starts with a slash or has a "." or ".." segment' : null;
+}
+
+/** Classifies the obstacle of a version that has one. */
+export function classifyObstacle({ content }: ObjectVersion): CopyFailure {
+  return content.encryption?.kind === 'sse-c' ? 'sse-c' : 'object-key';
 }
 
 /** Returns the headers of PutObject and CreateMultipartUpload, apart from those of `encodeFields`. */

@@ -7,12 +7,13 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { unquote } from '../../common/s3-client/listing.ts';
 import type { Fields } from '../../common/s3-client/s3-client.ts';
-import { S3ClientError } from '../../common/s3-client/s3-error.ts';
+import { isResponse, S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { decide, type Authorization } from '../../iam/access/decision.ts';
 import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
+import { isArchived } from '../../model/buckets/copy-state.ts';
 import {
   findReplicationRule,
   REPLICATION_SUBSCRIPTION,
@@ -23,12 +24,15 @@ import { DeliveryEvidence, isItemFailure, ItemError } from '../../model/jobs/ite
 import type { Jobs } from '../../model/jobs/jobs.ts';
 import type { FoundMetadata, FoundObject, ObjectReader } from '../../model/objects/object-reader.ts';
 import { getImportOrigin, type ObjectVersion, type Tags } from '../../model/records/object-version.ts';
+import type { CopyFailure } from '../../model/records/records.ts';
 import { toSeq } from '../../model/records/seq.ts';
 import { diffFields, getFields, wasCopiedWithTags, type CopyFields } from './copy-fields.ts';
+import type { CopyRecords } from './copy-records.ts';
 import { uploadCopy } from './copy-upload.ts';
 import { BusyError } from './lease.ts';
 import {
   buildCopyHeaders,
+  classifyObstacle,
   findObstacle,
   formatSourceId,
   getLeadSeconds,
@@ -56,6 +60,7 @@ export interface ReplicatorDeps {
   readonly targets: Targets;
   readonly probes: TargetProbes;
   readonly transfers: TargetTransfers;
+  readonly copyRecords: CopyRecords;
   readonly metrics: ReplicationMetrics;
   readonly scope: TaskScope;
   readonly clusterTime: ClusterTime;
@@ -141,12 +146,12 @@ export class Replicator {
 
   /** Returns the key's current object, or null. */
   async findCurrent(bucket: Bucket, key: string): Promise<ObjectVersion | null> {
-    return (await this.#find(bucket, key))?.version ?? null;
+    return (await this.find(bucket, key))?.version ?? null;
   }
 
   /** Returns when the key's current object last changed, in Unix milliseconds, or null if it has none. */
   async findChangedMs(bucket: Bucket, key: string): Promise<number | null> {
-    const found = await this.#find(bucket, key);
+    const found = await this.find(bucket, key);
     const ballot = found && parseBallot(found.revision);
     return found && (ballot === null ? 0 : getBallotWallMs(ballot));
   }
@@ -157,7 +162,7 @@ export class Replicator {
     return source.kind === 'found' && source.version.seq === seq ? source : null;
   }
 
-  async #find(bucket: Bucket, key: string): Promise<FoundMetadata | null> {
+  async find(bucket: Bucket, key: string): Promise<FoundMetadata | null> {
     const found = await this.#deps.reader.find(authorizeRead(bucket, key), null);
     return found.kind === 'found' ? found : null;
   }
@@ -172,8 +177,9 @@ export class Replicator {
   }
 
   async #deliver(bucket: ReplicatedBucket, key: string, attempt: Attempt): Promise<void> {
-    const client = await this.#deps.targets.connect(bucket.replication.destination);
+    const client = await this.#deps.targets.connectFor(bucket.replication);
     await this.#converge(client, bucket, key, attempt).catch(async (error: unknown) => {
+      await this.#recordTargetError(bucket, key, error).catch(() => undefined);
       // A target that throttles writes may still serve listings.
       const isRejected = isThrottling(error)
         ? this.#evidence.recordFailure(client.bucketUrl, key)
@@ -181,6 +187,15 @@ export class Replicator {
       throw isRejected ? new ItemError(`The target rejects it: ${String(error)}`) : error;
     });
     this.#evidence.recordSuccess(client.bucketUrl, key);
+  }
+
+  /** An outage is worth a write only where the status may have to explain a delayed expiration. */
+  async #recordTargetError(bucket: Bucket, key: string, error: unknown): Promise<void> {
+    if (!(error instanceof S3ClientError)) return;
+    const isDenied = isResponse(error, 403);
+    if (!isDenied && (bucket.lifecycle.length === 0 || !isArchived(bucket, key))) return;
+    const found = await this.find(bucket, key);
+    if (found !== null) await this.#deps.copyRecords.update(bucket, found, isDenied ? 'denied' : 'unavailable');
   }
 
   /**
@@ -194,7 +209,7 @@ export class Replicator {
     { replicatesDeletes, isRetry }: Attempt,
   ): Promise<void> {
     for (let round = 0; round < MAX_ROUNDS; round++) {
-      const found = await this.#find(bucket, key);
+      const found = await this.find(bucket, key);
       // The read may have waited for a recovery.
       this.#checkNotHeld(bucket);
       const version = found?.version ?? null;
@@ -202,7 +217,11 @@ export class Replicator {
         found === null
           ? replicatesDeletes && (await this.#delete(client, bucket, key))
           : await this.#copy(client, bucket, key, found, isRetry);
-      if (!isChanged || (await this.#isCurrent(bucket, key, version)) || (await this.enqueue(bucket, key))) return;
+      if (!isChanged || (await this.#isCurrent(bucket, key, version))) return;
+      // This write may have replaced the confirmed copy of a newer version.
+      const newer = await this.find(bucket, key);
+      if (newer !== null) await this.#deps.copyRecords.update(bucket, newer, 'absent');
+      if (await this.enqueue(bucket, key)) return;
     }
     throw new BusyError('The key keeps changing.');
   }
@@ -235,41 +254,47 @@ export class Replicator {
     isRetry: boolean,
   ): Promise<boolean> {
     const { version, revision } = found;
-    const { probes, metrics, reportHiddenKeys, hasAncestor } = this.#deps;
+    const { probes, metrics, copyRecords, reportHiddenKeys, hasAncestor } = this.#deps;
     const obstacle = findObstacle(key, version) ?? (await probes.findKeyObstacle(client, bucket, key));
-    if (obstacle !== null) return this.#giveUp(bucket, key, obstacle);
+    if (obstacle !== null) return await this.#giveUp(bucket, found, classifyObstacle(version), obstacle);
     const state = await client.inspectKey(key);
     const copy = state.object;
     const fields = getFields(version);
     const restored = copy !== null && isCurrentCopy(copy, bucket, version) ? await client.readFields(key, copy) : null;
     const differing = diffFields(fields, restored?.fields ?? fields);
-    if (restored?.isPartial === true) return this.#giveUp(bucket, key, describeLoss(differing));
-    if (restored !== null && differing.length === 0) return false;
+    if (restored?.isPartial === true) return await this.#giveUp(bucket, found, 'metadata', describeLoss(differing));
+    const isMatching = restored !== null && differing.length === 0;
+    await copyRecords.update(bucket, found, isMatching ? 'matching' : 'absent');
+    if (isMatching) return false;
     const losses = await probes.getLosses(client, bucket);
     const mayCollide = copy === null && losses.includes(FOLDER_KEYS);
     if (mayCollide && ((await hasAncestor(client, bucket, key)) || (await client.hasVersions(`${key}/`))))
-      return this.#giveUp(bucket, key, `the target does not preserve ${FOLDER_KEYS}`);
+      return await this.#giveUp(bucket, found, 'object-key', `the target does not preserve ${FOLDER_KEYS}`);
     const isBackfill = await this.#isBackfill(bucket, key, found);
-    if (isBackfill && (await hasNewerWrite(client, bucket, { key, version }, state)))
+    if (isBackfill && (await hasNewerWrite(client, bucket, { key, version }, state))) {
+      await copyRecords.update(bucket, found, 'conflict');
       return this.#skip(bucket, 'the target has a newer object or delete marker');
-    if (copy !== null && this.#isAhead(copy, bucket, revision)) return await this.#keepCopy(bucket, key, version);
+    }
+    if (copy !== null && this.#isAhead(copy, bucket, revision)) return await this.#keepCopy(bucket, key, found);
     const isRollback = copy !== null && isCopyOfLaterVersion(copy, bucket, version);
     if (isRollback && (await this.#deps.reader.isAfterDiscard(authorizeRead(bucket, key))))
-      return await this.#keepCopy(bucket, key, version);
+      return await this.#keepCopy(bucket, key, found);
     const hidesKeys = copy === null && (await reportHiddenKeys(client, bucket, key));
     try {
       const source = await this.open(bucket, key, version);
       if (source === null) return true;
       const lost = [...predictLostFields(fields, losses), ...differing, ...(restored?.carried ?? [])];
-      const send = (headers: Fields): Promise<CopyFields | null> =>
-        this.#send(bucket, { client, key, source, headers, isRetry }, version);
+      let stored = null as CopyFields | null;
+      const send = async (headers: Fields): Promise<CopyFields | null> =>
+        (stored = await this.#send(bucket, { client, key, source, headers, isRetry }, version));
       const missing = await uploadCopy({ fields, lost, hasCopy: restored !== null, send });
-      if (missing.length > 0) this.#giveUp(bucket, key, describeLoss(missing));
+      if (missing.length > 0) await this.#giveUp(bucket, found, 'metadata', describeLoss(missing));
+      else if (stored !== null) await copyRecords.update(bucket, found, 'intact');
     } catch (error) {
       // The key is retried on its own, so that the bucket's unencrypted objects do not wait for it.
       if (isKeyUnavailable(error)) throw new ItemError(error.message);
       if (!isObjectRejection(error)) throw error;
-      return this.#giveUp(bucket, key, error.message);
+      return await this.#giveUp(bucket, found, error instanceof ModelError ? 'kms-key' : 'rejected', error.message);
     }
     metrics.recordSuccess('copied');
     // A comparison during the transfer has found nothing hidden yet.
@@ -309,14 +334,16 @@ export class Replicator {
   }
 
   /** Returns true if the key has changed since `version` was read, which explains a newer copy without any loss. */
-  async #keepCopy(bucket: Bucket, key: string, version: ObjectVersion | null): Promise<boolean> {
-    if (!(await this.#isCurrent(bucket, key, version))) return true;
+  async #keepCopy(bucket: Bucket, key: string, found: FoundMetadata | null): Promise<boolean> {
+    if (!(await this.#isCurrent(bucket, key, found?.version ?? null))) return true;
+    if (found !== null) await this.#deps.copyRecords.update(bucket, found, 'conflict');
     return this.#skip(bucket, 'the target has a copy that the source may have lost');
   }
 
   /** Skips the key, and has its delivery check for a gap. */
-  #giveUp(bucket: Bucket, key: string, reason: string): false {
-    this.#failures.set(`${bucket.name}/${key}`, PERSISTENT_FAILURES);
+  async #giveUp(bucket: Bucket, found: FoundMetadata, failure: CopyFailure, reason: string): Promise<false> {
+    this.#failures.set(found.name, PERSISTENT_FAILURES);
+    await this.#deps.copyRecords.update(bucket, found, failure);
     return this.#skip(bucket, reason);
   }
 

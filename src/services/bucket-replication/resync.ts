@@ -66,9 +66,11 @@ interface Findings {
   readonly pending: number;
   readonly gaps: Gaps;
   readonly busyMs: number;
+  /** Every page has recorded the copies that it found. An earlier release records none, and drops this. */
+  readonly recordsCopies?: true | undefined;
 }
 
-interface Result extends Pick<Findings, 'objects' | 'pending' | 'busyMs'> {
+interface Result extends Pick<Findings, 'objects' | 'pending' | 'busyMs' | 'recordsCopies'> {
   /** Unix milliseconds. */
   readonly finishedMs: number;
   /** Until the next comparison. */
@@ -312,7 +314,7 @@ export class Resync {
         const isNew = progress.configId !== configId;
         const { last, current, hasFailed } = progress;
         const isPostponed = isStandby && progress.gaps.count === 0;
-        const isPaused = last !== undefined && (isPostponed || ageMs < last.pauseMs);
+        const isPaused = last?.recordsCopies === true && (isPostponed || ageMs < last.pauseMs);
         if (!isNew && !hasFailed && progress.cursor === null && isPaused) return;
         await lease.hold();
         // A write under the previous settings sets no flag, so it must be visible before the listing starts.
@@ -365,6 +367,7 @@ export class Resync {
       pending: before.pending + pending,
       gaps: addGaps(before.gaps, gaps, true),
       busyMs: before.busyMs + elapsedMs(startedAt, clock.monotonicNow()),
+      recordsCopies: before.recordsCopies,
     };
     if (page.cursor === null) await this.#publish(bucket, current.gaps, { isCurrent: isUnchanged });
     else if (gaps.length > 0 && progress.last === undefined)
@@ -375,6 +378,7 @@ export class Resync {
       objects,
       pending: current.pending,
       busyMs: current.busyMs,
+      recordsCopies: current.recordsCopies,
       pauseMs: getPauseMs(current, progress.last),
       finishedMs: clock.wallNow(),
     };
@@ -425,7 +429,7 @@ function createFindings({ replication }: ReplicatedBucket, { gaps }: Progress): 
   const named = gaps.named.filter(
     ({ key, kind }) => kind === 'corrupt' && findReplicationRule(replication, key) !== null,
   );
-  return { objects: 0, pending: 0, gaps: { count: named.length, named }, busyMs: 0 };
+  return { objects: 0, pending: 0, gaps: { count: named.length, named }, busyMs: 0, recordsCopies: true };
 }
 
 /** Counts the keys that the backfill has yet to reach, so that it is incomplete even if every named key has arrived. */

@@ -1,4 +1,5 @@
 /** The S3 endpoints that administrators have registered as destinations of bucket replication. */
+import { LRUCache } from 'lru-cache';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
 import type { S3ClientDeps } from '../../common/s3-client/s3-client.ts';
@@ -17,6 +18,8 @@ export type Target = Omit<RecordOf<'targets'>, 'secret'>;
 export class Targets {
   readonly #deps: TargetsDeps;
   readonly #stored: Collection<RecordOf<'targets'>>;
+  /** The configurations whose target this node has read since it first saw them. */
+  readonly #reloaded = new LRUCache<string, true>({ max: 4096 });
 
   constructor(deps: TargetsDeps) {
     this.#deps = deps;
@@ -64,6 +67,17 @@ export class Targets {
   async delete(name: string, options?: DeleteOptions): Promise<void> {
     await this.#stored.require(name);
     await this.#stored.delete(name, options);
+  }
+
+  /**
+   * Like `connect`, but never to an endpoint that preceded the configuration. A copy there must not be recorded as a
+   * copy at the present one.
+   */
+  async connectFor({ destination, configuredMs }: ReplicationConfig): Promise<TargetClient> {
+    const id = `${destination.target}/${configuredMs}`;
+    if (this.#reloaded.get(id) === undefined) await this.#stored.reload(destination.target);
+    this.#reloaded.set(id, true);
+    return await this.connect(destination);
   }
 
   /** @throws S3ClientError if the target is not registered. */

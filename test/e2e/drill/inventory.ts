@@ -50,6 +50,8 @@ async function readAttributes(client: s3.S3Client, Bucket: string, Key: string, 
   const sha256 = hash('sha256', (await object.Body?.transformToByteArray()) ?? '');
   const { TagSet = [] } = await client.send(new s3.GetObjectTaggingCommand(version));
   const { Grants } = await client.send(new s3.GetObjectAclCommand(version));
+  // A restore holds replication, which changes the status.
+  delete object.ReplicationStatus;
   return { ...omitTransport(object), sha256, Grants, TagSet: TagSet.map((tag) => `${tag.Key}=${tag.Value}`).sort() };
 }
 

@@ -360,7 +360,7 @@ describe('restore', () => {
     const describeObject = async (gateway: S3Gateway, key: string): Promise<unknown> => {
       const { text, headers } = await gateway.send('GET', `/data/${key}`);
       const kept = Object.entries(headers).filter(
-        ([name]) => !/date|modified|etag|request-id|id-2|checksum/.test(name),
+        ([name]) => !/date|modified|etag|request-id|id-2|checksum|replication-status/.test(name),
       );
       return [text, Object.fromEntries(kept), (await gateway.send('GET', `/data/${key}?tagging`)).text];
     };

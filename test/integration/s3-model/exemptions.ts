@@ -27,7 +27,6 @@ export const OMITTED_OUTPUTS: readonly Exemption[] = [
   [/Transitions\[\]/, 'Lifecycle transitions are rejected.'],
   [/\.MFADelete$/, 'MFA Delete cannot be enabled.'],
   [/\.Restore$|\.RestoreStatus\.|\.ArchiveStatus$/, 'No object is ever archived.'],
-  [/\.ReplicationStatus$/, 'The replication status of single objects is not tracked.'],
   [
     /^GetBucketReplication\..*\.(?:Filter\.(?:Tag|And|Not)\.|SourceSelectionCriteria\.|Destination\.(?!Bucket$))/,
     'The corresponding input is rejected.',

@@ -151,10 +151,15 @@ const partScenarios = (input: Shape): ScenarioFactory[] =>
   );
 const objectWriteScenarios = (input: Shape): ScenarioFactory[] =>
   [{}, LOCK, KMS, CUSTOMER_KEY].map((options) => staticScenario({ ...TARGET, ...input, ...options }, READ_TARGET));
-const READ_SCENARIOS = [
+const READ_SCENARIOS: readonly ScenarioFactory[] = [
   staticScenario(OBJECT),
   staticScenario({ Bucket, Key: 'multipart', PartNumber: 1 }),
   staticScenario({ Bucket, Key: 'encrypted', ...CUSTOMER_KEY }),
+  async (s3) => {
+    await s3('PutBucketReplication', { Bucket, ...toReplication({ Prefix: 'new' }) });
+    await s3('PutObject', { Bucket, Key: 'new', Body: 'body' });
+    return { input: { Bucket, Key: 'new' } };
+  },
 ];
 const ATTRIBUTES = { ObjectAttributes: ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'] };
 

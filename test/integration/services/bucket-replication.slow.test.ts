@@ -440,7 +440,8 @@ describe('comparison', () => {
       for (const key of ['a', 'b']) await put(key, key);
       intercept = (request, forward) =>
         request.url.endsWith('/a') ? Promise.resolve({ status, headers: new Map(), body: Buffer.alloc(0) }) : forward();
-      expect([await deliver(), await verify()]).toEqual([1, ['unreadable a']]);
+      // Recording a denial changes the head, which causes one more attempt.
+      expect([await deliver(), await verify()]).toEqual([status === 403 ? 2 : 1, ['unreadable a']]);
       await source.replication.resync.register('data');
       await source.replication.resync.runIfDue('data');
       expect(await readVerification(source.store.documents, 'data')).toMatchObject({
@@ -479,7 +480,7 @@ describe('comparison', () => {
   });
 
   test.each([
-    [500, 1],
+    [500, 2],
     [403, 0],
   ])('a report that got status %d is written by the next delivery', async (status, failures) => {
     await configure();

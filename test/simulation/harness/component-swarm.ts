@@ -13,6 +13,7 @@ import { runHostSimulation } from './hosts/host-run.ts';
 import { runMembershipStress } from './membership/membership-stress.ts';
 import { runLayouts } from './memory/layout-run.ts';
 import { runRegisters } from './memory/register-run.ts';
+import { runArchiveSimulation } from './s3/archive-run.ts';
 import { runBackupSimulation, runRestoreSimulation } from './s3/restore-run.ts';
 import { runS3Cluster } from './s3/s3-cluster-run.ts';
 import { runNotificationSimulation } from './s3/notification-run.ts';
@@ -34,6 +35,7 @@ export const COMPONENTS = [
   'backup',
   'notifications',
   'offsite',
+  'archive',
   'sessions',
 ] as const;
 export type Component = (typeof COMPONENTS)[number];
@@ -72,6 +74,8 @@ export async function runComponent(component: Component, seed: number, code?: st
       return runNotificationSimulation(seed, null, selectCode(code, seed), seed % 3 === 0);
     case 'offsite':
       return runOffsiteSimulation(seed, null, selectCode(code, seed));
+    case 'archive':
+      return runArchiveSimulation(seed);
     case 'sessions':
       return runSessionSimulation(seed, undefined, selectCode(code, seed));
     case 'damage':

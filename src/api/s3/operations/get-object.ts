@@ -12,7 +12,7 @@ import { streamObject } from '../../http/bodies/stream-object.ts';
 import { buildChecksumHeaders } from '../checksum-headers.ts';
 import { createPreconditionFailedError, evaluateReadConditions, isRangeApplicable } from '../conditions.ts';
 import { rejectSseOnRead } from '../encryption-headers.ts';
-import { buildNotModifiedHeaders, buildObjectResponseHeaders } from '../object-headers.ts';
+import { buildNotModifiedHeaders, buildObjectResponseHeaders, buildReplicationHeader } from '../object-headers.ts';
 import { openVersion, parseRequestedVersionId, readObjectParts, revealPartChecksum } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
@@ -65,6 +65,7 @@ export async function sendObject(
   const isPartial = selection.kind === 'part' && range.length > 0;
   const checksum = part !== null ? part.checksum : isPartial ? null : version.content.checksum;
   const headers = buildObjectResponseHeaders(request, bucket, version);
+  if (bucket.replication !== null) headers.push(...buildReplicationHeader(request, bucket, lookup));
   headers.push(...request.getCommonHeaders());
   if (isChecksumRequested(request)) headers.push(...buildChecksumHeaders(checksum));
   headers.push('content-length', String(range.length));

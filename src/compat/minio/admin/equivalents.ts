@@ -123,7 +123,10 @@ export const EQUIVALENTS: readonly Equivalent[] = [
   {
     commands: ['ilm tier'],
     calls: /^tier\b/,
-    advice: 'There are no remote tiers. Replicate with `dht target add`, and expire objects with `mc ilm rule add`',
+    advice:
+      'There are no remote tiers. To archive a bucket, first replicate it with `dht target add` and a rule that has ' +
+      '`DeleteMarkerReplication` disabled, or expiration deletes the copies too. Then expire objects with ' +
+      '`mc ilm rule add`',
   },
   {
     commands: ['batch'],
