@@ -129,6 +129,15 @@ describe('a stuck event', () => {
     },
   );
 
+  test('is not taken over from a node whose earlier requests were fast', async () => {
+    const run = await PacingRun.start({ nodes: 2, workMs: 10 });
+    await run.put(listKeys(10));
+    expect(await run.check(3_000)).toEqual([]);
+    await run.put(['stuck']);
+    await run.fixture.advance(3 * MINUTE_MS);
+    expect(listRetryGaps(run).map((ms) => ms >= 2 * MINUTE_MS)).toEqual([true]);
+  });
+
   test("is repeated after the webhook's own timeout", async () => {
     const run = await PacingRun.start({ workMs: 10, timeoutSeconds: 20 });
     await run.put(['stuck']);
@@ -148,14 +157,14 @@ describe('a stuck event', () => {
   });
 });
 
-test('the leases of a stopped node expire', async () => {
+test('the leases of a crashed node expire', async () => {
   const run = await PacingRun.start({ nodes: 2, workMs: 10 });
-  await run.put(listKeys(8, 'stuck'));
-  await run.fixture.advance(20_000);
-  const before = [...run.arrivals.keys()];
-  for (const node of run.nodes.slice(1)) node.scope.stop();
-  await run.fixture.advance(45_000);
-  expect([before.length, run.arrivals.size > before.length]).toEqual([4, true]);
+  const share = { nodeId: 'crashed', keys: [], limited: 4, renewedMs: run.fixture.clock.wallNow() };
+  await run.fixture.node.documents.write(`${WEBHOOK_LEASES_PREFIX}hook`, [share], { kind: 'absent' });
+  await run.put(['a']);
+  await run.fixture.advance(25_000);
+  expect(run.arrivals.size).toBe(0);
+  expect(await run.check(10_000)).toEqual([]);
 });
 
 test('deliveries proceed if the leases cannot be written', async () => {
