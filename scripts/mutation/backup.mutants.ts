@@ -13,13 +13,13 @@ export const MUTANTS: readonly Mutant[] = [
     ['a retained file is listed', 'if (this.#retained.size === 0)', 'if (true)'],
     ['a retained file can be opened', 'if (!this.#retained.has(path)) return use();', 'return use();'],
     ['a release deletes a newer file', 'this.#retained.has(path) ? this.release(path).then(use) : use()', 'use()'],
-    ['a removal at the end is postponed', 'bytes === null || !this.isRetaining', 'bytes === null'],
+    ['a removal at the end is postponed', 'bytes === null || this.retains?.(path) !== true', 'bytes === null'],
   ]),
   ...createMutants('src/storage/local-store.ts', STORE_TESTS, [
     ['index files are not retained', 'StoreDirectoryDeps = { ...deps, disk,', 'StoreDirectoryDeps = { ...deps,'],
   ]),
   ...createMutants('src/storage/backup/local-backup.ts', STORE_TESTS, [
-    ['nothing is retained', 'disk.isRetaining = true;', ''],
+    ['nothing is retained', 'disk.retains = selectDataFiles(directory);', ''],
     ['retained files are never deleted', 'this.#queue.run(() => this.#releaseFiles())', 'labelRemoval'],
     ['a backup never expires', "() => this.abort('expired')", '() => undefined'],
     ['a failed backup counts as good', '...(isGood && {', '...(true && {'],

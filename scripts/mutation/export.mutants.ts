@@ -9,7 +9,7 @@ const PIN_TESTS = ['test/unit/storage/pinned-records.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/offline/stopped-nodes.ts', TESTS, [
-    ['a running node is read', 'await deps.isLocked(directory)', 'false'],
+    ['a running node is read', 'await isLocked(directory)', 'false'],
     ['a restart is ignored', 'await store.hasRestarted()', 'false'],
     ['a copy of a node counts twice', 'checkDistinct(stores);', ''],
     ['a replica that missed its return counts', '>= (startEpochs?.get(nodeId) ?? 0)', '>= 0'],

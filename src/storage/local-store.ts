@@ -23,6 +23,7 @@ import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { resolveBackup, type BackupCopyDeps } from './backup/backup-copy.ts';
+import { CopyRetention } from './backup/copy-retention.ts';
 import { LocalBackup } from './backup/local-backup.ts';
 import { RetainingDisk } from './backup/retaining-disk.ts';
 import { listAtStartup, type StartupListing } from './bodies/body-listing.ts';
@@ -31,6 +32,7 @@ import { LogCache } from './log/log-cache.ts';
 import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './index/bulk-reader.ts';
 import { findInlineBodies, LocalBodies } from './bodies/local-bodies.ts';
 import { findSuspectKeys } from './directory/copy-check.ts';
+import { readRetention, type Retention } from './directory/retention-file.ts';
 import { isIdentityPresent } from './directory/identity-file.ts';
 import { WriteAheadLog, type LogOptions } from './log/write-ahead-log.ts';
 import { getMemtableLimit, type IndexTuning } from './index/index-tables.ts';
@@ -102,6 +104,8 @@ export interface LocalStoreOptions extends IndexTuning {
   readonly maintenance: LogMaintenanceTuning;
   /** Settings for free space monitoring and for the ballast file, which reserves disk space for emergencies. */
   readonly space: SpaceTuning;
+  /** The longest plain copy for which deleted files are kept. If absent, plain copies are not recognized either. */
+  readonly retentionMs?: number;
   /** See `StoreDirectoryOptions`. */
   readonly mayRename?: boolean;
   /** Test only: makes a small store use temporary files. */
@@ -128,7 +132,13 @@ export type OpenOutcome =
   /** `addresses` lists the member addresses that could still be read from the corrupt directory. */
   | (Extract<OpenFailure, { kind: 'corrupt' }> & { readonly addresses: readonly string[] });
 
-type OpenStoreDeps = LocalStoreDeps & { readonly disk: RetainingDisk; readonly space: SpaceGuard };
+interface OpenStoreDeps extends LocalStoreDeps {
+  /** Retains files for plain copies, and passes other deletions on to `backupDisk`. */
+  readonly disk: RetainingDisk;
+  readonly backupDisk: RetainingDisk;
+  readonly space: SpaceGuard;
+  readonly savedRetention: Retention | null;
+}
 
 /** Of `stagedBodiesMax`. A displaced shard takes more memory, and two turns of the overflow are as large again. */
 const DISPLACED_FRACTION = 1 / 4;
@@ -161,6 +171,9 @@ export class LocalStore implements Store {
   readonly space: SpaceGuard;
   readonly maintenance: LogMaintenance;
   readonly backup: LocalBackup;
+  readonly retention: CopyRetention | null;
+  /** Whether the directory is a copy of a running node. */
+  readonly isCopy: boolean;
   readonly #deps: OpenStoreDeps;
   readonly #options: LocalStoreOptions;
   readonly #state: StoreState;
@@ -186,7 +199,8 @@ export class LocalStore implements Store {
       return state;
     };
     // The index tables keep the disk with which the recovery opens them.
-    const disk = new RetainingDisk(deps.disk, options.directory);
+    const backupDisk = new RetainingDisk(deps.disk);
+    const disk = new RetainingDisk(backupDisk);
     const directoryDeps: StoreDirectoryDeps = {
       ...deps,
       disk,
@@ -206,6 +220,8 @@ export class LocalStore implements Store {
     try {
       const listing = await listAtStartup(deps.disk, options.directory);
       const corruptInline = await findInlineBodies(recovered.state, recovered.corruptBodies);
+      const savedRetention =
+        options.retentionMs === undefined ? null : await readRetention(deps.disk, describeLog(outcome.opened));
       const space = await SpaceGuard.open(
         {
           ...deps,
@@ -214,7 +230,7 @@ export class LocalStore implements Store {
         },
         { ...options.space, directory: options.directory },
       );
-      const storeDeps = { ...deps, disk, space, onFailure: reportOnce(deps.onFailure) };
+      const storeDeps = { ...deps, disk, backupDisk, space, savedRetention, onFailure: reportOnce(deps.onFailure) };
       return { kind: 'opened', store: new LocalStore(storeDeps, options, outcome.opened, listing, corruptInline) };
     } catch (error) {
       await closeRecovered(recovered);
@@ -236,6 +252,7 @@ export class LocalStore implements Store {
     this.#options = options;
     this.#state = state;
     this.#lock = opened.lock;
+    this.isCopy = opened.isCopy;
     this.scanner = state.scanner;
     this.space = deps.space;
     this.#logEndFile = new LogEndFile(deps.disk, options.directory, identity);
@@ -251,8 +268,9 @@ export class LocalStore implements Store {
     const { retryMs } = options.space;
     this.identity = new IdentityWriter({ ...logDeps, ownership: this.#ownership, retryMs }, identity);
     const onBodyUnlinked = (bodyId: BodyId): void => this.#bodies.files.recordUnlink(bodyId);
-    this.backup = new LocalBackup({ ...logDeps, identity: this.identity, onBodyUnlinked });
-    this.maintenance = this.#createMaintenance({ ...logDeps, backup: this.backup }, opened);
+    this.backup = new LocalBackup({ ...logDeps, disk: deps.backupDisk, identity: this.identity, onBodyUnlinked });
+    this.retention = this.#createRetention(opened);
+    this.maintenance = this.#createMaintenance({ ...logDeps, backup: this.backup, retention: this.retention }, opened);
     this.#bodies = this.#createBodies(opened);
     this.admission = new Admission({ ...logDeps, maintenance: this.maintenance, keyBits: options.keyBits });
 
@@ -274,6 +292,7 @@ export class LocalStore implements Store {
     const wasClosed = recovered.end.position === (identity.logEnd ?? 0);
     this.findSuspectKeys = wasClosed ? undefined : (throttle) => findSuspectKeys({ ...copyDeps, throttle });
 
+    this.retention?.review();
     this.#startIndex();
     this.maintenance.checkpointer.deleteLeftovers();
     this.whenInventoryEnds = this.#bodies.start(listing, corruptInline);
@@ -298,6 +317,19 @@ export class LocalStore implements Store {
       opened.recovered.segments,
       opened.recovered.end,
     );
+  }
+
+  #createRetention(opened: StoreDirectory): CopyRetention | null {
+    const { disk: retainingDisk, backupDisk: disk, log: operatorLog, clock, space, savedRetention } = this.#deps;
+    const {
+      retentionMs = 0,
+      space: { directoryCount = 1 },
+    } = this.#options;
+    const getCheckpointPosition = (): number => this.#log.durablePosition - this.maintenance.checkpointer.growthBytes;
+    const parts = { log: this.#log, state: this.#state, backup: this.backup, getCheckpointPosition };
+    const deps = { ...parts, retainingDisk, disk, operatorLog, clock, space };
+    const options = { ...describeLog(opened), retentionMs, directoryCount };
+    return savedRetention && new CopyRetention(deps, options, savedRetention);
   }
 
   #createMaintenance(deps: Omit<LogMaintenanceDeps, 'syncUnlinks'>, opened: StoreDirectory): LogMaintenance {
@@ -382,6 +414,7 @@ export class LocalStore implements Store {
 
   setStandby(isStandby: boolean): void {
     this.#ownership.setStandby(isStandby);
+    if (this.retention !== null) this.retention.isStandby = isStandby;
   }
 
   async close(): Promise<void> {
@@ -391,13 +424,17 @@ export class LocalStore implements Store {
     await this.backup.close();
     await this.#bodies.close();
     await this.maintenance.close();
+    await this.retention?.close();
     if (this.#log.failure === null) this.#changes.appendPromiseCeiling(this.#promiseCeiling.close());
     await this.#log.close();
     await this.#state.index.tables.close();
     await this.#logEndFile.close();
     // Without it, the loss of the log's end would only look like a crash, so a failure is tolerable.
     const logEnd = this.#log.durablePosition;
-    if (logEnd > (this.identity.current.logEnd ?? 0)) await this.identity.update({ logEnd }).catch(() => undefined);
+    const { logEnd: previousEnd = 0, originId, rolledBackAfter } = this.identity.current;
+    // A copy that its peers have rejected must still be recognized by the next start.
+    const changes = { logEnd, ...(rolledBackAfter === undefined && { originId: undefined }) };
+    if (logEnd > previousEnd || originId !== undefined) await this.identity.update(changes).catch(() => undefined);
     await this.identity.flush();
     await this.#ownership.stop();
     await this.#lock.release();
@@ -429,6 +466,7 @@ export class LocalStore implements Store {
       this.maintenance.report().checkpointBytes +
       this.#bodies.sumFileBytes() +
       this.backup.retainedBytes +
+      (this.retention?.keptBytes ?? 0) +
       this.space.view().ballastBytes
     );
   }

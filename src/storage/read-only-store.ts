@@ -56,6 +56,7 @@ import { StoreState } from './index/store-state.ts';
 import { SystemCopyFile } from './directory/system-copy-file.ts';
 import { catchDamaged, readWithRetry } from './io/unreadable.ts';
 import { hasIdentityFile, readIdentity, type Identity } from './directory/identity-file.ts';
+import { isPlainCopy } from './directory/copy-check.ts';
 import { readMinLogEnd } from './directory/log-end-file.ts';
 
 export interface ReadOnlyStoreDeps extends Pick<StoreRecoveryDeps, 'olderIndex'> {
@@ -112,6 +113,8 @@ export class ReadOnlyStore {
   readonly corrections: Corrections;
   /** Whether the log, the index or the identity file is unusable even with the corrections. */
   readonly isLossy: boolean;
+  /** See `isPlainCopy`. */
+  readonly isCopy: boolean;
   readonly skipped: readonly SkippedLogRange[];
   readonly overwrittenKeys: SalvagedLog['overwrittenKeys'];
   /** The log position up to which a record may have been superseded in a gap. 0 if there is no gap. */
@@ -146,7 +149,9 @@ export class ReadOnlyStore {
     const stateOptions = { keyBits, stagedBodiesMax: MAX_STAGED_BODIES, bodies: BODY_LIMITS };
     const recoveryDeps = { ...deps, newState: (tables: TableSet) => new StoreState(stateOptions, tables) };
     const scratch = deps.allocateScratch?.() ?? null;
+    const isCopy = await isPlainCopy(deps.disk, directory, identity);
     const log = {
+      isCopy,
       directory: `${directory}/${logName}`,
       keyBits,
       salt: Buffer.from(logSalt, 'hex'),
@@ -162,7 +167,13 @@ export class ReadOnlyStore {
       throw isOutOfSpace(error) ? new ScratchFullError(scratch) : error;
     });
     if (replayed.kind === 'unsupported-version') return replayed;
-    const contents = { ...replayed, corrections, scratch, isLossy: replayed.isLossy || found.kind !== 'identity' };
+    const contents = {
+      ...replayed,
+      corrections,
+      scratch,
+      isCopy,
+      isLossy: replayed.isLossy || found.kind !== 'identity',
+    };
     const member = replayed.state.node.layout?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     const named = { ...identity, name: identity.name || (member?.name ?? '') };
     const store = new ReadOnlyStore(deps, directory, named, contents);
@@ -174,7 +185,8 @@ export class ReadOnlyStore {
     deps: ReadOnlyStoreDeps,
     directory: string,
     identity: Identity,
-    log: SalvagedLog & Pick<ReadOnlyStore, 'corrections' | 'isLossy'> & { readonly scratch: ScratchSpace | null },
+    log: SalvagedLog &
+      Pick<ReadOnlyStore, 'corrections' | 'isLossy' | 'isCopy'> & { readonly scratch: ScratchSpace | null },
   ) {
     this.#deps = deps;
     this.disk = deps.disk;
@@ -186,6 +198,7 @@ export class ReadOnlyStore {
     this.systemCopy = new SystemCopyFile(deps, directory);
     this.corrections = log.corrections;
     this.isLossy = log.isLossy;
+    this.isCopy = log.isCopy;
     this.skipped = log.skipped;
     this.overwrittenKeys = log.overwrittenKeys;
     this.#isProven = log.isProven;

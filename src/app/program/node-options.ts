@@ -15,10 +15,13 @@ import { IMPLIED_PROFILES } from '../../upgrade/profile/profile-upgrade.ts';
 /** A conversion reads each object once, right after writing it, and shares the memory with its reader. */
 const CONVERSION_CACHES = { recordCacheBytes: 2 ** 20, bodyCacheBytes: 2 * 2 ** 20 };
 
+/** Long enough for a nightly copy. */
+const PLAIN_COPY_RETENTION_MS = 12 * 3_600_000;
+
 /** Converts user-facing settings to the options of a DhtNode. */
 export function toNodeOptions(
   settings: NodeSettings,
-  { command, volumes, defaultWeight, conversionKey }: ServerOptions,
+  { command, volumes, hostVolumes = volumes, defaultWeight, conversionKey }: ServerOptions,
   listenHost: string,
   transport: 'tls-psk' | 'plaintext',
   acceptedConnectionsMax: number,
@@ -38,6 +41,7 @@ export function toNodeOptions(
       path: truncateDrivePath(resolve(volumes[0] ?? settings.dataDir)),
       directoryCount: settings.directoryCount ?? 1,
     },
+    hostVolumes: hostVolumes.map((path) => resolve(path)),
     join: settings.join.map(formatAddress),
     bootstrapExpect: settings.bootstrapExpect,
     listPlannedNodes: () => listPlannedNodes(settings),
@@ -86,6 +90,7 @@ function toStoreTuning(settings: NodeSettings, isConverting: boolean): typeof NO
   return {
     ...NODE_TUNING.store,
     ...(isConverting && CONVERSION_CACHES),
+    retentionMs: PLAIN_COPY_RETENTION_MS,
     indexBytesMax: planMemory(settings).cacheMib * 2 ** 20,
     space: {
       ...NODE_TUNING.store.space,

@@ -11,8 +11,8 @@ import { readKmsKey } from '../../compat/minio/server/kms-variables.ts';
 import { ServerEnvironment } from '../../compat/minio/server/server-environment.ts';
 import { expandRanges } from '../../compat/minio/server/server-hosts.ts';
 import { createOfflineRegisters } from '../../kv/offline/offline-registers.ts';
-import { salvageNode } from '../../kv/offline/salvage.ts';
-import { createRunningError, findDirectories, StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
+import { isCopyOfCluster, salvageNode } from '../../kv/offline/salvage.ts';
+import { findStoppedDirectories, StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
 import type { ScratchSpace } from '../../storage/directory/salvage/scratch-space.ts';
 import { Documents } from '../../documents/documents.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
@@ -53,14 +53,19 @@ export function createOfflineExport(deps: OfflineExportDeps): OfflineExport {
     },
     checkOutput: async (path, directories) => await checkExportDirectory(path, directories.flatMap(expandRanges)),
     createOutput: (path) => NodeExportDirectory.create(path),
-    salvage: (path, options) => salvage(deps, path, options),
+    salvage: (paths, options) => salvage(deps, paths, options),
   };
 }
 
-async function* salvage(deps: OfflineExportDeps, path: string, options: SalvageOptions): AsyncGenerator<SalvageResult> {
+async function* salvage(
+  deps: OfflineExportDeps,
+  paths: readonly string[],
+  request: SalvageOptions,
+): AsyncGenerator<SalvageResult> {
   const disk = new NodeDisk();
-  const directories = await findDirectories(disk, resolve(path));
-  for (const directory of directories) if (await isDirectoryLocked(directory)) throw createRunningError(directory);
+  const absolute = paths.flatMap(expandRanges).map((path) => resolve(path));
+  const directories = await findStoppedDirectories({ disk, isLocked: isDirectoryLocked }, absolute);
+  const options = { ...request, hasAllMembers: await isCopyOfCluster(disk, directories) };
   for (const directory of directories) {
     // The node's volume must have room for its index anyway. The fixed name lets a repeated run remove leftovers.
     const allocateScratch = (): ScratchSpace =>

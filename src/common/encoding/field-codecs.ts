@@ -29,6 +29,11 @@ export const ballot: Codec<Ballot> = {
   read: (reader) => reader.ballot(),
 };
 
+export const blob: Codec<Buffer> = {
+  write: (writer, value) => writer.bytes(value),
+  read: (reader) => reader.bytes(reader.remaining),
+};
+
 export function text(maxBytes?: number): Codec<string> {
   return { write: (writer, value) => writer.text(value), read: (reader) => reader.text(maxBytes) };
 }

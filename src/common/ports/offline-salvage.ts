@@ -33,6 +33,8 @@ export interface SalvageResult {
   readonly outcome: 'intact' | 'corrected' | 'rewritten';
   /** Whether the node must not vote again until it has been rebuilt from its peers or restored with them. */
   readonly needsPeers: boolean;
+  /** Set for a file copy of a running node that was made without `dht backup`. */
+  readonly isCopy?: true;
   /** Null if nothing was written. */
   readonly reportFile: string | null;
   /** Holds the old log and index, or the originals of corrected files. Null if nothing was written. */
@@ -41,13 +43,15 @@ export interface SalvageResult {
 
 export interface SalvageOptions {
   readonly isDryRun: boolean;
+  /** Whether a plain copy of all members is being salvaged. They then restore themselves at their next start. */
+  readonly hasAllMembers?: boolean;
   readonly onFinding: (finding: SalvageFinding) => void;
 }
 
 /**
- * Salvages each node directory at or directly below the path.
+ * Salvages each node directory at or below the paths.
  *
- * @throws DhtError DHT_ERR_DATA_DIR_IN_USE if a node is running, DHT_ERR_SETTING_INVALID if the path is not a data
+ * @throws DhtError DHT_ERR_DATA_DIR_IN_USE if a node is running, DHT_ERR_SETTING_INVALID if a path is not a data
  *   directory of this release, or DHT_ERR_DATA_DAMAGED if the node cannot be identified.
  */
-export type Salvage = (path: string, options: SalvageOptions) => AsyncIterable<SalvageResult>;
+export type Salvage = (paths: readonly string[], options: SalvageOptions) => AsyncIterable<SalvageResult>;

@@ -19,10 +19,11 @@ import {
   SYSTEM_PREFIX,
   USAGE_PREFIX,
 } from '../../common/domain/registers/partition.ts';
+import { countRestores } from '../../common/domain/cluster/restore.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { getSlice, SLICE_COUNT, type SystemRecord } from '../../common/encoding/system-record-encoding.ts';
-import type { DiskFile } from '../../common/ports/disk.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { SalvageFinding, SalvageOptions, SalvageResult } from '../../common/ports/offline-salvage.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { setBodiesAside } from '../../storage/bodies/set-aside.ts';
@@ -46,9 +47,11 @@ import {
   raiseFormat,
   getIdentityPath,
   hasIdentityFile,
+  readIdentity,
   writeIdentity,
   type Identity,
 } from '../../storage/directory/identity-file.ts';
+import { isPlainCopy } from '../../storage/directory/copy-check.ts';
 import { removeBallast } from '../../storage/directory/store-directory.ts';
 import { buildAuthRequiredRecord } from '../../common/encoding/auth-fallback.ts';
 import { OLDER_INDEX } from '../../upgrade/directory/older-index.ts';
@@ -68,6 +71,23 @@ const DISCARDING_OUTPUT: Output = {
 };
 const PAGE_SIZE = 1000;
 const PAGES_PER_PROGRESS_LINE = 100;
+
+/** Whether the directories are a plain copy of all members of one cluster. */
+export async function isCopyOfCluster(disk: Disk, directories: readonly string[]): Promise<boolean> {
+  const identities: Identity[] = [];
+  let hasCopy = false;
+  for (const directory of directories) {
+    const found = await readIdentity(disk, directory);
+    if (found.kind !== 'identity') return false;
+    identities.push(found.identity);
+    // An interrupted salvage has left its restore ID.
+    hasCopy ||= found.identity.restoreId !== undefined || (await isPlainCopy(disk, directory, found.identity));
+  }
+  const { size } = new Set(identities.map(({ nodeId }) => nodeId));
+  const hasAll = ({ members }: Identity): boolean =>
+    members?.length === size && members.join() === identities[0]?.members?.join();
+  return hasCopy && size > 1 && size === directories.length && identities.every(hasAll);
+}
 
 /** The caller must check that no node uses the directory. A dry run neither locks nor modifies it. */
 export async function salvageNode(
@@ -123,6 +143,23 @@ class NodeSalvage {
   }
 
   async run(): Promise<SalvageResult> {
+    const result = await this.#repair();
+    const { directory, isCopy, state } = this.#store;
+    const { isDryRun, hasAllMembers = false } = this.#options;
+    if (!isCopy && !hasAllMembers) return result;
+    if (!isDryRun && result.outcome !== 'rewritten')
+      await writeIdentity(this.#deps.disk, directory, { ...this.#store.identity, ...this.#resolveCopy() });
+    const hasPeers = result.needsPeers || (state.node.layout?.members.length ?? 1) > 1;
+    return { ...result, isCopy: true, needsPeers: hasPeers && !hasAllMembers };
+  }
+
+  /** The members of a copy were read at different times, like snapshots. They all derive the same restore ID. */
+  #resolveCopy(): Pick<Identity, 'originId' | 'restoreId'> {
+    const restoreId = `plain-copy-${countRestores(this.#store.state.node.layout) + 1}`;
+    return { originId: undefined, ...(this.#options.hasAllMembers === true && { restoreId }) };
+  }
+
+  async #repair(): Promise<SalvageResult> {
     const { disk } = this.#deps;
     const { directory, identity, corrections, isLossy } = this.#store;
     if (!this.#options.isDryRun) await removeUnfinishedLogs(disk, directory, identity);
@@ -167,6 +204,7 @@ class NodeSalvage {
       logSalt: random.hex(SALT_BYTES),
       hasLog: true,
       backup: undefined,
+      ...this.#resolveCopy(),
       olderFormat: undefined,
       // A reconstructed identity has lost its format.
       ...raiseFormat(store.identity, state.node.layout),
@@ -178,7 +216,7 @@ class NodeSalvage {
       await disk.syncDirectory(keepDirectory);
       this.#output = await LogRewriter.create(disk, directory, identity);
     }
-    if (soleLayout !== null && store.gapEnd > 0)
+    if (soleLayout !== null && (store.gapEnd > 0 || store.isCopy))
       state.node.adoptLayout(addRecovery({ ...soleLayout, epoch: await this.#findEpoch(soleLayout) }, clock.wallNow()));
     for (const record of state.node.toLogRecords()) await this.#output.append(record);
     await this.#output.appendWatermarks(state.watermarks);
@@ -259,6 +297,7 @@ class NodeSalvage {
     if (bodyId !== null && damage !== undefined) await this.#output.append({ kind: 'mark-body', key, bodyId, damage });
     if (record === null) this.#report({ status: 'lost', name });
     else if (entry.size > 0 && bytes === null && bodyAt === 0) this.#report({ status: 'body-lost', name });
+    else if (await this.#lacksFile(record, storedAt)) this.#report({ status: 'body-lost', name });
     else if (await store.mayBeOutdated(key)) this.#report({ status: 'may-be-outdated', name });
     // The gap may have held the row to which an overwrite moved the previous version.
     else if (
@@ -268,6 +307,12 @@ class NodeSalvage {
       findPartitionKey(name) === null
     )
       this.#report({ status: 'may-lack-versions', name });
+  }
+
+  /** A copy lacks the file of an object that was written or deleted meanwhile. */
+  async #lacksFile(record: ObjectRecord, bodyAt: number): Promise<boolean> {
+    if (!this.#store.isCopy || record.kind !== 'object' || bodyAt !== BODY_IN_FILE) return false;
+    return (await this.#store.readFooter(record.body)) === null;
   }
 
   /** Accepts them in their original order, so that replaying the new log pins them again (C9). */

@@ -53,10 +53,7 @@ export class StoppedNodes {
    *   another format, are not those of one cluster, or are all unusable.
    */
   static async open(deps: StoppedNodesDeps, paths: readonly string[]): Promise<StoppedNodes> {
-    const directories = new Set<string>();
-    for (const path of paths)
-      for (const directory of await findDirectories(deps.disk, path)) directories.add(directory);
-    for (const directory of directories) if (await deps.isLocked(directory)) throw createRunningError(directory);
+    const directories = await findStoppedDirectories(deps, paths);
     const stores: ReadOnlyStore[] = [];
     try {
       for (const directory of directories) {
@@ -180,7 +177,18 @@ function isRecovering({ state, identity }: ReadOnlyStore, layout: Layout): boole
   return !isRestore || state.node.layout?.epoch !== layout.epoch || (stage !== 'merged' && stage !== 'running');
 }
 
-export async function findDirectories(disk: Disk, path: string): Promise<readonly string[]> {
+/** @throws DhtError DHT_ERR_DATA_DIR_IN_USE or DHT_ERR_SETTING_INVALID. */
+export async function findStoppedDirectories(
+  { disk, isLocked }: Pick<StoppedNodesDeps, 'disk' | 'isLocked'>,
+  paths: readonly string[],
+): Promise<readonly string[]> {
+  const directories = new Set<string>();
+  for (const path of paths) for (const directory of await findDirectories(disk, path)) directories.add(directory);
+  for (const directory of directories) if (await isLocked(directory)) throw createRunningError(directory);
+  return [...directories];
+}
+
+async function findDirectories(disk: Disk, path: string): Promise<readonly string[]> {
   const hasNodeFiles = async (directory: string): Promise<boolean> =>
     (await hasIdentityFile(disk, directory)) || (await listLogs(disk, directory)).length > 0;
   const isNodeDirectory = (directory: string): Promise<boolean> =>
@@ -193,8 +201,12 @@ export async function findDirectories(disk: Disk, path: string): Promise<readonl
   const names = await disk.list(path).catch((): string[] => []);
   // This is where `dht server` keeps its node within the volume.
   if (names.includes('.dht')) return await findDirectories(disk, `${path}/.dht`);
-  for (const name of names)
-    if (!isSystemEntry(name) && (await isNodeDirectory(`${path}/${name}`))) directories.push(`${path}/${name}`);
+  for (const child of names.filter((name) => !isSystemEntry(name)).map((name) => `${path}/${name}`)) {
+    if (await isNodeDirectory(child)) directories.push(child);
+    // A copy of several drives has a subdirectory for each.
+    else if ((await disk.list(`${child}/.dht`).catch(() => [])).length > 0)
+      directories.push(...(await findDirectories(disk, `${child}/.dht`)));
+  }
   if (directories.length > 0) return directories;
   // `dht node --data-dir` takes a comma-separated list.
   const hint = path.includes(',') ? '. Separate directories with spaces, not commas' : '';
@@ -260,7 +272,7 @@ function findNewestLayout(stores: readonly ReadOnlyStore[]): Layout {
   return newest.layout;
 }
 
-export function createRunningError(directory: string): DhtError {
+function createRunningError(directory: string): DhtError {
   return new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is in use by a running node; stop the node first`);
 }
 

@@ -327,7 +327,7 @@ function createMonitoring(
   counters: NodeCounters,
 ): Monitoring {
   const { caller, conflicts } = peers;
-  const configuration = createConfigurationCheck(deps, options, names.name, { ...peers, member: core.member });
+  const configuration = createConfigurationCheck(deps, options, names.name, { ...peers, member: core.member }, store);
   const scrub = new Scrub(
     { disk: guard.disk, clock: deps.clock, store, standby: core.standby, onVerified: counters.onScrubbed, onCorrupt },
     { ...options.tuning.scrub, directory },
@@ -422,6 +422,7 @@ function createConfigurationCheck(
   { explicitRing, plannedCode }: NodeOptions,
   name: string,
   { member, caller, addressBook, discovery, conflicts, profileUpgrade }: NodePeers & { readonly member: RingMember },
+  { retention }: LocalStore,
 ): ConfigurationCheck {
   const getLayout = (): Layout | null => member.driver.current()?.layout ?? null;
   const getJoinFailure = (): string | null => {
@@ -439,7 +440,7 @@ function createConfigurationCheck(
       log,
       getLayout,
       getJoinFailure,
-      listObstacles: () => member.membership.obstacles,
+      listObstacles: () => [...member.membership.obstacles, ...(retention?.listWarnings() ?? [])],
       listHandshakeFailures: (code) => caller.listHandshakeFailures(code),
       getPeerAddresses,
       getAddressProblem,

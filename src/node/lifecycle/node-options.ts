@@ -88,6 +88,8 @@ export interface NodeOptions {
   readonly dataDirectory: string;
   /** If absent, the node keeps no records of the members' drives. */
   readonly drive?: Omit<MemberDrive, 'totalBytes'>;
+  /** The drives of this host, as the operator has named them. Absent under `dht node`. */
+  readonly hostVolumes?: readonly string[];
   /** Selects the commands in the status's advice. */
   readonly deployment?: DeploymentStyle;
   /** Seed addresses as `host:port`. Without seeds, an empty node bootstraps its own cluster. */

@@ -33,6 +33,7 @@ import type { CorruptLogStartupOptions } from './startup/corrupt-log-startup.ts'
 export type StoreTuning = Pick<
   LocalStoreOptions,
   | 'segmentBytes'
+  | 'retentionMs'
   | 'recordCacheBytes'
   | 'bodyCacheBytes'
   | 'stagedBodiesMax'

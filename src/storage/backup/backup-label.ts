@@ -10,27 +10,21 @@
 import { isDeepStrictEqual } from 'node:util';
 import { MAX_BACKUP_ID_LENGTH } from '../../common/domain/cluster/backup.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
-import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { crc32 } from '../../common/encoding/crc32.ts';
 import * as codec from '../../common/encoding/field-codecs.ts';
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Identity } from '../directory/identity-file.ts';
 import { getIndexDirectory } from '../index/index-tables.ts';
-import { removeIfExists, withFile } from '../io/disk-errors.ts';
+import { readCheckedFile, writeCheckedFile } from '../io/checked-file.ts';
+import { measureFile, removeIfExists } from '../io/disk-errors.ts';
 import { formatSegmentName, SEGMENT_HEADER_BYTES } from '../log/log-format.ts';
 import type { LogRecord } from '../log/log-record.ts';
 import { listIncompleteFiles } from '../tables/manifest-copies.ts';
 
 const LABEL_PREFIX = 'backup-';
-const CRC_BYTES = 4;
 const UNLIMITED = 0xffffffff;
 
-const bytes: codec.Codec<Buffer> = {
-  write: (writer, value) => writer.bytes(value),
-  read: (reader) => reader.bytes(UNLIMITED),
-};
 const labelCodec = codec.struct({
   id: codec.text(MAX_BACKUP_ID_LENGTH),
   beganAtMs: codec.u64,
@@ -38,7 +32,7 @@ const labelCodec = codec.struct({
   sequence: codec.u64,
   segments: codec.list(codec.struct({ number: codec.u32, position: codec.u64, end: codec.u64 }), UNLIMITED, 1),
   /** Null before the first checkpoint. */
-  manifest: codec.optional(bytes),
+  manifest: codec.optional(codec.blob),
   /** What `listMissingFiles` returned for the original. */
   damagedFiles: codec.list(codec.text(), UNLIMITED, 1),
   layout: { write: writeLayout, read: readLayout },
@@ -68,26 +62,17 @@ export function getLabelPath(directory: string, id: string): string {
 /** Resolves with the label's file ID once it is durable. Disk errors propagate. */
 export async function writeLabel(disk: Disk, directory: string, label: BackupLabel): Promise<string> {
   const path = getLabelPath(directory, label.id);
-  const file = await disk.open(path, 'create');
-  try {
-    const writer = new BinaryWriter();
-    labelCodec.write(writer, label);
-    writer.u32(crc32(writer.view(0)));
-    await file.writeDurably(0, [writer.finish()]);
-  } finally {
-    await file.close();
-  }
+  const writer = new BinaryWriter();
+  labelCodec.write(writer, label);
+  await writeCheckedFile(disk, path, writer);
   await disk.syncDirectory(directory);
   return await disk.getFileId(path, 'image');
 }
 
 /** Returns null if the label is missing, unreadable or corrupt. */
 export async function readLabel(disk: Disk, directory: string, id: string): Promise<BackupLabel | null> {
-  const reading = withFile(disk, getLabelPath(directory, id), async (file) => file.read(0, await file.size()));
-  const content = (await reading.catch(() => null)) ?? Buffer.alloc(0);
-  const fields = content.subarray(0, -CRC_BYTES);
-  const isValid = fields.length > 0 && crc32(fields) === content.readUInt32BE(fields.length);
-  return isValid ? labelCodec.read(new BinaryReader(fields)) : null;
+  const reader = await readCheckedFile(disk, getLabelPath(directory, id));
+  return reader && labelCodec.read(reader);
 }
 
 /** Disk errors propagate. */
@@ -105,15 +90,10 @@ export async function listMissingFiles(
   { segments, manifest }: Pick<BackupLabel, 'segments' | 'manifest'>,
 ): Promise<string[]> {
   const logDirectory = `${directory}/${logName}`;
-  const measure = async (path: string): Promise<number> =>
-    (await withFile(disk, path, (file) => file.size()).catch(() => null)) ?? 0;
-  const salt = Buffer.from(logSalt, 'hex');
-  const paths = manifest
-    ? await listIncompleteFiles(disk, getIndexDirectory(logDirectory), manifest, salt, measure)
-    : [];
+  const paths = await listIncompleteFiles(disk, getIndexDirectory(logDirectory), manifest, Buffer.from(logSalt, 'hex'));
   for (const { number, position, end } of segments) {
     const path = `${logDirectory}/${formatSegmentName(number)}`;
-    if ((await measure(path)) < SEGMENT_HEADER_BYTES + end - position) paths.push(path);
+    if ((await measureFile(disk, path)) < SEGMENT_HEADER_BYTES + end - position) paths.push(path);
   }
   return paths.map((path) => path.slice(directory.length + 1));
 }

@@ -60,6 +60,17 @@ const LABEL_ROOM_BYTES = 256 * 1024;
 const MIN_INTERVAL_MS = 1_100;
 const CHECK_INTERVAL_MS = 1_000;
 
+/** Log segments, index files, bodies and displaced shards. No name is ever reused for other data. */
+const DATA_FILE_PATTERN = /^\/(?:log[^/]*\/(?:\d+\.seg|index[^/]*\/\d+\.[ab])$|bodies\/|repair\/.*\.shard-)/;
+
+/**
+ * Files that are newer than the backup are retained too. Backup tools fail on a file that vanishes, and a restore can
+ * then tell that a directory is complete from its log alone (backup-copy.ts).
+ */
+export function selectDataFiles(directory: string): (path: string) => boolean {
+  return (path) => DATA_FILE_PATTERN.test(path.slice(directory.length));
+}
+
 export class LocalBackup implements BackupHold {
   release: Promise<void> | null = null;
   readonly #deps: LocalBackupDeps;
@@ -159,7 +170,7 @@ export class LocalBackup implements BackupHold {
         .then(() => removeLabels(disk, directory))
         .then(() => space.waitUnlessStalled(this.#commit(END_OF_BACKUP)))
         .catch((error: unknown) => operatorLog.warn('Failed to remove a backup label', { detail: String(error) }));
-      disk.isRetaining = false;
+      disk.retains = null;
     });
     const release = this.#queue.run(() => this.#releaseFiles());
     this.release = release;
@@ -220,7 +231,7 @@ export class LocalBackup implements BackupHold {
     this.#announcement = null;
     if (hasSkippedPins) return this.abort('cannot begin: too many objects are being overwritten');
     // The files of the current manifest and segments exist now, and are retained from this step on.
-    disk.isRetaining = true;
+    disk.retains = selectDataFiles(directory);
     const { position, sequence } = log.durableEnd;
     const segments = log.segments
       .all()

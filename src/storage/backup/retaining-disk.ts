@@ -1,33 +1,25 @@
 /**
- * Postpones the deletion of data files while a backup is running. To the store, a *retained* file is deleted: it is not
- * listed and cannot be opened. Other programs still find it. After a crash, it is a leftover like that of any unlink
- * that was not durable.
+ * Postpones the deletion of files, for a backup or for plain copies. To the store, a *retained* file is deleted: it is
+ * not listed and cannot be opened. Other programs still find it. After a crash, it is a leftover like that of any
+ * unlink that was not durable.
  *
- * Files that are newer than the backup are retained too. Backup tools fail on a file that vanishes, and a restore can
- * then tell that a directory is complete from its log alone (backup-copy.ts).
- *
- * Source: protocol#backup.
+ * Source: protocol#backup, protocol#plain-copies.
  */
 import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../common/ports/disk.ts';
 import { removeIfExists, withFile } from '../io/disk-errors.ts';
 
-/** Log segments, index files, bodies and displaced shards. No name is ever reused for other data. */
-const DATA_FILE_PATTERN = /^\/(?:log[^/]*\/(?:\d+\.seg|index[^/]*\/\d+\.[ab])$|bodies\/|repair\/.*\.shard-)/;
-
 export class RetainingDisk implements Disk {
-  isRetaining = false;
+  /** Selects the files to retain, by path. Null for none. */
+  retains: ((path: string) => boolean) | null = null;
   /** The total size of the retained files. Hard links count separately. */
   retainedBytes = 0;
   readonly #disk: Disk;
-  readonly #directory: string;
   /** The size of each retained file, by path. */
   readonly #retained = new Map<string, number>();
   readonly #removalsInFlight = new Map<string, Promise<void>>();
 
-  /** @param directory - The node's data directory. */
-  constructor(disk: Disk, directory: string) {
+  constructor(disk: Disk) {
     this.#disk = disk;
-    this.#directory = directory;
   }
 
   get retainedCount(): number {
@@ -50,13 +42,13 @@ export class RetainingDisk implements Disk {
   }
 
   remove(path: string): Promise<void> {
-    const isDataFile = this.isRetaining && DATA_FILE_PATTERN.test(path.slice(this.#directory.length));
-    return this.#useExisting(path, () => (isDataFile ? this.#retain(path) : this.#disk.remove(path)));
+    return this.#useExisting(path, () => (this.retains?.(path) === true ? this.retain(path) : this.#disk.remove(path)));
   }
 
-  async #retain(path: string): Promise<void> {
+  /** Also updates the size of a retained file that has been replaced. */
+  async retain(path: string): Promise<void> {
     const bytes = await withFile(this.#disk, path, (file) => file.size()).catch(() => 0);
-    if (bytes === null || !this.isRetaining) return await this.#disk.remove(path);
+    if (bytes === null || this.retains?.(path) !== true) return await this.#disk.remove(path);
     this.retainedBytes += bytes - (this.#retained.get(path) ?? 0);
     this.#retained.set(path, bytes);
   }

@@ -1,6 +1,6 @@
 /**
- * Finds the keys that a file copy of a running node has caught incomplete, although the index references them. Such a
- * copy looks like a crash, and recovery reads neither the log before the checkpoint nor any body file.
+ * Recognizes a file copy of a running node, and finds what it has caught incomplete although the index references it.
+ * To recovery, such a copy looks like a crash. It reads neither the log before the checkpoint nor any body file.
  *
  * - A segment that was copied while active is too short, or has preallocated zeros in place of later batches. If the
  *   log has overtaken the copy, the zeros are in the middle.
@@ -15,15 +15,20 @@ import { walkPages, type BodyReference } from '../bodies/body-references.ts';
 import type { LocalBodies } from '../bodies/local-bodies.ts';
 import { getStoredSize } from '../index/entry-format.ts';
 import { ALL_POSITIONS, type EntryView, type KeyIndex } from '../index/key-index.ts';
+import { getIndexDirectory } from '../index/index-tables.ts';
 import { withFile } from '../io/disk-errors.ts';
 import { isZeros } from '../log/damaged-batch.ts';
 import { BATCH_HEADER_BYTES, BODY_IN_FILE, BODY_PREFIX_BYTES, formatSegmentName } from '../log/log-format.ts';
 import type { WriteAheadLog } from '../log/write-ahead-log.ts';
+import { listIncompleteFiles } from '../tables/manifest-copies.ts';
+import type { Identity } from './identity-file.ts';
+import type { LogFiles } from './retention-file.ts';
 import { SegmentScan } from './salvage/segment-scan.ts';
+import type { RecoveredStore } from './store-recovery.ts';
 
 export interface CopyCheckDeps {
   readonly disk: Disk;
-  readonly log: WriteAheadLog;
+  readonly log: Pick<WriteAheadLog, 'segments' | 'read' | 'salt'>;
   readonly index: KeyIndex;
   readonly bodies: Pick<LocalBodies, 'files' | 'inventory'>;
   /** The log directory. */
@@ -35,6 +40,39 @@ export interface CopyCheckDeps {
 }
 
 const PAGE_ENTRIES = 4096;
+
+/** Returns the ID of the empty file `origin`, which only the original and its block-level snapshots share. */
+export async function markOrigin(disk: Disk, directory: string): Promise<string | undefined> {
+  const path = `${directory}/origin`;
+  const create = async (): Promise<string> => {
+    await (await disk.open(path, 'create')).close();
+    await disk.syncDirectory(directory);
+    return await disk.getFileId(path, 'image');
+  };
+  // A full volume must not prevent the start.
+  return await disk.getFileId(path, 'image').catch(() => create().catch(() => undefined));
+}
+
+/** Whether the directory was copied file by file, while its node was running or after it had crashed. */
+export async function isPlainCopy(disk: Disk, directory: string, { originId }: Identity): Promise<boolean> {
+  return (
+    originId !== undefined && originId !== (await disk.getFileId(`${directory}/origin`, 'image').catch(() => null))
+  );
+}
+
+/** Returns a file of the index or the log that the checkpoint needs and the copy has only in part, or null. */
+export async function findIncompleteFile(
+  disk: Disk,
+  { directory, salt }: LogFiles,
+  { state, segments, checkpoint }: RecoveredStore,
+): Promise<string | null> {
+  const [file] = await listIncompleteFiles(disk, getIndexDirectory(directory), state.index.tables.manifestBytes, salt);
+  if (file !== undefined) return file;
+  const log = { segments, salt, read: (position: number, length: number) => segments.read(position, length) };
+  const replayedFrom = checkpoint?.position ?? 0;
+  const [number] = (await findDamagedSegments({ disk, log, directory, replayedFrom, throttle: async () => {} })).keys();
+  return number === undefined ? null : `${directory}/${formatSegmentName(number)}`;
+}
 
 /** Yields the keys to verify. Some may be intact. */
 export async function* findSuspectKeys(deps: CopyCheckDeps): AsyncGenerator<ObjectKey, void, void> {
@@ -74,7 +112,7 @@ export async function* findSuspectKeys(deps: CopyCheckDeps): AsyncGenerator<Obje
 }
 
 /** Returns the position of the first damage by segment number. Reads only the last bytes of most segments. */
-async function findDamagedSegments(deps: CopyCheckDeps): Promise<Map<number, number>> {
+async function findDamagedSegments(deps: Omit<CopyCheckDeps, 'index' | 'bodies'>): Promise<Map<number, number>> {
   const { disk, log, directory, replayedFrom, throttle } = deps;
   const damageStarts = new Map<number, number>();
   for (const segment of log.segments.all().filter(({ position }) => position < replayedFrom)) {

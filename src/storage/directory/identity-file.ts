@@ -91,6 +91,10 @@ export interface Identity {
   readonly backup?:
     | { readonly id: string; readonly labelFileId?: string; readonly restorePoint?: RestorePoint }
     | undefined;
+  /** Set while a node runs, to the file ID of `origin`, by which a start recognizes a plain copy (copy-check.ts). */
+  readonly originId?: string | undefined;
+  /** Set by the salvage of a plain copy of all members. It stands in for --restore. */
+  readonly restoreId?: string | undefined;
   /** When the last good backup began, in Unix milliseconds. */
   readonly lastBackupMs?: number | undefined;
 }
@@ -214,6 +218,8 @@ export function formatIdentity(identity: Identity): string {
     rolledBackAfter: identity.rolledBackAfter,
     backup: identity.backup,
     lastBackupMs: identity.lastBackupMs,
+    originId: identity.originId,
+    restoreId: identity.restoreId,
     ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin: rejoinSeeds }),
   });
   return `${line}\ncrc32 ${computeChecksum(line)}\n`;
@@ -260,6 +266,8 @@ export function parseIdentity(text: string): IdentityOutcome {
     rolledBackAfter,
     backup,
     lastBackupMs,
+    originId,
+    restoreId,
   } = value as Record<string, unknown>;
   // Check the version first, because a newer format may use a different checksum.
   if (typeof format === 'number' && !isKnownFormat(format)) return { kind: 'unsupported-version', version: format };
@@ -306,6 +314,8 @@ export function parseIdentity(text: string): IdentityOutcome {
       ...(rolledBackAfter !== undefined && { rolledBackAfter }),
       ...(isBackup(backup) && { backup }),
       ...(typeof lastBackupMs === 'number' && { lastBackupMs }),
+      ...(typeof originId === 'string' && { originId }),
+      ...(typeof restoreId === 'string' && { restoreId }),
     },
   };
 }

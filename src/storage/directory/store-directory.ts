@@ -7,6 +7,8 @@
  *   log/000001.seg   log segments (see log-format.ts)
  *   log/index/       the index tables and the checkpoint (see table-set.ts)
  *   log/index-b/     their twins (see twin-directories.ts)
+ *   log/retention    what is kept for plain copies (see retention-file.ts)
+ *   origin           tells the directory from its copies (see copy-check.ts)
  *   durable-position how far the log of a single node has reached (see log-end-file.ts)
  *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
  *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)
@@ -38,11 +40,13 @@ import {
   writeIdentity,
   type Identity,
 } from './identity-file.ts';
+import { findIncompleteFile, isPlainCopy, markOrigin } from './copy-check.ts';
 import { readMinLogEnd } from './log-end-file.ts';
 import { keepTornWrite } from './salvage/salvage-writer.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
 import { BALLAST_NAME, getBallastPath, retryWithBallast } from '../space/ballast.ts';
-import type { IndexTuning } from '../index/index-tables.ts';
+import { getIndexDirectory, type IndexTuning } from '../index/index-tables.ts';
+import { catchDamaged } from '../io/unreadable.ts';
 import { isOlderCheckpoint } from '../maintenance/checkpoint-format.ts';
 import {
   closeRecovered,
@@ -50,6 +54,7 @@ import {
   type RecoveredStore,
   type StoreRecoveryDeps,
   type StoreRecoveryOptions,
+  type StoreRecoveryOutcome,
 } from './store-recovery.ts';
 
 export interface StoreDirectoryDeps extends StoreRecoveryDeps {
@@ -67,6 +72,8 @@ export interface StoreDirectoryOptions extends IndexTuning {
   /** Whether `name` replaces another one in the identity file. Otherwise, that directory is `foreign`. */
   readonly mayRename?: boolean;
   readonly keyBits: number;
+  /** If set, the directory is marked so that its plain copies are recognized. */
+  readonly retentionMs?: number;
   /**
    * Test only: reuses the node ID after a disk wipe, which is unsafe because the node has lost its Paxos state (R16).
    */
@@ -79,6 +86,8 @@ export interface StoreDirectory {
   readonly logDirectory: string;
   readonly recovered: RecoveredStore;
   readonly lock: DiskLock;
+  /** See `isPlainCopy`. */
+  readonly isCopy: boolean;
 }
 
 export type OpenFailure =
@@ -96,6 +105,8 @@ export type OpenFailure =
       readonly rejoinSeeds: readonly string[];
       /** @see Identity.members */
       readonly members?: readonly string[] | undefined;
+      /** See `isPlainCopy`. */
+      readonly isCopy?: boolean;
     };
 
 export type DirectoryOutcome = { readonly kind: 'opened'; readonly opened: StoreDirectory } | OpenFailure;
@@ -160,6 +171,7 @@ async function openLocked(
           rejoinSeeds: [],
         };
   const logDirectory = `${directory}/${previousIdentity.logName}`;
+  const isCopy = previousIdentity.backup === undefined && (await isPlainCopy(disk, directory, previousIdentity));
   if (previousIdentity.backup !== undefined && deps.resolveBackup !== undefined)
     previousIdentity = await deps.resolveBackup(
       previousIdentity,
@@ -169,9 +181,9 @@ async function openLocked(
   if (olderFormat !== undefined) await announceConversion(deps, options, olderFormat);
   await disk.makeDirectory(logDirectory);
   const recoveryOptions = await buildRecoveryOptions(disk, options, previousIdentity);
-  const recovered = await recoverStore(deps, recoveryOptions);
+  const recovered = await (isCopy ? recoverCopy : recoverStore)(deps, recoveryOptions);
   const { nodeId, rejoinSeeds, members } = previousIdentity;
-  if (recovered.kind === 'corrupt') return { ...recovered, nodeId, rejoinSeeds, members };
+  if (recovered.kind === 'corrupt') return { ...recovered, nodeId, rejoinSeeds, members, isCopy };
   if (recovered.kind !== 'recovered') return recovered;
   if (previousIdentity.hasLog && recovered.segments.last() === null)
     return {
@@ -197,6 +209,9 @@ async function openLocked(
   let identity: Identity = { ...previousIdentity, ...format, bootCount, hasLog, olderFormat: undefined };
   let opened = recovered;
   try {
+    // The copy of a member counts as one until a restore or a clean shutdown, because its peers may yet reject it.
+    if (options.retentionMs !== undefined && !(isCopy && (members?.length ?? 1) > 1))
+      identity = { ...identity, originId: await markOrigin(disk, directory) };
     if (recovered.truncateTo !== null && recovered.state.node.layout?.members.length === 1)
       identity = { ...identity, ...(await keepTornTail(deps, options, previousIdentity, recovered)) };
     await writeReclaimingBallast(deps, directory, () => repairTail(deps, logDirectory, recovered));
@@ -208,11 +223,22 @@ async function openLocked(
         keys: opened.state.index.totals.registers,
       });
     if (olderFormat !== undefined) await finishConversion(deps, directory, logDirectory);
-    return { kind: 'opened', opened: { identity, logDirectory, recovered: opened, lock } };
+    return { kind: 'opened', opened: { identity, logDirectory, recovered: opened, lock, isCopy } };
   } catch (error) {
     await closeRecovered(opened);
     throw error;
   }
+}
+
+/** Refuses an incomplete copy, because a node would delete the files from which a salvage can complete it. */
+async function recoverCopy(deps: StoreDirectoryDeps, options: StoreRecoveryOptions): Promise<StoreRecoveryOutcome> {
+  const corruption = { kind: 'corrupt', offset: 0, detail: 'missing or incomplete' } as const;
+  const recovered = await catchDamaged(recoverStore(deps, options));
+  if (recovered === null) return { ...corruption, file: getIndexDirectory(options.directory) };
+  const file = recovered.kind === 'recovered' ? await findIncompleteFile(deps.disk, options, recovered) : null;
+  if (file === null || recovered.kind !== 'recovered') return recovered;
+  await closeRecovered(recovered);
+  return { ...corruption, file };
 }
 
 /** @throws DhtError DHT_ERR_DISK_FULL */

@@ -60,6 +60,8 @@ export interface StoreRecoveryOptions extends IndexTuning {
   readonly salt: Buffer;
   /** The log is known to have been durable up to this position. */
   readonly minEnd: number;
+  /** See `LogLocation`. Only a salvage uses it. */
+  readonly isCopy?: boolean;
   /** See `Identity.olderFormat`. */
   readonly hasOlderIndex?: boolean;
   /** Where to build tables if the directory is read-only. Null keeps them in memory. */

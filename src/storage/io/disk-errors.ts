@@ -92,3 +92,8 @@ export async function withFile<T>(disk: Disk, path: string, use: (file: DiskFile
   const file = await openIfExists(disk, path, 'read');
   return file === null ? null : await use(file).finally(() => file.close());
 }
+
+/** Returns the file's size, or 0 if it is missing or unreadable. */
+export async function measureFile(disk: Disk, path: string): Promise<number> {
+  return (await withFile(disk, path, (file) => file.size()).catch(() => null)) ?? 0;
+}

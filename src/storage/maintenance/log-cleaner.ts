@@ -17,7 +17,7 @@ import { elapsedMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { Checkpointer, CheckpointerDeps } from './checkpointer.ts';
-import { compactSegments } from './log-compaction.ts';
+import { compactSegments, type LogCompactionDeps } from './log-compaction.ts';
 import { NO_OP_RECORD } from '../log/log-record.ts';
 import type { Segment } from '../log/log-segments.ts';
 import { INDEX_ROW_BYTES, measureSegmentUsage, SegmentUsage } from './segment-usage.ts';
@@ -26,7 +26,8 @@ import { MAX_SPACE_FRACTION } from '../tables/table-directory.ts';
 import type { Grant } from '../space/space-ledger.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
 
-export interface LogCleanerDeps extends Pick<CheckpointerDeps, 'clock' | 'operatorLog' | 'log' | 'state'> {
+export interface LogCleanerDeps
+  extends Pick<CheckpointerDeps, 'clock' | 'operatorLog' | 'log' | 'state'>, Pick<LogCompactionDeps, 'onMove'> {
   readonly space: SpaceGuard;
   readonly checkpointer: Checkpointer;
   /** No segment can be freed during a backup. */
@@ -278,7 +279,7 @@ export class LogCleaner {
   }
 
   async #copy(segments: readonly Segment[], grant: Grant): Promise<number> {
-    const { log, state, clock, space, checkpointer, onCorruption } = this.#deps;
+    const { log, state, clock, space, checkpointer, onCorruption, onMove } = this.#deps;
     const liveSegments = segments.filter(({ number }) => this.lastPass.usage.liveBytes(number) > 0);
     const startBytes = this.counters.copiedBytes;
     const onCopy = (bytes: number): void => {
@@ -294,7 +295,7 @@ export class LogCleaner {
     };
     const isBehind = (): boolean => this.#isOversized();
     const corrupt = await compactSegments(
-      { log, state, onCorruption, onCopy, now: () => clock.monotonicNow(), throttle, isBehind },
+      { log, state, onCorruption, onCopy, onMove, now: () => clock.monotonicNow(), throttle, isBehind },
       liveSegments,
     ).catch(throwReadFailure);
     this.counters.compactedSegments += liveSegments.length;

@@ -43,6 +43,8 @@ export interface LogCompactionDeps {
   readonly throttle: (bytes: number) => Promise<void>;
   /** Called with the bytes of each copy. */
   readonly onCopy: (bytes: number) => void;
+  /** Called before an object's record or body leaves a segment. */
+  readonly onMove?: ((segment: number, key: ObjectKey) => void) | undefined;
   /** Returns whether compaction has fallen far behind. */
   readonly isBehind: () => boolean;
   /** `key` is the affected object key, or null if no key is known. */
@@ -240,12 +242,13 @@ class Compaction {
    * Moves an item if it is still live. Returns false if the current batch is full; the caller must commit and retry.
    */
   #move(item: LoadedItem): boolean {
-    const { state } = this.#deps;
+    const { state, onMove } = this.#deps;
     const { position: at, key, bodyId, segment, stored } = item;
     if (bodyId !== null) {
       const location = state.bodies.findBodyAt(key, bodyId, at);
       if (location === null) return true;
       const body = verifyInlineBody(stored, item.bytes);
+      if (key !== null) onMove?.(segment.number, key);
       if (body !== null) return this.#append({ kind: 'move-body', key, bodyId, from: at, shard: location.shard }, body);
       if (key === null) state.markBodyLost(key, bodyId, at);
       else this.corruptSegments.add(segment.number);
@@ -255,6 +258,7 @@ class Compaction {
     const entry = key === null ? null : state.index.find(key);
     if (key === null || entry === null || entry.recordAt !== at) return true;
     const loaded = parseAcceptedRecord(stored, item.bytes);
+    if (entry.kind === 'object') onMove?.(segment.number, key);
     if (loaded !== null)
       return (
         this.#logShardPosition(entry, segment) &&

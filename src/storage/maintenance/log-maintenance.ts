@@ -16,6 +16,7 @@
  *
  * Source: protocol#checkpoints.
  */
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
@@ -57,9 +58,20 @@ export interface BackupHold {
   giveWayIfShort(): void;
 }
 
+/** The deleted files that are kept for plain copies. */
+export interface RetentionHold {
+  readonly keptBytes: number;
+  onMove(segment: number, key: ObjectKey): void;
+  /** Releases what has expired or exceeds the limits, in the background. */
+  review(): void;
+  /** Releases all files. Never rejects. */
+  giveWay(): Promise<void>;
+}
+
 export interface LogMaintenanceDeps extends CheckpointerDeps, Pick<LogCleanerDeps, 'onCorruption'> {
   readonly space: SpaceGuard;
   readonly backup: BackupHold;
+  readonly retention: RetentionHold | null;
 }
 
 /** Maintenance statistics. Counters are cumulative since startup. */
@@ -132,7 +144,8 @@ export class LogMaintenance {
     this.#options = options;
     this.checkpointer = new Checkpointer(deps, options, checkpoint);
     const isAwaited = (): boolean => this.#catchUpTask !== null || deps.space.hasDemand;
-    this.#cleaner = new LogCleaner({ ...deps, checkpointer: this.checkpointer, isAwaited }, options);
+    const onMove = (segment: number, key: ObjectKey): void => deps.retention?.onMove(segment, key);
+    this.#cleaner = new LogCleaner({ ...deps, checkpointer: this.checkpointer, isAwaited, onMove }, options);
     this.#sleeper = new Sleeper(deps.clock);
     const usage = trackUsage(deps.log, deps.state.index, this.checkpointer, this);
     deps.space.connect(usage, () => this.#onSpaceSample());
@@ -160,16 +173,17 @@ export class LogMaintenance {
     };
   }
 
-  /** Log bytes that no accepted record references, which is the most that compaction could free now. */
+  /** Log bytes that no accepted record references, and the kept files. It is the most that could be freed now. */
   get garbageBytes(): number {
-    return this.isHeldByBackup ? 0 : this.#cleaner.garbageBytes;
+    return this.isHeldByBackup ? 0 : this.#cleaner.garbageBytes + (this.#deps.retention?.keptBytes ?? 0);
   }
 
   /** See `StoreUsage`. A shortage also releases the pins of replaced values (shard-sweeper.ts). */
   get reclaimableBytes(): number {
-    const { state, backup } = this.#deps;
+    const { state, backup, retention } = this.#deps;
     const { inline, file } = state.staged.replacedBytes;
-    return this.#compactableBytes + inline + file + (backup.isRunning ? 0 : backup.retainedBytes);
+    const keptBytes = (retention?.keptBytes ?? 0) + (backup.isRunning ? 0 : backup.retainedBytes);
+    return this.#compactableBytes + inline + file + keptBytes;
   }
 
   get isHeldByBackup(): boolean {
@@ -226,7 +240,9 @@ export class LogMaintenance {
    * compaction instead of being rejected, as long as there is garbage to free. Never rejects.
    */
   paceUpload(where: RecordBody['where']): Promise<unknown> | null {
-    const { space, backup } = this.#deps;
+    const { space, backup, retention } = this.#deps;
+    if (retention !== null && retention.keptBytes > 0 && space.requestRoom(where))
+      return this.#sleeper.withTimeout(retention.giveWay(), MAX_CATCH_UP_WAIT_MS);
     backup.giveWayIfShort();
     if (backup.release !== null && space.requestRoom(where))
       return this.#sleeper.withTimeout(backup.release, MAX_CATCH_UP_WAIT_MS);
@@ -281,7 +297,8 @@ export class LogMaintenance {
 
   /** Starts a round if the volume is under pressure, and the round may free space. */
   #onSpaceSample(): void {
-    const { clock, space, backup } = this.#deps;
+    const { clock, space, backup, retention } = this.#deps;
+    retention?.review();
     if (!space.isUnderPressure) return;
     if (space.shortfallBytes > 0 && this.#compactableBytes > 0) backup.giveWay();
     // Once per compaction, because another program may take whatever is released.

@@ -88,6 +88,7 @@ export class LocalNodeState implements NodeStateStore {
       restore: progress ?? undefined,
       rolledBackAfter: undefined,
       backup: undefined,
+      ...(progress === null && { restoreId: undefined }),
     });
   }
 

@@ -1,31 +1,42 @@
 /** Checks and reinstates a manifest that has been saved elsewhere. The tables must be closed to reinstate one. */
 import { assert } from '../../common/domain/errors/assert.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { decodeTableManifest } from './manifest-format.ts';
+import { measureFile } from '../io/disk-errors.ts';
+import { decodeTableManifest, type TableManifest } from './manifest-format.ts';
+import type { PagedFile } from './run.ts';
 import { getCopyNames, MANIFEST_NAMES } from './table-directory.ts';
 import { TwinDirectories } from './twin-directories.ts';
 
-/**
- * Returns the path of each file of the manifest that has no complete copy.
- *
- * @param measure - Returns the size of a file, or 0 if it is missing.
- */
+export function decodeSavedManifest(bytes: Buffer, salt: Buffer): TableManifest {
+  const decoded = decodeTableManifest(bytes, bytes, salt);
+  assert(decoded?.kind === 'decoded', 'a saved manifest must be valid');
+  return decoded.manifest;
+}
+
+export function listFileNumbers(manifestBytes: Buffer | null, salt: Buffer): number[] {
+  return manifestBytes === null ? [] : listFiles(decodeSavedManifest(manifestBytes, salt)).map(({ number }) => number);
+}
+
+function listFiles({ state, tables }: TableManifest): PagedFile[] {
+  return [state, ...tables.flat().flatMap(({ files }) => files)];
+}
+
+/** Returns the path of each file of the manifest that has no complete copy. */
 export async function listIncompleteFiles(
   disk: Disk,
   directory: string,
-  manifestBytes: Buffer,
+  manifestBytes: Buffer | null,
   salt: Buffer,
-  measure: (path: string) => Promise<number>,
 ): Promise<string[]> {
-  const decoded = decodeTableManifest(manifestBytes, manifestBytes, salt);
-  assert(decoded?.kind === 'decoded', 'a saved manifest must be valid');
-  const { state, tables, pageBytes } = decoded.manifest;
+  if (manifestBytes === null) return [];
+  const manifest = decodeSavedManifest(manifestBytes, salt);
   const folders = new TwinDirectories(disk, directory);
   await folders.scan();
   const incomplete = [];
-  for (const { number, pageCount } of [state, ...tables.flat().flatMap(({ files }) => files)]) {
+  for (const { number, pageCount } of listFiles(manifest)) {
     const [path, twinPath] = getCopyNames(number).map((name) => folders.getPath(name)) as [string, string];
-    if (Math.max(await measure(path), await measure(twinPath)) < pageCount * pageBytes) incomplete.push(path);
+    const bytes = Math.max(await measureFile(disk, path), await measureFile(disk, twinPath));
+    if (bytes < pageCount * manifest.pageBytes) incomplete.push(path);
   }
   return incomplete;
 }

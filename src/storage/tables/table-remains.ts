@@ -2,6 +2,7 @@
 import { BlockReader, measureBlock } from './block-format.ts';
 import { Catalog } from './catalog.ts';
 import { KeyBuffer } from './key-buffer.ts';
+import { decodeSavedManifest, listFileNumbers } from './manifest-copies.ts';
 import { findTableManifest } from './manifest-reader.ts';
 import { joinPayloads } from './page-format.ts';
 import { BATCH_PAGES, getCopyNames, parseFileNumber, TableDirectory } from './table-directory.ts';
@@ -25,18 +26,22 @@ export class TableRemains {
   readonly fileNumbers: readonly number[];
   readonly #catalog: Catalog;
 
-  static async open(deps: TableSetDeps, options: TableSetOptions): Promise<TableRemains> {
+  /** @param saved - An earlier manifest, to whose files the result is then limited. */
+  static async open(deps: TableSetDeps, options: TableSetOptions, saved?: Buffer): Promise<TableRemains> {
     const folders = new TwinDirectories(deps.disk, options.directory);
     const outcome = await findTableManifest(deps.disk, folders, options);
-    const found = outcome.kind === 'found' ? outcome : null;
+    const manifest = saved && decodeSavedManifest(saved, options.salt);
+    const newest = outcome.kind === 'found' ? outcome : null;
+    const found = manifest ? ({ kind: 'found', manifest, areCopiesEqual: true, damagedCopies: [] } as const) : newest;
     const blockBytes = found?.manifest.pageBytes ?? options.blockBytes;
-    return new TableRemains(new Catalog(new TableDirectory(deps, { ...options, blockBytes }, folders), found));
+    const catalog = new Catalog(new TableDirectory(deps, { ...options, blockBytes }, folders), found);
+    const numbers = saved ? listFileNumbers(saved, options.salt) : [...folders.listNames()].map(parseFileNumber);
+    return new TableRemains(catalog, new Set(numbers));
   }
 
-  private constructor(catalog: Catalog) {
+  private constructor(catalog: Catalog, numbers: ReadonlySet<number>) {
     this.#catalog = catalog;
     this.tables = catalog.state === null ? [] : catalog.tables;
-    const numbers = new Set([...catalog.directory.folders.listNames()].map(parseFileNumber));
     this.fileNumbers = [...numbers].filter((number) => number !== 0).sort((a, b) => a - b);
   }
 

@@ -41,6 +41,8 @@ interface Backup {
 
 /** The errors with which a node rejects a directory. */
 export const REJECTION = /.*DHT_ERR_(DATA_DAMAGED|ROLLED_BACK).*/;
+/** Of the keys, during a plain copy. */
+const CHANGING_FRACTION = 1 / 2;
 const MAX_INCREMENT_FRACTION = 0.05;
 /** For the deletions and the compaction that follow the load. */
 const SETTLE_MS = 8_000;
@@ -79,7 +81,7 @@ export class Drill {
       const kib = (this.#store.volumes.length * (await measureBytes(volume))) / 1024;
       return [requireProgram(tool.name), ...tool.buildCopyArguments(volume, copy, Math.ceil(kib / this.#copySeconds))];
     });
-    return await this.#load.runDuring(connect(this.#store), async () => {
+    const copy = async (): Promise<Backup> => {
       await this.#waitForPhase('compaction');
       const [merges, changes, startMs] = [await this.#count('merge'), this.#load.changes, performance.now()];
       const mark = this.#load.mark();
@@ -90,7 +92,11 @@ export class Drill {
       printResult(`${name}: ${seconds} s, under ${this.#load.changes - changes} changes and ${newMerges} merge steps`);
       assert(newMerges > 0, 'No index merge overlapped the copy.');
       return { name, tool, mark };
-    });
+    };
+    if (how === 'with the command') return await this.#load.runDuring(connect(this.#store), copy);
+    // Mixes the keys in the log, so that compaction moves those that stay unchanged during the copy.
+    await this.#load.runDuring(connect(this.#store), () => this.#waitForPhase('compaction'));
+    return await this.#load.runDuring(connect(this.#store), copy, CHANGING_FRACTION);
   }
 
   /** Brings a duplicate of a copy up to date in one backup, and checks that the next one transfers little. */
@@ -117,19 +123,24 @@ export class Drill {
   }
 
   /** Destroys the store, and replaces it with the copy. */
-  async restore({ name, tool }: Backup): Promise<void> {
+  async restore(backup: Backup): Promise<void> {
+    await this.unpack(backup);
+    await this.#store.restore(backup.name.replaceAll(' ', '-'));
+  }
+
+  /** Like `restore`, but leaves the store stopped. */
+  async unpack({ name, tool }: Backup): Promise<void> {
     await this.#store.stop();
     await mapVolumes(this.#store, (volume, i) => {
       for (const entry of fs.readdirSync(volume)) fs.rmSync(path.join(volume, entry), { recursive: true });
       return tool.restore(this.#getCopyPath(name, i), volume);
     });
-    await this.#store.restore(name.replaceAll(' ', '-'));
   }
 
   /** @throws AssertionError if the store lacks something that was acknowledged before the backup. */
-  async verify({ name, mark }: Backup): Promise<void> {
+  async verify({ name, mark }: Backup, report?: string): Promise<void> {
     const s3 = connect(this.#store);
-    printResult(`${name}: restored ${await this.#load.verify(s3, mark)}`);
+    printResult(`${name}: restored ${await this.#load.verify(s3, mark, report)}`);
     if (this.#dataset === null) return;
     const { description, uploads } = this.#dataset;
     assert.deepEqual(await describeDataset(this.#store), description);
@@ -181,7 +192,7 @@ export async function runFullDrill(store: Deployment, directory: string): Promis
       printResult(`${control.name}: ${error.message.slice(0, 600)}`);
       return error instanceof assert.AssertionError;
     },
-    'A copy without the command has passed, so the drill proves nothing.',
+    'A plain copy has passed without a salvage, so the drill proves nothing.',
   );
 }
 

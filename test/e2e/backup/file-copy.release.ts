@@ -2,8 +2,9 @@
 import { test } from '@jest/globals';
 import { directory, useTestDirectory } from '../../support/program.ts';
 import { runBulkDeleteDrill } from './bulk-delete.ts';
-import { runFullDrill } from './drill.ts';
+import { Drill, runFullDrill } from './drill.ts';
 import { Server } from './server.ts';
+import { RSYNC, TAR } from './tools.ts';
 
 /** The full size needs about 10 GiB of temporary space. */
 const BULK_DELETE_OBJECTS = Number(process.env['BULK_DELETE_OBJECTS'] ?? 100_000);
@@ -11,11 +12,24 @@ const BULK_DELETE_OBJECTS = Number(process.env['BULK_DELETE_OBJECTS'] ?? 100_000
 useTestDirectory();
 
 test.each([1, 4])(
-  'copies of %i drives by rsync, tar and restic are restorable, but only with "dht backup"',
+  'copies of %i drives by rsync, tar and restic under "dht backup" are restorable',
   async (driveCount) => {
     await runFullDrill(await Server.start(driveCount), directory);
   },
   1_200_000,
+);
+
+test.each([1, 4].flatMap((driveCount) => [RSYNC, TAR].map((tool) => ({ driveCount, tool }))))(
+  'a plain copy of $driveCount drives by $tool.name keeps every object that did not change',
+  async ({ driveCount, tool }) => {
+    const server = await Server.start(driveCount);
+    const drill = new Drill(server, directory, { keys: 200, copySeconds: 8 });
+    await drill.fill(true);
+    const copy = await drill.copyUnderLoad(tool, 'without the command');
+    await drill.unpack(copy);
+    await drill.verify(copy, await server.repairPlainCopy());
+  },
+  600_000,
 );
 
 test(

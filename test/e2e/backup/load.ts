@@ -56,11 +56,15 @@ export class Load {
     await pMap(this.#keys, (key) => this.#change(s3, key), { concurrency: WRITERS });
   }
 
-  /** Changes random keys until `action` settles. Rejects if a request fails, because a backup must not cause that. */
-  async runDuring<T>(s3: S3, action: () => Promise<T>): Promise<T> {
+  /**
+   * Changes random keys until `action` settles. Rejects if a request fails, because a backup must not cause that.
+   *
+   * @param fraction - The part of the keys that may change.
+   */
+  async runDuring<T>(s3: S3, action: () => Promise<T>, fraction = 1): Promise<T> {
     const controller = new AbortController();
     const write = async (writer: number): Promise<void> => {
-      const keys = this.#keys.filter((_, i) => i % WRITERS === writer);
+      const keys = this.#keys.filter((_, i) => i % WRITERS === writer && i < fraction * this.#keys.length);
       for (; !controller.signal.aborted; await sleep(PAUSE_MS))
         await this.#change(s3, keys[randomInt(keys.length)] as KeyModel);
     };
@@ -76,11 +80,12 @@ export class Load {
   /**
    * Reads every version, and returns a summary.
    *
+   * @param report - The output of the commands that name losses. It excuses only a key that has changed since `mark`.
    * @throws AssertionError unless each key has the state that it had at `mark`, or a later one.
    */
-  async verify(s3: S3, mark: Mark): Promise<string> {
+  async verify(s3: S3, mark: Mark, report = ''): Promise<string> {
     const listed = new Map([...(await listVersions(s3, PLAIN)), ...(await listVersions(s3, VERSIONED))]);
-    let [versionCount, laterCount] = [0, 0];
+    let [versionCount, laterCount, reportedCount] = [0, 0, 0];
     const verifyKey = async ({ target, states }: KeyModel, i: number): Promise<void> => {
       const { ids = [], markers = [] } = listed.get(target.Key) ?? {};
       listed.delete(target.Key);
@@ -94,6 +99,7 @@ export class Load {
           [...objects, ...markers.map((id) => ({ id, sha256: null }))],
         );
       const allowed = states.slice(mark[i]);
+      if (allowed.length > 1 && !allowed.some(isRestored) && report.includes(target.Key)) return void reportedCount++;
       const found = JSON.stringify({ current, objects, markers });
       assert(allowed.some(isRestored), `Key ${i} has ${found}, but had ${JSON.stringify(allowed[0])} at the begin.`);
       versionCount += ids.length + markers.length;
@@ -101,7 +107,8 @@ export class Load {
     };
     await pMap(this.#keys, verifyKey, { concurrency: WRITERS });
     assert.deepEqual([...listed.keys()], []);
-    return `${versionCount} versions of ${this.#keys.length} keys, of which ${laterCount} have a later state`;
+    const outcomes = `${laterCount} have a later state and ${reportedCount} are reported`;
+    return `${versionCount} versions of ${this.#keys.length} keys, of which ${outcomes}`;
   }
 
   async #change(s3: S3, { target, states }: KeyModel): Promise<void> {

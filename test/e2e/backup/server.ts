@@ -14,6 +14,7 @@ import { buildSmallSizesOption } from './small-sizes.ts';
 /** The small sizes apply only to the bundle. */
 const LAUNCHER = path.join(ROOT, 'bin/dht.js');
 const START_TIMEOUT_MS = 300_000;
+const REPAIR_ADVICE = /is a file copy of a running .*?"dht (salvage [^"\\]+)/;
 const POLL_MS = 200;
 
 type Variables = Readonly<Record<string, string>>;
@@ -78,6 +79,25 @@ export class Server implements Deployment {
     await this.#waitUntilHealthy();
   }
 
+  /** Starts the server on a plain copy, runs the command that its log names, and returns the reported losses. */
+  async repairPlainCopy(): Promise<string> {
+    const host = (this.#host = this.#startHost());
+    const findCommand = (): string | undefined => REPAIR_ADVICE.exec(host.program.stderr)?.[1];
+    await waitUntil(
+      () => findCommand() !== undefined,
+      () => host.program.stderr,
+      START_TIMEOUT_MS,
+    );
+    await this.stop();
+    const salvage = await this.runCommand(...(findCommand() ?? '').split(' '));
+    this.#host = this.#startHost();
+    await this.#waitUntil(async () => this.#host.program.stderr.includes('Serving clients'));
+    const fsck = new Program(['fsck', '--deep'], this.variables, null, LAUNCHER);
+    await fsck.exit;
+    assert.match(fsck.stdout, /Checked \d+ versions/, fsck.stderr);
+    return salvage + fsck.stdout;
+  }
+
   #startHost(...options: readonly string[]): Host {
     // The dataset has ACLs, which the default profile lacks.
     const variables = { MINIO_ROOT_USER: ROOT_KEY.id, DHT_S3_PROFILE: 'aws', ...this.#settings };
@@ -86,14 +106,18 @@ export class Server implements Deployment {
   }
 
   async #waitUntilHealthy(): Promise<void> {
+    await this.#waitUntil(async () => (await this.#host.check('cluster')) === 200);
+    await this.runCommand('status', '--wait', '120');
+  }
+
+  async #waitUntil(condition: () => Promise<boolean>): Promise<void> {
     const host = this.#host;
     const isReady = async (): Promise<boolean> => {
       await sleep(POLL_MS);
       const rejection = REJECTION.exec(host.program.stderr);
       if (rejection !== null) assert.fail(rejection[0]);
-      return (await host.check('cluster')) === 200;
+      return await condition();
     };
     await waitUntil(isReady, () => host.program.stderr, START_TIMEOUT_MS);
-    await this.runCommand('status', '--wait', '120');
   }
 }

@@ -6,12 +6,11 @@ import { findPartitionKey, isSystemName, SYSTEM_PREFIX } from '../../../common/d
 import type { SalvageFinding, SalvageResult, SkippedLogRange } from '../../../common/ports/offline-salvage.ts';
 import type { CommandContext } from '../command-context.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
-import { CommandFailure } from '../command-failure.ts';
-import { parseNonEmpty } from '../option-parsers.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 import { printResult } from '../output.ts';
 
 interface SalvageFlags {
-  readonly dataDir: string;
+  readonly dataDir: readonly string[];
   readonly dryRun?: boolean;
 }
 
@@ -38,8 +37,8 @@ const MAX_KEPT_FINDINGS = 10_000;
 export function registerSalvageCommand(program: Command, context: CommandContext): void {
   program
     .command('salvage')
-    .description('repair the corrupt log of a stopped node, and report what was lost')
-    .requiredOption('--data-dir <dir>', 'the data directory of a stopped node', parseNonEmpty)
+    .description('repair the corrupt log of a stopped node, or a copy of a running one, and report what was lost')
+    .requiredOption('--data-dir <dir...>', 'data directories or drives of stopped nodes')
     .option('--dry-run', 'report what would be repaired and lost, but change nothing')
     .action((flags: SalvageFlags) => runSalvage(context, flags).catch(throwConflictIfRunning));
 }
@@ -51,6 +50,7 @@ export function describeSkippedRange({ file, position, bytes, isGap }: SkippedLo
 }
 
 async function runSalvage(context: CommandContext, { dataDir, dryRun: isDryRun = false }: SalvageFlags): Promise<void> {
+  if (dataDir.includes('')) throw createUsageError('--data-dir must not be empty');
   const { salvage } = await context.deps.loadOfflineExport();
   let counts: Counts = {};
   let hasGap = false;
@@ -99,20 +99,18 @@ function describeRegister(name: string): string {
 }
 
 function describeSummary(summary: Summary): readonly string[] {
-  const { directory, outcome, needsPeers, reportFile, keptDirectory, counts, isDryRun, hasUnknownLosses } = summary;
+  const { directory, outcome, isCopy = false, reportFile, keptDirectory, counts, isDryRun, hasUnknownLosses } = summary;
+  const next = describeNextStep(summary);
+  if (outcome === 'intact' && isCopy) return [`${directory}: this copy has a complete log and index.`, next];
   if (outcome === 'intact') return [`${directory}: nothing to repair. To check the objects, run "dht fsck".`];
   const isLossless = outcome === 'corrected' || [...LOSS_STATUSES].every((status) => counts[status] === undefined);
   const lostCount = (counts.lost ?? 0) + (counts['body-lost'] ?? 0);
   const lowerBound = lostCount > 0 ? `at least ${lostCount}` : 'unknown';
   const loss = isLossless
-    ? 'with no loss found in the log (body files were not checked)'
+    ? `with no loss found in the log${isCopy ? '' : ' (body files were not checked)'}`
     : `with losses (unreadable parts of the log: ${counts.skipped ?? 0}, ` +
       `lost records: ${hasUnknownLosses ? lowerBound : lostCount}, ` +
       `records that may be outdated: ${counts['may-be-outdated'] ?? 0})`;
-  const next = needsPeers
-    ? 'If undamaged nodes have a quorum, the node is rebuilt from them when it starts. Otherwise start every node ' +
-      'with --restore and a new ID.'
-    : 'Start the node, and run "dht fsck".';
   if (isDryRun)
     return [`${directory}: would be repaired ${loss}. Nothing was changed.`, 'To repair it, omit --dry-run.'];
   const kept = reportFile === null ? '' : ` The old files were kept in ${keptDirectory}. Report: ${reportFile}`;
@@ -122,6 +120,16 @@ function describeSummary(summary: Summary): readonly string[] {
     next,
     ...(isLossless ? [] : ['To find and restore what was lost, see docs/operations/salvage.md.']),
   ];
+}
+
+function describeNextStep({ needsPeers, isCopy, isDryRun, outcome }: Summary): string {
+  if (isDryRun && outcome === 'intact') return 'To prepare it for its start, omit --dry-run.';
+  if (!needsPeers) return 'Start the node, and run "dht fsck".';
+  if (isCopy) return 'Salvage the copies of the other members too, and start every node with --restore and a new ID.';
+  return (
+    'If undamaged nodes have a quorum, the node is rebuilt from them when it starts. Otherwise start every node ' +
+    'with --restore and a new ID.'
+  );
 }
 
 export function throwConflictIfRunning(error: unknown): never {

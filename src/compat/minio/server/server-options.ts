@@ -33,6 +33,8 @@ export interface ServerOptions {
   readonly initialBuckets?: readonly InitialBucket[];
   /** The directories in which an empty directory becomes a bucket. */
   readonly volumes: readonly string[];
+  /** The `volumes` of all nodes of the host, if a supervisor runs them. */
+  readonly hostVolumes?: readonly string[];
   readonly oidcProviders: readonly ProviderConfig[];
   readonly kmsKey: ExternalKeySetting | null;
   /** The files from which MinIO's variables may have supplied a key or a secret. */

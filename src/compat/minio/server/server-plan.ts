@@ -115,7 +115,7 @@ export async function planServer(
 
 /** Returns the options of one drive's node. It reads no other drive, which might hang. */
 export function selectVolume(options: ServerOptions, dataDirectory: string): ServerOptions {
-  return { ...options, volumes: [posix.dirname(dataDirectory)] };
+  return { ...options, hostVolumes: options.volumes, volumes: [posix.dirname(dataDirectory)] };
 }
 
 interface StoragePlan extends Pick<ServerPlan, 'drives'>, Pick<ServerOptions, 'parity'> {

@@ -52,7 +52,7 @@ export interface ConfigurationCheckDeps {
   readonly getAddressProblem: () => string | null;
   /** Returns why this node has given up joining a cluster, or null. */
   readonly getJoinFailure: () => string | null;
-  /** Returns why the cluster does not admit other nodes or postpones a rebalance. These are not logged here. */
+  /** Returns what prevents a join, a rebalance or a safe plain copy. These are not logged here. */
   readonly listObstacles: () => readonly string[];
   readonly conflicts: { readonly conflict: ClusterConflict | null };
   readonly profileUpgrade?: { describeConflict(): string | null } | undefined;

@@ -40,6 +40,8 @@ export interface CorruptNode {
   /** The seeds and, unless the node has moved, the member addresses from the last readable layout. */
   readonly addresses: readonly string[];
   readonly advertise: string;
+  /** Whether its directory is a plain copy. */
+  readonly isCopy?: boolean | undefined;
 }
 
 export type CorruptLogDecision =
@@ -72,7 +74,7 @@ export async function decideCorruptLogStartup(
       : layout === null
         ? NO_MEMBER_REACHABLE
         : (describeQuorumLoss(layout, node.nodeId, new Set(liveAddresses.keys())) ??
-          (await describeIndexGaps(deps, options, layout, node.nodeId, liveAddresses)));
+          (await describeIndexGaps(deps, options, layout, node, liveAddresses)));
     // A moved node may be a copy, and the addresses in the layout may then lead to the original cluster. A removed node
     // cannot tell, so it counts as moved.
     const hasMoved = layout !== null && (hasNodeMoved(layout, node.nodeId, node.advertise) ?? true);
@@ -112,7 +114,7 @@ async function describeIndexGaps(
   { caller }: CorruptLogStartupDeps,
   { callTimeoutMs }: CorruptLogStartupOptions,
   layout: Layout,
-  self: NodeId,
+  { nodeId: self, isCopy }: CorruptNode,
   liveAddresses: ReadonlyMap<NodeId, string>,
 ): Promise<string | null> {
   const intact = new Set<NodeId>();
@@ -121,7 +123,9 @@ async function describeIndexGaps(
     [...liveAddresses].map(async ([nodeId, advertise]) => {
       const outcome = await caller.call<'report'>({ nodeId: null, advertise }, request, callTimeoutMs);
       const report = getReply(outcome, 'report-reply')?.report;
-      if (report !== undefined && report.hasIndexGap !== true) intact.add(nodeId);
+      // The peers of a copy may be copies that have yet to be rejected too (R16).
+      const mayBeRolledBack = isCopy === true && report?.isServing !== true;
+      if (report !== undefined && report.hasIndexGap !== true && !mayBeRolledBack) intact.add(nodeId);
     }),
   );
   return describeQuorumLoss(layout, self, intact) === null ? null : 'a peer has a damaged index, or does not report';

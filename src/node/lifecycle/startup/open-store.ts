@@ -66,17 +66,23 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
     const store = requireOpened(outcome, directory);
     if (context.options.versions.max < getMinVersion(store.node.layout()))
       await rejectProtocolMax(store, context.options);
+    if (store.isCopy && findPendingRestore(store, context.options) === null)
+      log.warn('Starting on a copy of a running node', { detail: describeCopy(context) });
     const isRolledBack = store.node.rolledBackAfter !== null && findPendingRestore(store, context.options) === null;
     return await (isRolledBack ? replaceRolledBackStore(context, store) : waitForPromiseCeiling(store, clock));
   }
   counters.corruptions.add(1, { stage: 'startup' });
   const corruption = `${outcome.file} at offset ${outcome.offset}: ${outcome.detail}`;
-  log.error('Stored data is corrupt; checking whether the cluster has a quorum without this node', {
-    directory,
-    detail: corruption,
-  });
+  const isCopy = outcome.isCopy === true;
+  if (isCopy) log.error('The data directory is an incomplete copy', { detail: describeCopy(context), corruption });
+  else
+    log.error('Stored data is corrupt; checking whether the cluster has a quorum without this node', {
+      directory,
+      detail: corruption,
+    });
   const decision = await queryCluster(context, outcome);
   if (decision.kind !== 'replace-identity') {
+    if (isCopy) throw new DhtError('DHT_ERR_DATA_DAMAGED', describeCopy(context));
     const salvage = `"dht salvage --data-dir ${quoteArgument(directory)} --dry-run"`;
     const advice =
       decision.kind === 'alone'
@@ -92,6 +98,15 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   return requireOpened(await open(context), directory);
 }
 
+function describeCopy({ directory, options }: OpenStoreContext): string {
+  const { hostVolumes = [] } = options;
+  const paths = (hostVolumes.length > 0 ? hostVolumes : [directory]).map(quoteArgument).join(' ');
+  return (
+    `${directory} is a file copy of a running or crashed node, made without "dht backup". To repair it, stop dht and ` +
+    `run "dht salvage --data-dir ${paths}". See docs/operations/backup.md#plain-copies`
+  );
+}
+
 /** Waits without a limit. Exiting would cause a crash loop, whose backoff delays the start once the lock is free. */
 async function openWhenUnlocked(context: OpenStoreContext): Promise<OpenOutcome> {
   for (;;) {
@@ -105,9 +120,10 @@ async function openWhenUnlocked(context: OpenStoreContext): Promise<OpenOutcome>
 /** Rejoins empty only if the cluster has a quorum without this node, which it lacks after a mass rollback. */
 async function replaceRolledBackStore(context: OpenStoreContext, store: LocalStore): Promise<LocalStore> {
   const { deps, directory, disk } = context;
-  const addresses = store.node.memberAddresses;
+  const [addresses, isCopy] = [store.node.memberAddresses, store.isCopy];
   await store.close();
-  const decision = await queryCluster(context, { nodeId: store.node.nodeId, addresses });
+  const decision = await queryCluster(context, { nodeId: store.node.nodeId, addresses, isCopy });
+  if (decision.kind !== 'replace-identity' && isCopy) throw new DhtError('DHT_ERR_ROLLED_BACK', describeCopy(context));
   if (decision.kind !== 'replace-identity')
     throw new DhtError(
       'DHT_ERR_ROLLED_BACK',
@@ -250,7 +266,7 @@ function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
 /** Queries the other members under a temporary node ID, because the old ID must never be used again. */
 async function queryCluster(
   { deps, options, address, meters }: OpenStoreContext,
-  corruptStore: { readonly nodeId: NodeId | null; readonly addresses: readonly string[] },
+  corruptStore: { readonly nodeId: NodeId | null; readonly addresses: readonly string[]; readonly isCopy?: boolean },
 ): Promise<CorruptLogDecision> {
   const { clock, random } = deps;
   const { tuning } = options;
@@ -280,6 +296,7 @@ async function queryCluster(
     nodeId: corruptStore.nodeId,
     addresses,
     advertise,
+    isCopy: corruptStore.isCopy,
   });
   await caller.stop();
   return decision;

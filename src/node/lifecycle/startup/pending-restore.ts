@@ -14,9 +14,9 @@ export function findUnfinishedRestore(store: LocalStore): RecoveryRecord | null 
 export function findPendingRestore(store: LocalStore, { restore }: Pick<NodeOptions, 'restore'>): string | null {
   const layout = store.node.layout();
   if (layout === null) return null;
-  const requested = restore?.id ?? null;
-  if (requested !== null && findRestore(layout, requested) === null && store.node.rolledBackAfter !== requested)
-    return requested;
+  for (const requested of [restore?.id, store.identity.current.restoreId])
+    if (requested !== undefined && findRestore(layout, requested) === null && store.node.rolledBackAfter !== requested)
+      return requested;
   const progress = store.node.restoreProgress;
   if (progress === null || progress.stage === 'running' || store.node.rolledBackAfter === progress.id) return null;
   return findUnfinishedRestore(store) === null ? null : progress.id;

@@ -85,7 +85,7 @@ export function toReadOnlyDisk(disk: Disk, corrections: Corrections): Disk {
     // Recovery opens log segments for update, because a node later appends to them.
     open: async (path, mode) => (mode === 'create' ? reject() : wrap(path, await disk.open(path, 'read'))),
     readFile: reject,
-    getFileId: (path) => disk.getFileId(path),
+    getFileId: (path, scope) => disk.getFileId(path, scope),
     getSpace: (path) => disk.getSpace(path),
     makeDirectory: reject,
     rename: reject,

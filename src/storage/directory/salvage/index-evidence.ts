@@ -93,8 +93,9 @@ export class IndexEvidence {
   readonly #remains: TableRemains;
   readonly #views: readonly [byKey: EntryView, byName: EntryView];
 
-  static async open(deps: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<IndexEvidence> {
-    const remains = await TableRemains.open(deps, buildTableOptions(options.directory, options.salt, options));
+  /** @param saved - See `TableRemains.open`. */
+  static async open(deps: StoreRecoveryDeps, options: StoreRecoveryOptions, saved?: Buffer): Promise<IndexEvidence> {
+    const remains = await TableRemains.open(deps, buildTableOptions(options.directory, options.salt, options), saved);
     const checkpoint = await findCheckpoint(deps, options, remains).finally(() => remains.close());
     return new IndexEvidence(deps, options.keyBits, remains, checkpoint);
   }

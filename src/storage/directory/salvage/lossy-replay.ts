@@ -6,7 +6,9 @@
  * A key whose latest change is known to be damaged becomes a lost record, so that its older value is never served. A
  * *gap* is a part of the log that could have held any change: every key last written before it may be outdated.
  *
- * Source: protocol#salvage.
+ * An anchor stands in for a checkpoint that is incomplete, as in a plain copy, and a summary for a deleted segment.
+ *
+ * Source: protocol#salvage, protocol#plain-copies.
  */
 import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT } from '../../../common/domain/registers/ballot.ts';
 import { computeObjectKey } from '../../../common/domain/cluster/hasher.ts';
@@ -30,11 +32,15 @@ import {
   type StoreRecoveryOptions,
 } from '../store-recovery.ts';
 import { keyToBucket } from '../../index/bucket-table.ts';
+import { getIndexDirectory } from '../../index/index-tables.ts';
 import type { StoreState } from '../../index/store-state.ts';
 import { measureSegmentUsage } from '../../maintenance/segment-usage.ts';
 import { NO_BYTES } from '../../tables/key-buffer.ts';
+import { listIncompleteFiles } from '../../tables/manifest-copies.ts';
+import { readRetention, type Anchor } from '../retention-file.ts';
 import { IndexEvidence } from './index-evidence.ts';
 import { openSegments, type ScannedBatch } from './segment-scan.ts';
+import { readSummary, type SegmentSummary } from './segment-summary.ts';
 
 export interface SalvagedLog {
   readonly state: StoreState;
@@ -63,9 +69,10 @@ export async function replayLossily(
   options: StoreRecoveryOptions,
   written: LogSegments | null,
 ): Promise<SalvagedLog> {
-  const base = await loadUsableBase(deps, options, written);
+  const { base, anchor } = await loadUsableBase(deps, options, written);
   try {
-    return await replayFrom(base, deps, options);
+    // A copy may have read the durable position after the log.
+    return await replayFrom(base, deps, options.isCopy === true ? { ...options, minEnd: 0 } : options, anchor);
   } catch (error) {
     await base.state.index.tables.close();
     throw error;
@@ -86,30 +93,50 @@ async function loadUsableBase(
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
   written: LogSegments | null,
-): Promise<ReplayBase> {
+): Promise<{ readonly base: ReplayBase; readonly anchor?: Anchor | undefined }> {
   const base = await loadReplayBase(deps, options);
   assert(base.kind === 'loaded', 'the format must have been checked');
-  if (base.builder !== null || (await isIndexUsable(base.state, written))) return base;
+  if (base.builder === null && (await isIndexUsable(base.state, written))) return { base };
+  const anchor = await selectAnchor(deps, options, base, written?.all().at(-1)?.end ?? 0);
+  if (base.builder !== null) return { base, anchor };
   await base.state.index.tables.close();
   deps.log.warn('The index is incomplete or does not match the log; replaying the whole log', {
     directory: options.directory,
   });
-  return { kind: 'loaded', ...createTables(deps, options, true), start: null, corruption: null };
+  return { base: { kind: 'loaded', ...createTables(deps, options, true), start: null, corruption: null }, anchor };
+}
+
+/** Returns the newest anchor that the log has reached, unless the last checkpoint is complete and can serve instead. */
+async function selectAnchor(
+  { disk }: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+  { start, state }: ReplayBase,
+  logEnd: number,
+): Promise<Anchor | undefined> {
+  const [directory, { manifestBytes }] = [getIndexDirectory(options.directory), state.index.tables];
+  const isReached = start !== null && start.position <= logEnd;
+  const missing = await listIncompleteFiles(disk, directory, manifestBytes, options.salt);
+  if (isReached && missing.length === 0) return undefined;
+  const { anchors } = await readRetention(disk, options);
+  // The last segment may be a summary, which `logEnd` omits.
+  return anchors.findLast(({ position }) => position <= logEnd) ?? anchors[0];
 }
 
 async function replayFrom(
   { state, start, builder }: ReplayBase,
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
+  anchor?: Anchor,
 ): Promise<SalvagedLog> {
   const position = start?.position ?? 0;
   const segments = await locateSegments(deps, options);
-  let evidence = start === null ? await IndexEvidence.open(deps, options) : null;
+  const saved = anchor?.manifest;
+  let evidence = start === null && saved !== null ? await IndexEvidence.open(deps, options, saved) : null;
+  const basePosition = evidence?.checkpoint?.position ?? position;
   const checkpointAt = evidence?.checkpoint?.position ?? Infinity;
   const minEnd = Math.max(options.minEnd, (await evidence?.findMinLogEnd()) ?? 0);
-  // If both the segments and the durable position end before the checkpoint, nothing tells how far the log went on.
-  const knownEnd = Math.max(options.minEnd, segments.all().at(-1)?.end ?? 0);
-  const isEndUnknown = segments.all().length === 0 || knownEnd < (evidence?.checkpoint?.position ?? position);
+  let knownEnd = Math.max(options.minEnd, segments.all().at(-1)?.end ?? 0);
+  let isEmpty = segments.all().length === 0;
   const replay = new LossyReplay(deps.clock.monotonicNow(), options.keyBits, state, position, checkpointAt);
   const pace = (): Promise<void> | null => builder?.pace() ?? null;
   const read = (at: number, length: number): Promise<Buffer> => readSurvivingBytes(segments, at, length);
@@ -133,11 +160,19 @@ async function replayFrom(
     // A later batch shows by its position whether anything is missing before it.
     last = scan;
     await scan.file.close();
+    const summary = scan.position === null ? await readSummary(deps.disk, scan.path, options.salt) : null;
+    if (summary !== null && summary.end >= basePosition) {
+      await correctIfDue(scan.path, summary.end);
+      await replay.applySummary(scan.path, summary, pace);
+      [scan.hasDamagedTail, isEmpty, knownEnd] = [false, false, Math.max(knownEnd, summary.end)];
+    }
     if (scan.position === null) continue;
     await correctIfDue(scan.path, scan.position);
     await replay.skipTo(scan.path, scan.position);
   }
   if (checkpointAt < Infinity) await correctIfDue(last.path, checkpointAt);
+  // If both the segments and the durable position end before the checkpoint, nothing tells how far the log went on.
+  const isEndUnknown = isEmpty || knownEnd < basePosition;
   if (last.hasDamagedTail || isEndUnknown || replay.position < minEnd) await replay.skipTail(last.path);
   await correctIfDue(last.path, Infinity);
   return {
@@ -242,6 +277,23 @@ class LossyReplay {
     await this.skipTo(file, batch.end);
     // No file is deleted here, so the list would only grow.
     this.#state.takeUnreferenced();
+  }
+
+  /** An object's record becomes unreadable, unless the state has a copy from before it was moved. */
+  async applySummary(file: string, summary: SegmentSummary, pace: () => Promise<void> | null): Promise<void> {
+    const state = this.#state;
+    this.forgetPromises();
+    await this.skipTo(file, summary.position);
+    this.#allSkipped.push({ file, position: this.position, bytes: summary.end - this.position, isGap: false });
+    for (const record of summary.listRecords(this.position)) {
+      await state.index.hold(listRecordKeys(record), () => {
+        if (record.kind === 'move-record' && state.isAcceptedAt(record.key, record.ballot)) return;
+        state.apply(this.#adaptMove(record), NOWHERE, 0, this.#now);
+      });
+      state.takeUnreferenced();
+      await pace();
+    }
+    this.position = summary.end;
   }
 
   async skipTo(file: string, position: number): Promise<void> {

@@ -42,6 +42,8 @@ export interface LogLocation {
   readonly salt: Buffer;
   /** The log is known to have been durable up to this position. */
   readonly minEnd: number;
+  /** Whether the directory is a plain copy of a running node. */
+  readonly isCopy?: boolean;
 }
 
 const failWithEio = (): Promise<never> => Promise.reject(Object.assign(new Error('unreadable file'), { code: 'EIO' }));
@@ -118,8 +120,12 @@ export class SegmentScan {
   async *readBatches(from: number): AsyncGenerator<ScannedBatch, void> {
     const source = this.#source;
     let offset = SEGMENT_HEADER_BYTES + Math.max(0, from - (this.position ?? from));
+    let isIntact = true;
     while (this.position !== null) {
       const at = offset;
+      // The copy has read preallocated zeros, and the log has then overtaken it. Only the prefix is a consistent state.
+      const mayEndHere = this.#log.isCopy === true && this.#isLast && isIntact;
+      if (mayEndHere && isZeros(await source.read(at, BATCH_MAGIC.length)) && !source.isUnreadableFrom(at)) return;
       const header = await this.#readHeader(at, BATCH_HEADER_BYTES, (bytes) =>
         this.#checkPosition(parseBatchHeader(bytes, 0, this.#log.salt), at),
       );
@@ -127,12 +133,14 @@ export class SegmentScan {
         const next = await this.#findNextBatch(at + 1);
         if (next === null) break;
         offset = next;
+        isIntact = false;
         continue;
       }
       const payloadAt = at + BATCH_HEADER_BYTES;
       const batch = parseDamagedBatch(Buffer.from(await source.read(payloadAt, header.payloadBytes)), header.count);
       offset = payloadAt + header.payloadBytes;
       if (batch.firstDamage !== null && (await this.#isTorn(at))) return;
+      isIntact &&= batch.firstDamage === null;
       yield { ...batch, position: header.position, end: this.#toPosition(offset), payloadAt };
     }
     this.hasDamagedTail = !(await this.#isBlankFrom(offset)) && !(await this.#isTorn(offset));

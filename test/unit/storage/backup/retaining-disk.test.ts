@@ -1,4 +1,5 @@
 import { expect, test } from '@jest/globals';
+import { selectDataFiles } from '../../../../src/storage/backup/local-backup.ts';
 import { RetainingDisk } from '../../../../src/storage/backup/retaining-disk.ts';
 import { createTestDisk } from '../test-disk.ts';
 
@@ -9,12 +10,12 @@ const OTHER = `${DIRECTORY}/bodies/ab/other`;
 /** Returns a retaining disk on which each file contains its own path. */
 async function createDisk(...paths: readonly string[]) {
   const volume = createTestDisk('retaining');
-  const disk = new RetainingDisk(volume.boot(), DIRECTORY);
+  const disk = new RetainingDisk(volume.boot());
   for (const path of paths) {
     await disk.makeDirectory(path.slice(0, path.lastIndexOf('/')));
     await (await disk.open(path, 'create')).write(0, [Buffer.from(path)]);
   }
-  disk.isRetaining = true;
+  disk.retains = selectDataFiles(DIRECTORY);
   return { disk, volume, listFiles: () => volume.files().map(([path]) => path) };
 }
 
@@ -38,7 +39,7 @@ test.each([
 
 test('removes files at once outside a backup', async () => {
   const { disk, listFiles } = await createDisk(BODY);
-  disk.isRetaining = false;
+  disk.retains = null;
   await disk.remove(BODY);
   expect(listFiles()).toEqual([]);
 });
@@ -88,7 +89,7 @@ test('a file stays retained until its release succeeds', async () => {
 test('a removal that overlaps with the end of the backup leaves no file behind', async () => {
   const { disk, listFiles } = await createDisk(BODY);
   const removal = disk.remove(BODY);
-  disk.isRetaining = false;
+  disk.retains = null;
   await removal;
   expect(listFiles()).toEqual([]);
 });

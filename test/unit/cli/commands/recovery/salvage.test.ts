@@ -16,7 +16,7 @@ const run = (...args: string[]): Promise<string[]> => runWith(FINDINGS, ...args)
 
 async function runWith(findings: readonly SalvageFinding[], ...args: string[]): Promise<string[]> {
   const adapters = new FakeAdapters();
-  const salvage: Salvage = async function* (directory, { onFinding }) {
+  const salvage: Salvage = async function* ([directory = ''], { onFinding }) {
     findings.forEach(onFinding);
     yield await Promise.resolve({
       directory,

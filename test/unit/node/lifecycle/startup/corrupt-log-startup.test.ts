@@ -16,6 +16,7 @@ const LAYOUT = buildStableLayout(MEMBERS, { epoch: 9 });
 async function decideStartup(
   layoutsByPeer: Readonly<Record<string, Layout | null>>,
   peers = MEMBERS.slice(1),
+  { isCopy = false, isServing = false } = {},
 ): Promise<CorruptLogDecision> {
   const clock = createTestClock();
   const caller = {
@@ -23,7 +24,8 @@ async function decideStartup(
       const label = advertise.split(':')[0] ?? '';
       const layout = layoutsByPeer[label];
       if (layout === undefined) return Promise.resolve({ kind: 'not-sent', detail: 'connection refused' });
-      const reply = kind === 'report' ? { kind: 'report-reply', report: {} } : { kind: 'layout-reply', layout };
+      const reply =
+        kind === 'report' ? { kind: 'report-reply', report: { isServing } } : { kind: 'layout-reply', layout };
       return Promise.resolve({ kind: 'reply', from: toSortableNodeId(label), reply });
     },
   } as unknown as PeerCaller;
@@ -33,6 +35,7 @@ async function decideStartup(
     nodeId: toSortableNodeId('a'),
     advertise: MEMBERS[0]?.advertise ?? '',
     addresses,
+    isCopy,
   });
   let isDecided = false;
   void decision.then(() => (isDecided = true));
@@ -56,6 +59,14 @@ test('keeps its identity while the cluster may need its data', async () => {
     detail: expect.stringContaining('down: ') as unknown,
   });
   expect(await decideStartup({})).toEqual({ kind: 'blocked', detail: 'no cluster member is reachable' });
+});
+
+test.each([
+  [false, 'blocked'],
+  [true, 'replace-identity'],
+])('a plain copy relies only on peers that are serving: %s', async (isServing, kind) => {
+  const decision = await decideStartup({ b: LAYOUT, c: LAYOUT, d: LAYOUT }, undefined, { isCopy: true, isServing });
+  expect(decision.kind).toBe(kind);
 });
 
 test('does not wait for other members if it knows none', async () => {

@@ -83,6 +83,13 @@ export function mount(
   return disk;
 }
 
+/** Like `mount`, but the file `origin` gets another ID than on a new disk, as in a file copy. */
+export function mountCopy(files: Files, damage: (copies: Map<string, Buffer>) => unknown = () => undefined): SimDisk {
+  const disk = mount(files, damage);
+  for (const [path] of disk.files()) if (!path.endsWith('/origin')) disk.getFileId(path);
+  return disk;
+}
+
 let runs = 0;
 
 export async function salvage(disk: SimDisk, isDryRun = false, extraDeps: Partial<SalvageDeps> = {}) {
