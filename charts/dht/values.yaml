@@ -516,10 +516,10 @@ metrics:
   # -- Exports per-peer suspicion level and last contact time. The series count is quadratic in the cluster size.
   perPeer: false
   # -- Names this many buckets of each ranking even without credentials, to anyone who can reach the admin port. With 0,
-  # only the monitors see names, 20 of each.
+  # only a scrape with the token of `metrics.tokenSecret` sees names, 20 of each.
   buckets: 0
   # -- Secret with a `token` of at least 32 characters, with which a scrape sees bucket names. A monitor in another
-  # namespace needs a copy there. If empty, a monitor in the release namespace gets a generated token.
+  # namespace needs a copy there. If empty, the monitors send no token, and every alert still fires.
   tokenSecret: ""
   podMonitor:
     # -- Creates a Prometheus Operator PodMonitor.

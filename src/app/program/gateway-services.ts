@@ -491,7 +491,7 @@ function createMonitoringServices(
 }
 
 function registerBucketMetrics(context: ServiceContext, { buckets }: ObjectModel): BucketTraffic {
-  const { settings, deps, clock, registers, localReplica } = context;
+  const { settings, deps, clock, registers, localReplica, standby } = context;
   const isPublic = settings.metricsBuckets > 0;
   const count = isPublic ? settings.metricsBuckets : DEFAULT_NAMED_BUCKETS;
   const meter: Pick<Meter, 'gauge' | 'onScrape'> = {
@@ -501,7 +501,7 @@ function registerBucketMetrics(context: ServiceContext, { buckets }: ObjectModel
   const isKnown = (name: string): boolean => buckets.findLastKnown(name) !== undefined;
   const traffic = new BucketTraffic({ clock, meter, isKnown }, count);
   new BucketMetrics(
-    { registers, localReplica, clock, meter, buckets, listBusiest: () => traffic.listBusiest() },
+    { registers, localReplica, standby, clock, meter, buckets, listBusiest: () => traffic.listBusiest() },
     count,
   );
   return traffic;
