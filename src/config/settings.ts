@@ -335,8 +335,8 @@ export const settingsSchema = z.object({
   }),
   webhooks: setting(matching('JSON', /^\s*\[.*\]\s*$/s, 'a JSON array'), null, {
     help:
-      'Webhooks for bucket notifications: a JSON array of {"name", "endpoint", "authToken", "ca"}, of which the last ' +
-      'two are optional. Use the same value on all nodes.',
+      'Webhooks for bucket notifications: a JSON array of {"name", "endpoint", "authToken", "ca", "timeoutSeconds"}, ' +
+      'of which the last three are optional. Use the same value on all nodes.',
     isEnvironmentOnly: true,
   }),
   webhooksFile: setting(FILE, null, { help: 'File of further webhooks, in the format of DHT_WEBHOOKS.' }),
