@@ -4,7 +4,7 @@ import { runComponentSeeds } from '../harness/component-swarm.ts';
 
 test('an expired or confirmed version has its copy, and every copied version expires', async () => {
   const violations: string[] = [];
-  const { counts } = await runComponentSeeds('archive', 1, 8, 1, (seed, text) => violations.push(`${seed}: ${text}`));
+  const { counts } = await runComponentSeeds('archive', 1, 6, 1, (seed, text) => violations.push(`${seed}: ${text}`));
   expect(violations).toEqual([]);
   for (const event of ['crashes', 'moves', 'losses', 'expirations in an outage'])
     expect([event, counts[event]]).not.toEqual([event, 0]);

@@ -120,8 +120,8 @@ class ArchiveRun {
     else if (kind === 'crash') this.#crash();
     else if (kind === 'rejection') this.#rejectedKey = key;
     else if (this.#isDown) this.#isDown = false;
-    else if (kind === 'outage') await this.#startOutage();
-    else if (kind === 'loss') await this.#loseCopy(key);
+    else if (kind === 'outage') await this.#startOutage(key, text);
+    else if (kind === 'loss') await this.#loseCopy(key, text);
     else await this.#moveTarget();
   }
 
@@ -167,6 +167,12 @@ class ArchiveRun {
     this.#objects.set(key, text);
   }
 
+  /** The object is usually confirmed afterward, but not yet due. */
+  async #putAndWait(key: string, text: string): Promise<void> {
+    await this.#put(key, text);
+    await this.#sim.clock.sleep(DAY_MS / 2);
+  }
+
   async #addTarget(): Promise<void> {
     const host = `target-${this.#targets.size}`;
     this.#target = new OffsiteTarget();
@@ -184,7 +190,8 @@ class ArchiveRun {
     this.counts.moves++;
   }
 
-  async #startOutage(): Promise<void> {
+  async #startOutage(key: string, text: string): Promise<void> {
+    await this.#putAndWait(key, text);
     this.#isDown = true;
     const confirmed = await this.#checkCopies();
     await this.#sim.clock.sleep(MAX_EXPIRY_MS);
@@ -195,8 +202,9 @@ class ArchiveRun {
   }
 
   /** Nothing can protect an object that expires before the verification reaches it. */
-  async #loseCopy(key: string): Promise<void> {
+  async #loseCopy(key: string, text: string): Promise<void> {
     const { model, replication } = this.#process;
+    await this.#putAndWait(key, text);
     // A delivery in flight may have seen the copy, and confirm it after the verification.
     if (!(await this.#checkCopies()).includes(key)) return;
     this.#target.copies.delete(key);
