@@ -1,5 +1,5 @@
 /** Converts request headers to stored object metadata, and stored metadata to response headers. */
-import { MAX_META_BYTES, MAX_META_ENTRIES } from '../../common/domain/limits.ts';
+import { MAX_META_BYTES } from '../../common/domain/limits.ts';
 import type { Meta } from '../../common/domain/registers/object-operation.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
@@ -16,6 +16,7 @@ import type {
   StoredHeaderName,
   Tags,
 } from '../../model/records/object-version.ts';
+import { findMetadataProblem, measureUserMetadata } from '../../model/records/object-limits.ts';
 import { NULL_VERSION_ID } from '../../model/records/seq.ts';
 import { HEADER_VALUE } from '../http/request/header-values.ts';
 import { formatHttpDate } from '../http/request/http-date.ts';
@@ -93,19 +94,12 @@ function parseStoredHeaders(request: ObjectHeaderSource): ObjectMetadata['header
 /** @throws S3Error MetadataTooLarge. */
 function parseUserMetadata({ headers }: ObjectHeaderSource): Meta {
   const meta: [string, string][] = [];
-  let byteCount = 0;
-  for (const name in headers) {
-    if (!name.startsWith(META_PREFIX)) continue;
-    const field = name.slice(META_PREFIX.length);
-    const value = String(headers[name]);
-    byteCount += field.length + value.length;
-    meta.push([field, value]);
-  }
-  if (meta.length > MAX_META_ENTRIES)
-    throw new S3Error('MetadataTooLarge', `An object can have at most ${MAX_META_ENTRIES} metadata entries.`);
-  if (byteCount > MAX_META_BYTES)
-    throw new S3Error('MetadataTooLarge', 'Your metadata headers exceed the maximum allowed metadata size.', {
-      details: { Size: String(byteCount), MaxSizeAllowed: String(MAX_META_BYTES) },
+  for (const name in headers)
+    if (name.startsWith(META_PREFIX)) meta.push([name.slice(META_PREFIX.length), String(headers[name])]);
+  const problem = findMetadataProblem(meta);
+  if (problem !== null)
+    throw new S3Error('MetadataTooLarge', problem, {
+      details: { Size: String(measureUserMetadata(meta)), MaxSizeAllowed: String(MAX_META_BYTES) },
     });
   return meta;
 }

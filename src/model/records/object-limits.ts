@@ -21,10 +21,14 @@ export function findTagProblem(tags: Tags, maxCount = MAX_OBJECT_TAGS): string |
   return null;
 }
 
+export function measureUserMetadata(meta: Meta): number {
+  return meta.reduce((sum, [name, value]) => sum + name.length + value.length, 0);
+}
+
 /** Returns why the user metadata is too large, or null. */
 export function findMetadataProblem(meta: Meta): string | null {
   if (meta.length > MAX_META_ENTRIES) return `An object can have at most ${MAX_META_ENTRIES} metadata entries.`;
-  const byteCount = meta.reduce((sum, [name, value]) => sum + name.length + value.length, 0);
+  const byteCount = measureUserMetadata(meta);
   return byteCount > MAX_META_BYTES
     ? `The metadata's names and values total ${byteCount} bytes (limit ${MAX_META_BYTES}).`
     : null;

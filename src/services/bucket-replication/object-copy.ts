@@ -1,6 +1,7 @@
 /** What the copy of an object looks like at the target, and how to recognize it. Pure. */
 import { getBallotWallMs, parseBallot } from '../../common/domain/registers/ballot.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
+import { hasReplicationMarker } from '../../common/domain/http/replication-marker.ts';
 import { hasDotSegment } from '../../common/domain/http/url-path.ts';
 import type { HttpClientResponse } from '../../common/ports/http-client.ts';
 import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
@@ -142,7 +143,7 @@ export function buildCopyHeaders(bucket: Bucket, version: ObjectVersion): Fields
 
 /** A copy that the target has encrypted itself stays encrypted. */
 export function parseEncryption(copy: TargetHeaders): ManagedKey | null {
-  const keyId = copy.get(KMS_KEY_HEADER);
+  const keyId = hasReplicationMarker(copy) ? copy.get(KMS_KEY_HEADER) : undefined;
   if (keyId !== undefined) return { kind: 'sse-kms', keyId: decodeHeader(keyId) };
   return copy.has(SSE_HEADER) ? { kind: 'sse-s3' } : null;
 }

@@ -342,6 +342,7 @@ describe('a restore of what another writer has stored at the target', () => {
     const user = new Map([
       ['dht-carried', encodeCarried([['content-type', 'text/html']])],
       ['dht-expires', 'never'],
+      ['dht-kms-key', 'mine'],
       ['dht-source', 'camera'],
     ]);
     const headers = Object.fromEntries([...user].map(([name, value]) => [`x-amz-meta-${name}`, value]));
