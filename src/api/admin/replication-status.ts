@@ -52,6 +52,7 @@ export function createReplicationStatus(
       objects: copy.objects,
       pending: copy.pending,
       gaps: copy.gaps,
+      waiting: Object.values(copy.waitCounts).reduce((sum, count) => sum + count, 0),
       bucket: showsNames ? copy.bucket : null,
       examples: showsKeys ? copy.examples : [],
     }));

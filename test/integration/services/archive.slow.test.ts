@@ -359,6 +359,8 @@ test('the status and the metric count the objects that wait, by cause', async ()
     `${prefix} 2 objects encrypted with SSE-C`,
     `${prefix} 1 object rejected by the target`,
   ]);
+  const status = await createReplicationStatus(source.store, new NodeClock())({ showsNames: true });
+  expect(status.offsiteCopies).toMatchObject([{ bucket: 'data', waiting: 5 }]);
   expect((await readWaitWarnings(false)).join()).not.toContain('data');
   intercept = PASS;
   await deliver();

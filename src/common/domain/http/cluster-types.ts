@@ -259,6 +259,7 @@ export const ringSchema = z.object({
         objects: int.describe('The number of objects that it compared.'),
         pending: int.describe('Recent changes that had not reached the copy yet.'),
         gaps: int.describe('Objects that a restore would miss or get outdated.'),
+        waiting: int.optional().describe('Objects that are due to expire, but have no confirmed copy.'),
         examples: z.array(replicationDifferenceSchema).describe('Some of the gaps, if the caller is an administrator.'),
       }),
     )
