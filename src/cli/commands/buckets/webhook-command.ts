@@ -39,7 +39,7 @@ export function registerWebhookCommand(program: Command, context: CommandContext
   webhook
     .command('add <name> <url>')
     .description('register a URL to which bucket owners can send events')
-    .option('--auth-token-file <file>', 'file containing the bearer token that the receiver expects')
+    .option('--auth-token-file <file>', 'file containing a bearer token, or "Basic" and the encoded credentials')
     .option('--webhook-ca-file <file>', "PEM file of the authority that signed the receiver's certificate")
     .option(
       '--response-timeout <seconds>',

@@ -407,7 +407,7 @@ function formatCoding(coding: CodingJson): string[] {
     const target = code === 'none' ? 'copies' : code;
     lines.push(`Recoding to ${target}: ${formatPercent(recoding.progress)} done, ${remaining} remaining.`);
   }
-  if (unsweptBytes > 0) lines.push(`Unreferenced shards: ${formatBytes(unsweptBytes)} awaiting the sweeper.`);
+  if (unsweptBytes > 0) lines.push(`Unreferenced shards: ${formatBytes(unsweptBytes)} awaiting garbage collection.`);
   return lines;
 }
 

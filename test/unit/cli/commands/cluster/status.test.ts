@@ -78,7 +78,7 @@ test('dht status shows the code, the tolerance and the pending shard work', asyn
       'Missing shards: about 7 objects affected.\n' +
       'Rebuilding: 5 shards and 500 B remaining, about 9 s.\n' +
       'Recoding to 4+2: 25.0% done, 3 objects and 300 B remaining.\n' +
-      'Unreferenced shards: 100 B awaiting the sweeper.\n',
+      'Unreferenced shards: 100 B awaiting garbage collection.\n',
   );
 });
 
