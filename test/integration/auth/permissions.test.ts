@@ -116,9 +116,9 @@ const OPERATION_CASES = S3_OPERATIONS.flatMap(({ name, route, handler }): (reado
   return [[`${name} (${handler.action})`, { method, target, permission: getRequiredPermission(handler.action) }]];
 });
 
-const createForm = (): FormData => {
+const createForm = (key?: string): FormData => {
   const fields = new FormData();
-  fields.set('key', 'b.txt');
+  if (key !== undefined) fields.set('key', key);
   fields.set('file', new Blob(['b']), 'b.txt');
   return fields;
 };
@@ -128,7 +128,10 @@ describe.each<readonly [string, Case]>([
   ...OPERATION_CASES,
   ['GET a version', { method: 'GET', target: () => '/photos/a.txt?versionId=null', permission: 'read' }],
   ['DELETE a version', { method: 'DELETE', target: () => '/photos/a.txt?versionId=null', permission: 'delete' }],
-  ['POST a form', { method: 'POST', target: () => '/photos', permission: 'write', init: { body: createForm() } }],
+  [
+    'POST a form',
+    { method: 'POST', target: () => '/photos', permission: 'write', init: { body: createForm('b.txt') } },
+  ],
   ['GET /v1 object', { method: 'GET', target: objectPath, permission: 'read' }],
   ['HEAD /v1 object', { method: 'HEAD', target: objectPath, permission: 'read' }],
   ['PUT /v1 object', { method: 'PUT', target: objectPath, permission: 'write', init: { body: 'x' } }],
