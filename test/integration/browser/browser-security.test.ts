@@ -81,13 +81,12 @@ describe('stored XSS protection', () => {
     );
   });
 
-  test('an upload cannot set response headers other than its user metadata', async () => {
+  test('an upload cannot set response headers other than those that S3 stores', async () => {
     const injectedHeaders = [
       'refresh',
       'link',
       'set-cookie',
       'service-worker-allowed',
-      'content-disposition',
       'location',
       'access-control-allow-origin',
       'clear-site-data',
