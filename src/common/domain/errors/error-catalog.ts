@@ -276,7 +276,8 @@ export const ERRORS = {
       'The node has exited and changed nothing. If only this volume was restored or damaged, start the other ' +
       'members, then restart this node. It checks that they can serve all data, sets its own data aside, and is ' +
       'refilled from them. If several volumes were, start every node with --restore ID, where ID is a name that you ' +
-      'have not used for a restore before. See docs/operations/snapshot-restore.md.',
+      'have not used for a restore before. See docs/operations/snapshot-restore.md. If they are a file copy of ' +
+      'running nodes, first run the "dht salvage" command that the start has logged.',
   },
   DHT_ERR_DATA_DIR_NEWER: {
     status: 500,
