@@ -3,7 +3,7 @@ import { SOLE_MEMBER_TICK_MS } from '../../../cluster/membership/membership-opti
 import { isFarAhead } from '../../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
-import { acceptsRepairs } from '../../../common/domain/drives/space-level.ts';
+import { acceptsRepairs, computeByteLevel, MIN_RESERVE_BYTES } from '../../../common/domain/drives/space-level.ts';
 import { alignDelay, type Timer } from '../../../common/ports/clock.ts';
 import { NO_CONFIRMED_TIME } from '../../../common/ports/cluster-time.ts';
 import type { DiskHealth } from '../../../rpc/protocol/message.ts';
@@ -168,10 +168,12 @@ export class NodeMonitor {
 
   #getDiskHealth(): DiskHealth {
     const { totalBytes, netFreeBytes, netLevel, lastRejection } = this.#components.store.space.view();
+    // On a small volume, body files have a higher floor than the reserve.
+    const fileLevel = computeByteLevel({ totalBytes, freeBytes: netFreeBytes, reserveBytes: MIN_RESERVE_BYTES });
     return {
       diskUsed: totalBytes === 0 ? 0 : 1 - netFreeBytes / totalBytes,
       // Peers delete the parts of deleted objects early for a node that is low (download-probe.ts).
-      space: netLevel === 'ample' && lastRejection !== null ? 'low' : netLevel,
+      space: netLevel === 'ample' && (fileLevel !== 'ample' || lastRejection !== null) ? 'low' : netLevel,
       isDiskSlow: this.#components.diskMonitor.isSlow,
     };
   }

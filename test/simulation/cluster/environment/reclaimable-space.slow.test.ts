@@ -2,6 +2,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { MIN_RESERVE_BYTES } from '../../../../src/common/domain/drives/space-level.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
+import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import { buildPut } from '../../../support/builders.ts';
@@ -106,6 +107,19 @@ describe('after scattered deletes of small objects', () => {
       await scenario.sim.waitUntil(() => stores.every(({ space }) => space.level === 'full'), 20_000, 1);
       expect(await scenario.uploadUntilStored()).toEqual(['DHT_ERR_OVERLOADED', 'stored']);
     });
+  });
+});
+
+test('small drives free the parts of deleted objects before they reject an upload', () => {
+  const scenario = new SpaceScenario('files');
+  return scenario.check(async (nodes) => {
+    const upload = { name: 'bucket/key', id: 'a', isSpread: false, isOverwritten: false };
+    const node = scenario.getInstance(scenario.first).service as DhtNode;
+    const probe = (): Promise<boolean> => node.confirmNoDownloads(upload);
+    expect(await probe()).toBe(false);
+    for (const each of nodes) limitVolume(each, each.disk.usedBytes() + MIN_RESERVE_BYTES + 2 ** 21, 1);
+    await scenario.sleep(20_000);
+    expect(await probe()).toBe(true);
   });
 });
 
