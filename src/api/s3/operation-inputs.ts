@@ -7,6 +7,7 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { S3Error } from '../http/errors/s3-error.ts';
+import { rejectMinioReplication } from './minio-replication.ts';
 import { isProtectionHeader } from './protection-headers.ts';
 
 export class InputSet {
@@ -95,7 +96,7 @@ export function selectInputs(
   operation: { readonly name: string; readonly isWrite: boolean; readonly inputs: InputSet },
   request: RequestInputs,
 ): RequestInputs {
-  rejectMinioReplication(operation, request);
+  rejectMinioReplication(operation, request.headers);
   const isSelected = (input: string, value: string): boolean => {
     if (isDefault(input, value, operation.isWrite, request)) return false;
     if (operation.inputs.has(input)) return true;
@@ -123,22 +124,6 @@ export function selectInputs(
   if (transferEncoding !== undefined && transferEncoding.toLowerCase() !== 'chunked')
     throw createUnsupportedHeaderError(operation.name, 'transfer-encoding');
   return { headers, query };
-}
-
-/**
- * MinIO replicates through private headers that dictate version IDs and dates, so each of its writes would fail. Before
- * it accepts a target, it reads the bucket's versioning state, and `mc replicate add` prints the error of that request.
- */
-function rejectMinioReplication(
-  { name, isWrite }: Parameters<typeof selectInputs>[0],
-  { headers }: RequestInputs,
-): void {
-  if ((isWrite || name === 'GetBucketVersioning') && headers['user-agent']?.includes('minio-replication-target/'))
-    throw new S3Error(
-      'NotImplemented',
-      'dht cannot be a target of MinIO\'s replication. Run "dht import" on a schedule to copy all versions, or ' +
-        '"mc mirror --watch --overwrite" to copy current objects continuously.',
-    );
 }
 
 /** Whether the request means the same without this input. */

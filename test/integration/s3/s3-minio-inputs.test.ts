@@ -585,8 +585,8 @@ describe('a bucket policy that is written for MinIO', () => {
 test("MinIO's replication is refused when it checks its target, and when it writes", async () => {
   const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
   const headers = { 'user-agent': 'MinIO (linux; amd64) minio-go/v7.0.83 minio-replication-target/RELEASE.2025-01-20' };
-  // The error of a HEAD request could not carry the advice.
-  await expectOk('HEAD', bucket, '', headers);
+  // MinIO reports any other error of its first check as an outage, which mc retries.
+  expect((await gateway.send('HEAD', bucket, { headers })).status).toBe(404);
   for (const [method, target] of [
     ['GET', '?versioning'],
     ['DELETE', '/a'],
@@ -594,4 +594,11 @@ test("MinIO's replication is refused when it checks its target, and when it writ
     const { status, text } = await gateway.send(method, bucket + target, { headers });
     expect([status, text]).toEqual([501, expect.stringContaining('mc mirror --watch')]);
   }
+});
+
+test("MinIO's batch replication is refused when it validates the job", async () => {
+  const bucket = await createBucket();
+  const headers = { 'user-agent': 'MinIO (linux; amd64) minio-go/v7.0.83 minio-batch-jobs/v1' };
+  const { status, text } = await gateway.send('GET', `${bucket}?versioning`, { headers });
+  expect([status, text]).toEqual([501, expect.stringMatching(/batch.*mc mirror/)]);
 });
