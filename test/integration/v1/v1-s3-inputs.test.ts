@@ -91,7 +91,7 @@ test.each(['if-match', 'if-none-match', 'if-unmodified-since'])('a JSON write re
 test.each(['cache-control', 'content-language', 'content-encoding', 'expires', 'if-none-match', 'x-dht-meta-a'])(
   'a form rejects %s, which only a PUT supports',
   async (name) => {
-    await expectRejected(postForm([file('new')], { [name]: VALUE }), name);
+    if (name !== 'content-language') await expectRejected(postForm([file('new')], { [name]: VALUE }), name);
     await expectRejected(postForm([field(name), file('new')]), name);
     await expectRejected(postForm([file('new', `${name}: ${VALUE}`)]), name);
   },
@@ -136,4 +136,26 @@ test('inputs that only authenticate or describe a request are accepted', async (
   );
   const parts = [field('comment'), file('browser', '', 'key')];
   expect((await postForm(parts, { 'cache-control': 'max-age=0' })).status).toBe(207);
+});
+
+test.each([
+  ['expires', '0'],
+  ['expires', '-1'],
+  ['expires', 'Sat, 01 Jan 2000 00:00:00 GMT'],
+  ['content-language', 'en-US'],
+  ['content-encoding', 'identity'],
+  ['content-disposition', 'form-data; name="file"'],
+  ['cache-control', 'no-store, no-transform, max-stale=0, post-check=0, pre-check=0'],
+])('a form accepts %s: %s, which describes the request', async (name, value) => {
+  expect((await postForm([file('described')], { [name]: value })).status).toBe(200);
+  expect((await gateway.send('HEAD', '/files/described')).headers[name]).not.toBe(value);
+});
+
+test.each([
+  ['expires', 'Fri, 01 Jan 2100 00:00:00 GMT'],
+  ['expires', '7'],
+  ['content-disposition', 'attachment'],
+  ['cache-control', 'no-cache, max-age=60'],
+])('a form rejects %s: %s, which is meant for its files', async (name, value) => {
+  await expectRejected(postForm([file('new')], { [name]: value }), name);
 });

@@ -18,15 +18,27 @@ const PUT_HEADERS = new InputSet([
 const PART_HEADERS = new InputSet(['content-disposition', 'content-md5', 'content-digest', 'repr-digest']);
 /** The other fields of S3's POST Object that affect what is stored. */
 const POST_OBJECT_FIELDS = new InputSet(['key', 'acl', 'tagging', 'policy', 'content-type', 'cache-control']);
-/** Browsers and HTTP clients add these directives to requests on their own. */
-const REQUEST_DIRECTIVES = /^(?:[ ,]|max-age=0|no-cache|no-store|must-revalidate)*$/i;
+/** Values with which clients describe the request itself, or keep it out of caches. They ask nothing of the files. */
+const REQUEST_VALUES: ReadonlyMap<string, RegExp> = new Map([
+  ['cache-control', /^(?:[ ,]|no-(?:cache|store|transform)|(?:must|proxy)-revalidate|(?:max|pre|post)-[a-z]+=0)*$/i],
+  ['content-disposition', /^form-data\b/i],
+  ['content-encoding', /^identity$/i],
+  ['content-language', /^/],
+  ['expires', /^(?:0|-1|)$/],
+]);
 const PLAIN_ENCODINGS = ['7bit', '8bit', 'binary'];
 
-export function checkFormHeaders(headers: IncomingHttpHeaders): string | null {
+export function checkFormHeaders(headers: IncomingHttpHeaders, nowMs: number): string | null {
   if (announcesDigestTrailer(headers)) return describePutInput('A digest in a trailer');
-  if (!REQUEST_DIRECTIVES.test(headers['cache-control'] ?? '')) return describePutInput('cache-control');
-  const name = Object.keys(headers).find((header) => PUT_HEADERS.has(header) || PART_HEADERS.has(header));
+  const name = Object.keys(headers)
+    .filter((header) => PUT_HEADERS.has(header) || PART_HEADERS.has(header) || header === 'cache-control')
+    .find((header) => !describesRequest(header, String(headers[header]), nowMs));
   return name === undefined ? null : describePutInput(name);
+}
+
+function describesRequest(name: string, value: string, nowMs: number): boolean {
+  if (name === 'expires' && value.endsWith(' GMT')) return Date.parse(value) <= nowMs;
+  return REQUEST_VALUES.get(name)?.test(value) === true;
 }
 
 /** A field can apply to every file of the form, so this error ends the upload. */

@@ -62,7 +62,7 @@ export async function uploadForm(
       'DHT_ERR_REQUEST_INVALID',
       `prefix must be at most ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL.`,
     );
-  const headerError = checkFormHeaders(req.headers);
+  const headerError = checkFormHeaders(req.headers, context.clock.wallNow());
   if (headerError !== null) return context.reject('DHT_ERR_REQUEST_INVALID', headerError);
   if (!hasRequestBody(req)) return context.reject('DHT_ERR_LENGTH_REQUIRED', 'The request has no body.');
   const body = new RequestBody(req, res, {
