@@ -6,6 +6,7 @@ import { RewindBucket, StartRewind } from '../../../common/operations/buckets.ts
 import { parseDuration } from '../../../common/domain/formatting/duration-text.ts';
 import type { CommandContext } from '../command-context.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { quoteArgument } from '../../../common/domain/formatting/shell-command.ts';
 import { CommandFailure, createUsageError, ReportedFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { CLEAR_LINE, printNotice, printResult } from '../output.ts';
@@ -56,6 +57,16 @@ function parseTime(text: string, nowMs: number): RewindFlags['to'] {
   throw new InvalidArgumentError('Expected a time with a zone, such as 2026-12-30T14:00:00Z, or an age such as 90m.');
 }
 
+/** Release 0.8.0 selects keys only by prefix, which would rewind more than the name. */
+function createOldServerError(path: string): CommandFailure {
+  return new CommandFailure(
+    EXIT.ERROR,
+    `the server's release cannot select only the key or folder "${path}". Write ${quoteArgument(`${path}/`)} for the ` +
+      'folder, add --all for every key that begins with that name, or upgrade the cluster ' +
+      '(see docs/operations/upgrade.md)',
+  );
+}
+
 async function rewind(context: CommandContext, path: string, flags: RewindFlags): Promise<void> {
   const { terminal, clock } = context.deps;
   const { dryRun = false, deleteNewer = false, resume } = flags;
@@ -86,6 +97,8 @@ async function rewind(context: CommandContext, path: string, flags: RewindFlags)
     const body = { prefix, to, id, dryRun, deleteNewer, cursor, ...(isWholeName && { isWholeName }) };
     const page: RewindPageJson = await readWithRetries(clock, () => client.call(RewindBucket, { bucket, body })).catch(
       (error: unknown) => {
+        if (error instanceof CommandFailure && /Unrecognized key.*isWholeName/.test(error.message))
+          throw createOldServerError(path);
         if (dryRun || !(error instanceof CommandFailure) || !error.isRetryable) throw error;
         // Exit code 5 would claim that nothing was changed.
         throw new CommandFailure(

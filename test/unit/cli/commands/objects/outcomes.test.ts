@@ -48,6 +48,16 @@ test('a successful restore says what it does not cover', async () => {
   expect(adapters.stdout).toMatch(/kept: 1.*does not cover .* since the last verification/s);
 });
 
+test('a rewind of a whole name stops with advice if the server can only match prefixes', async () => {
+  adapters.responses = [
+    json(400, { code: 'DHT_ERR_REQUEST_INVALID', detail: 'Unrecognized key: "isWholeName"', outcome: 'not-applied' }),
+    json(200, { info: { title: 'dht', version: '0.8.0' } }),
+  ];
+  expect(await run('rewind', 'photos/2026', '--to', '1h', '--dry-run')).toBe(EXIT.ERROR);
+  expect(adapters.stderr).toMatch(/write photos\/2026\/.*--all.*upgrade/is);
+  expect(adapters.requests.filter(({ method }) => method === 'POST')).toHaveLength(1);
+});
+
 describe('an unexpected response', () => {
   test.each([
     [404, 'get', EXIT.ERROR],
