@@ -8,7 +8,7 @@ export const MUTANTS: readonly Mutant[] = createMutants(
     ['rm -r also deletes sibling prefixes', 'toDirectoryPrefix(uri.name)', 'uri.name'],
     ['rm -r accepts no bucket', "prefix === '' || prefix.startsWith('/')", 'false'],
     ['rm -r takes a partial name without --all', "!allowAny && !prefix.endsWith('/')", 'false'],
-    ['rm -r --all accepts the prefix of a bucket', 'bucket.startsWith(prefix)', 'false'],
+    ['rm -r --all accepts the prefix of a bucket', 'buckets?.some((bucket) => bucket.startsWith(prefix))', 'false'],
     ['rm -r --all leaves the built-in bucket', "isBuiltIn ? '/' : undefined", 'undefined'],
     ['rm deletes before it has checked every key', 'rejectDotSegments(name);', 'void name;'],
     ['rm deletes before it has checked every bucket', 'await client.requireBuckets(names);', ''],

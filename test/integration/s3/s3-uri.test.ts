@@ -180,6 +180,24 @@ test('get -r with a bare name downloads no bucket with a longer name', async () 
   expect(listNewFiles()).toEqual(['demo/p-old/z', 'demo/p/q/y', 'demo/p/x']);
 });
 
+test('the advice of rm -r for a prefix in the built-in bucket deletes only its keys', async () => {
+  for (const name of ['tmp-1', 'tmp']) await run(`put a --name ${name}`);
+  const [, advice = ''] = /dht (rm [^(]*) \(/.exec((await run('rm -r tmp-')).stderr) ?? [];
+  expect((await run(advice)).code).toBe(EXIT.OK);
+  expect(await listNames()).toEqual([...OBJECTS, 'tmp']);
+});
+
+test('rm of a missing key of the maximum length succeeds', async () => {
+  expect((await run(`rm s3://demo/${'k'.repeat(1024)}`)).code).toBe(EXIT.OK);
+});
+
+test('rm of a missing object needs no permission to list', async () => {
+  const { id, secret } = await gateway.addUser('anna', [
+    { resource: 'demo/', permissions: ['read', 'write', 'delete'] },
+  ]);
+  expect((await run('rm s3://demo/none', `${id}:${secret}`)).code).toBe(EXIT.OK);
+});
+
 test('rm -r names a key that it cannot delete, and deletes the others', async () => {
   await gateway.send('PUT', '/demo/p/../up', { body: 'x' });
   expect(await run('rm -r s3://demo/p')).toMatchObject({
@@ -216,6 +234,13 @@ test.each([
   ['rm -r --all /', EXIT.USAGE, 'requires a bucket'],
   ['rm -r --all demo', EXIT.USAGE, 'does not select buckets'],
   ['rm -r --all de', EXIT.USAGE, 'does not select buckets'],
+  ['rm -r demo', EXIT.USAGE, 'write s3://demo'],
+  ['rm -r de', EXIT.USAGE, 'there is no bucket "de"'],
+  ['rm -r s3://demo/p/x', EXIT.ERROR, 'dht rm s3://demo/p/x'],
+  ['rm s3://demo/p/q/', EXIT.ERROR, 'dht rm -r s3://demo/p/q/'],
+  ['rm demo/p/q', EXIT.ERROR, 'dht rm -r s3://demo/p/q/'],
+  ['rm -r s3://demo/p-o', EXIT.OK, ''],
+  ['rm s3://demo/p-o', EXIT.OK, ''],
   ['ls none', EXIT.ABSENT, 'no objects'],
   ['ls none/', EXIT.ABSENT, 'no objects'],
   ['ls demo/none', EXIT.ABSENT, 'no objects'],

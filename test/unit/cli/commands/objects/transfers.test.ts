@@ -246,10 +246,13 @@ describe('dht rm', () => {
   const INTERNAL_ERROR = jsonResponse(500, { code: 'DHT_ERR_INTERNAL', title: 'Broken', outcome: 'not-applied' });
 
   test('reports a missing object without failing', async () => {
-    adapters.handler = (request) => (getObjectKey(request) === 'a' ? DELETED : PRECONDITION_FAILED);
+    adapters.handler = (request) => {
+      if (request.method === 'GET') return jsonResponse(200, { objects: [], commonPrefixes: [] });
+      return getObjectKey(request) === 'a' ? DELETED : PRECONDITION_FAILED;
+    };
     expect(await run('rm', 'a', 'b')).toBe(EXIT.OK);
     expect(adapters.stdout).toBe('a  removed\nb  not found\n');
-    expect(adapters.requests.map(({ headers }) => headers['if-match'])).toEqual(['*', '*']);
+    expect(adapters.requests.map(({ headers }) => headers['if-match'])).toEqual(['*', '*', undefined]);
     adapters.stdout = '';
     await run('rm', 'b', '--json');
     expect(adapters.stdout).toBe('{"name":"b","removed":false}\n');
