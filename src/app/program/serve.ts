@@ -352,12 +352,15 @@ function attachNode(context: ServingContext, node: DhtNode): void {
   const { settings, supervisor, installation, state, services, servers, ports, scope, random, log, meter } = context;
   node.setPorts(ports);
   node.setFsckSource(() => services.fsckResults.getCached());
-  node.setNoticeSource(() => ({
-    open: services.authMode.isOpen,
-    provisioning: !state.isProvisioned,
-    declaring: services.declarations.isPending,
-    stopping: state.drainReason !== null,
-  }));
+  node.setNoticeSource({
+    get: () => ({
+      open: services.authMode.isOpen,
+      provisioning: !state.isProvisioned,
+      declaring: services.declarations.isPending,
+      stopping: state.drainReason !== null,
+    }),
+    refresh: () => services.declarations.checkForEdit(),
+  });
   state.node = node;
   // A client's retries reuse its connection, which outlasts the pod's removal from the Service.
   const onCutOff = (isCutOff: boolean): void =>

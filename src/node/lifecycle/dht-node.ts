@@ -397,8 +397,8 @@ export class DhtNode implements NodeService {
   }
 
   /** Shows in every member's status whether this node is open, or is not ready for clients. */
-  setNoticeSource(getNotices: NoticeSource): void {
-    this.#components.reporter.setNoticeSource(getNotices);
+  setNoticeSource(notices: NoticeSource): void {
+    this.#components.reporter.setNoticeSource(notices);
   }
 
   get hasPeerMismatch(): boolean {

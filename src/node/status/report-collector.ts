@@ -11,6 +11,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { LayoutMember } from '../../common/domain/cluster/layout.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import { getReportCacheMs, MIN_REPORT_CACHE_MS } from '../../common/domain/status/report-cache.ts';
 import type { CallOutcome, PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { MemberReport, RequestOf } from '../../rpc/protocol/message.ts';
 import { findOutageDetail } from './health/dependency-health.ts';
@@ -34,9 +35,6 @@ const REPORT_TIMEOUT_MS = 1_000;
 const COLLECTOR_TIMEOUT_MS = 2_500;
 const DIRECT_TIMEOUT_MS = 2_000;
 const MAX_DIRECT_REPORTS = 8;
-/** A poll is reused for this long per member, which limits a collector to 200 requests per second. */
-const CACHE_MS_PER_MEMBER = 5;
-const MIN_CACHE_MS = 250;
 /**
  * In a cluster of at least this size, metrics scrapes share a poll for SCRAPE_CACHE_MS. Every node is scraped, so each
  * member would otherwise be polled at a rate that grows with the cluster.
@@ -83,7 +81,7 @@ export class ReportCollector {
     if ((views.current()?.layout.members.length ?? 0) < MIN_MEMBERS_FOR_SCRAPE_CACHE) return await this.refresh();
     const reports = await this.#askCollectors(true);
     // A concurrent status request must see the reports that it fetched itself.
-    if (this.#merged === null || this.#getAgeMs(this.#merged) >= MIN_CACHE_MS)
+    if (this.#merged === null || this.#getAgeMs(this.#merged) >= MIN_REPORT_CACHE_MS)
       this.#merged = { at: clock.monotonicNow(), reports };
   }
 
@@ -93,8 +91,8 @@ export class ReportCollector {
     if (view === null) return [];
     const { epoch, members } = view.layout;
     // The view is replaced when a member becomes unreachable or overloaded.
-    const minCacheMs = isScrape && this.#polled?.view === view ? SCRAPE_CACHE_MS : MIN_CACHE_MS;
-    const cacheMs = Math.max(minCacheMs, CACHE_MS_PER_MEMBER * members.length);
+    const minCacheMs = isScrape && this.#polled?.view === view ? SCRAPE_CACHE_MS : 0;
+    const cacheMs = Math.max(minCacheMs, getReportCacheMs(members.length));
     if (this.#polled?.view.layout.epoch === epoch && this.#getAgeMs(this.#polled) < cacheMs)
       return this.#polled.reports;
     return await (this.#poll ??= this.#pollMembers(view).then((reports) => {

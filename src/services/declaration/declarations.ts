@@ -56,6 +56,11 @@ export class Declarations {
   /** Null if the current content has yet to be reconciled. */
   #reconciledAt: MonotonicMs | null = null;
   #failureCount = 0;
+  #readFile: (() => Promise<unknown>) | null = null;
+  /** The file's SHA-256 at the last read, and at the last poll that has finished. Null if it was unreadable. */
+  #readChecksum: string | null = null;
+  #polledChecksum: string | null = null;
+  #editCheck: Promise<unknown> | null = null;
 
   constructor(deps: DeclarationsDeps) {
     this.#deps = deps;
@@ -81,19 +86,32 @@ export class Declarations {
    */
   watch(file: string, files: Files, source: DeclarationSource | null = null): void {
     this.#status = { state: 'pending', revision: null, detail: null };
-    const poll = (): Promise<number | void> =>
-      this.#poll(file, files, source).catch((error: unknown) => {
+    const read = (this.#readFile = () => this.#read(file, files));
+    const poll = async (): Promise<number | void> => {
+      const { bytes, checksum } = await read();
+      const delayMs = await this.#poll(file, bytes, files, source).catch((error: unknown) => {
         // With nothing declared, an unavailable cluster leaves nothing unapplied.
         if (this.#status.state === 'off') return;
         this.#failureCount++;
         this.#report({ ...this.#status, state: 'pending', detail: toError(error).message });
       });
+      this.#polledChecksum = checksum;
+      return delayMs;
+    };
     this.#deps.scope.every(POLL_MS, 'declaration', poll, { startsNow: true });
   }
 
-  /** Whether this node has yet to try to apply its file. */
+  /** Whether this node has yet to try to apply its file, as of the last poll or `checkForEdit`. */
   get isPending(): boolean {
+    // A slow read may still find an edit. A file that keeps timing out has been reported as invalid.
+    const isChecking = this.#editCheck !== null && this.#readChecksum !== null;
+    if (isChecking || this.#readChecksum !== this.#polledChecksum) return true;
     return this.#status.state === 'pending' && this.#failureCount < MAX_PENDING_FAILURES;
+  }
+
+  /** Reads the file, so that `isPending` covers an edit since the last poll. Returns null if no file is watched. */
+  checkForEdit(): Promise<unknown> | null {
+    return (this.#editCheck ??= this.#readFile?.().finally(() => (this.#editCheck = null)) ?? null);
   }
 
   /** Omits the detail, which can name users and is for administrators only. */
@@ -131,9 +149,9 @@ export class Declarations {
   }
 
   /** Returns the delay until the next poll. */
-  async #poll(file: string, files: Files, source: DeclarationSource | null): Promise<number> {
+  async #poll(file: string, bytes: Buffer | Error, files: Files, source: DeclarationSource | null): Promise<number> {
     const { clock } = this.#deps;
-    const declaration = await this.#read(file, files).catch(toError);
+    const declaration = bytes instanceof Error ? bytes : await this.#parse(file, bytes).catch(toError);
     if (declaration instanceof Error) {
       this.#report({ state: 'invalid', revision: null, detail: declaration.message });
       const text = this.#parsed?.result === declaration ? this.#parsed.text : null;
@@ -201,8 +219,14 @@ export class Declarations {
     );
   }
 
-  async #read(file: string, files: Files): Promise<DeclarationFile | Error> {
-    const text = decodeText(await files.read(file, MAX_DECLARATION_BYTES), file);
+  async #read(file: string, files: Files): Promise<{ bytes: Buffer | Error; checksum: string | null }> {
+    const bytes = await files.read(file, MAX_DECLARATION_BYTES).catch(toError);
+    this.#readChecksum = bytes instanceof Error ? null : hash('sha256', bytes);
+    return { bytes, checksum: this.#readChecksum };
+  }
+
+  async #parse(file: string, bytes: Buffer): Promise<DeclarationFile | Error> {
+    const text = decodeText(bytes, file);
     if (this.#parsed?.text !== text) {
       const checksum = hash('sha256', text);
       const parsing = import('./declaration-format.ts').then(({ parseDeclaration }) => ({

@@ -15,7 +15,7 @@ beforeEach(async () => {
 });
 afterEach(() => cluster.stop());
 
-test('the declared buckets exist once the command succeeds', async () => {
+test('the declared buckets exist once the command succeeds, also after an edit', async () => {
   const file = path.join(cluster.directory, 'declaration.json');
   writeFileSync(file, JSON.stringify({ revision: 1, buckets: [{ name: 'photos' }] }));
   const node = await cluster.add();
@@ -29,4 +29,7 @@ test('the declared buckets exist once the command succeeds', async () => {
   const run = (...args: string[]): Promise<number> => runCommandLine(args, deps, { ...PROGRAM_OPTIONS, environment });
   expect(await run('status', '--wait', '60')).toBe(EXIT.OK);
   expect(await run('ls', 's3://photos')).toBe(EXIT.OK);
+  writeFileSync(file, JSON.stringify({ revision: 2, buckets: [{ name: 'photos' }, { name: 'videos' }] }));
+  expect(await run('status', '--wait', '60')).toBe(EXIT.OK);
+  expect(await run('ls', 's3://videos')).toBe(EXIT.OK);
 }, 90_000);

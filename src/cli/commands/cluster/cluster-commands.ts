@@ -28,6 +28,7 @@ import type { CommandContext } from '../command-context.ts';
 import { requireSingleNode } from '../connection/connection-settings.ts';
 import { formatDriveTable } from './drive-table.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { getReportCacheMs } from '../../../common/domain/status/report-cache.ts';
 import { CommandFailure, createUsageError, NoServerFailure, ReportedFailure } from '../command-failure.ts';
 import { runFsck } from '../recovery/fsck-command.ts';
 import { NodeClient } from '../connection/node-client.ts';
@@ -196,13 +197,18 @@ async function waitUntilHealthy(context: CommandContext, seconds: number): Promi
   const startedAt = clock.monotonicNow();
   const getElapsedMs = (): number => elapsedMs(startedAt, clock.monotonicNow());
   const isExpired = (): boolean => getElapsedMs() >= seconds * 1000;
-  for (let shownReason = ''; ; await sleep(clock, POLL_INTERVAL_MS)) {
+  for (let shownReason = '', isFirst = true; ; isFirst = false) {
     const mayBeStale = getElapsedMs() < REPORT_DELAY_MS;
     const result = await client.callFor(statusSchema, GetCluster).catch((error: unknown) => {
       if (error instanceof CommandFailure && error.exitCode === EXIT.UNAVAILABLE && !isExpired()) return error;
       throw error;
     });
     const reason = result instanceof CommandFailure ? result.message : findWaitReason(result);
+    // The first status may reuse reports from before an edit of the declaration. Older servers report no such step.
+    if (isFirst && reason === null && !(result instanceof CommandFailure) && result.pending !== undefined) {
+      await sleep(clock, getReportCacheMs(result.members.length));
+      continue;
+    }
     // A removed drive may have been replaced just before this command.
     const isDone = (ring: Status): boolean => reason === null && !(mayBeStale && hasRemovedDrive(ring));
     if (!(result instanceof CommandFailure) && (isDone(result) || isExpired())) return result;
@@ -210,6 +216,7 @@ async function waitUntilHealthy(context: CommandContext, seconds: number): Promi
     if (result instanceof NoServerFailure) client = new NodeClient(context);
     if (reason !== null && reason !== shownReason) printNotice(terminal, `waiting: ${reason}`);
     shownReason = reason ?? '';
+    await sleep(clock, POLL_INTERVAL_MS);
   }
 }
 

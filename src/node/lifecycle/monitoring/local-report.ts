@@ -60,7 +60,11 @@ interface Components extends Pick<
 /** Returns the stored results of `dht fsck`, or null until it has read them. */
 export type FsckSource = () => Pick<FsckResultsJson, 'damaged' | 'lastRun'> | null;
 
-export type NoticeSource = () => Partial<Record<MemberNotice, boolean>>;
+export interface NoticeSource {
+  readonly get: () => Partial<Record<MemberNotice, boolean>>;
+  /** Brings the notices up to date for a report. Never rejects. Returns null if they already are. */
+  readonly refresh: () => Promise<unknown> | null;
+}
 
 /** Hints and key repairs also arise under normal load, but then they are few and complete well within this time. */
 const REPAIR_GRACE_MS = 5_000;
@@ -77,6 +81,7 @@ const REPLY_WAIT_MS = 500;
 const REPLY_POLL_MS = 20;
 /** How long a reply waits for the object counts that it has started. After that, it has estimates. */
 const COUNT_WAIT_MS = 100;
+const NOTICE_WAIT_MS = 200;
 const NEVER_MS = 2 ** 48;
 
 const COUNT_KINDS = ['system', 'owned', 'degraded'] as const;
@@ -100,7 +105,7 @@ export class LocalReporter {
   #isMoving: boolean;
   #getFsckResults: FsckSource = () => ({ damaged: 0, lastRun: null });
   #listOutages: () => readonly DependencyOutage[] = () => [];
-  #getNotices: NoticeSource = () => ({});
+  #notices: NoticeSource | null = null;
 
   constructor(clock: Clock, components: Components) {
     this.#clock = clock;
@@ -134,8 +139,8 @@ export class LocalReporter {
     this.#listOutages = listOutages;
   }
 
-  setNoticeSource(getNotices: NoticeSource): void {
-    this.#getNotices = getNotices;
+  setNoticeSource(notices: NoticeSource): void {
+    this.#notices = notices;
   }
 
   /** @param startsSync - Starts an anti-entropy pass, after any that is running but began too early. */
@@ -160,6 +165,8 @@ export class LocalReporter {
     const hasTimeLeft = (): boolean => elapsedMs(requestedAt, this.#clock.monotonicNow()) < REPLY_WAIT_MS;
     while (!transfers.sleeper.isStopped && isPending() && hasTimeLeft()) await transfers.sleeper.wait(REPLY_POLL_MS);
     await this.#refreshCounts();
+    const refresh = this.#notices?.refresh();
+    if (refresh) await transfers.sleeper.withTimeout(refresh, NOTICE_WAIT_MS);
     return this.buildReport();
   }
 
@@ -178,7 +185,7 @@ export class LocalReporter {
     const { corruptCount, lostCount } = repair.getUnrepaired();
     const fsck = this.#isServing ? this.#getFsckResults() : null;
     const outages = this.#listOutages().map(formatOutageWarning);
-    const notices = formatNotices(this.#getNotices());
+    const notices = formatNotices(this.#notices?.get() ?? {});
     const unreachable = [...this.#listUndialable().map(({ nodeId }) => nodeId), ...(view?.unreachable ?? [])];
     return {
       nodeId: store.node.nodeId,

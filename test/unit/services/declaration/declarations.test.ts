@@ -108,6 +108,14 @@ test('a node applies a file that is unchanged for two polls, and only the remova
   expect(await poll(`revision: 1\nusers:\n${ANNA}`, 2)).toBe(`applied,${effects}`);
   for (const text of [null, '', 'revision: 2', '{']) expect(await poll(text, 3)).toBe(`invalid,${effects}`);
   const fragment = 'revision: 2\nusers:\n- { name: bert }\n';
+  const unchangedCheck = declarations.checkForEdit();
+  expect(declarations.isPending).toBe(true);
+  await unchangedCheck;
+  expect(declarations.isPending).toBe(false);
+  // An edit is pending before a poll has seen it.
+  files.set('/etc/d.yaml', fragment);
+  await declarations.checkForEdit();
+  expect(declarations.isPending).toBe(true);
   expect(await poll(fragment, 1)).toBe(`pending,${effects}`);
   expect(await poll(fragment + ANNA, 2)).toBe(`applied,${effects}`);
   files.set('/etc/keys/anna', 'second-secret');

@@ -46,6 +46,13 @@ test('dht status --wait also waits for the pending steps of a healthy cluster', 
   expect([adapters.requests.length, adapters.stderr]).toEqual([3, expect.stringContaining('waiting: Still joining')]);
 });
 
+test('dht status --wait confirms a first ready status, which may come from a poll before the command', async () => {
+  const ready = jsonResponse(200, { ...STATUS, pending: [] });
+  adapters.responses = [ready, jsonResponse(200, { ...STATUS, pending: ['Declaring.'] }), ready];
+  expect(await run('status', '--wait', '60', '--json')).toBe(EXIT.OK);
+  expect(adapters.requests).toHaveLength(3);
+});
+
 test('dht status --wait allows for the delay with which a replaced drive is reported', async () => {
   const unknown = { member: null, totalBytes: null, usedBytes: null, rebuild: null, scrubSeconds: null };
   const drive = { name: 'a:/d1', path: '/d1', state: 'offline', isOnline: false, reason: null, ...unknown };
