@@ -22,6 +22,9 @@ const SWITCHES = [
   ['includesExisting', 'Copy existing objects'],
   ['includesDeletes', 'Replicate deletes'],
 ] as const;
+const REMOVAL_WARNING =
+  'Replication stops. The existing copies remain. Lifecycle rules then expire objects that have no copy, so remove ' +
+  'those of an archive first.';
 
 export function ReplicationForm({ bucket }: { readonly bucket: string }): JSX.Element {
   const { value, error } = useRead(['bucket-replication', bucket], (signal) => getReplication(bucket, signal));
@@ -64,7 +67,7 @@ export function ReplicationForm({ bucket }: { readonly bucket: string }): JSX.El
 }
 
 function getWarning({ rules, storedConfig, target, destination }: Replication): string | null {
-  if (rules.length === 0) return storedConfig === null ? null : 'Replication stops. The existing copies remain.';
+  if (rules.length === 0) return storedConfig === null ? null : REMOVAL_WARNING;
   const effect = rules.some(({ includesDeletes }) => includesDeletes) ? 'overwritten or deleted' : 'overwritten';
   return `Objects in ${target}/${destination} are ${effect} to match this bucket, and its readers can read the copies.`;
 }

@@ -89,7 +89,8 @@ export const COLLECTIONS = {
     maxCount: 1000,
     secret: { field: 'secret', boundTo: ['name'] },
     references: {
-      problem: 'is in use. First delete the replication configuration of',
+      problem:
+        'is in use. First delete the lifecycle rules (if it is an archive) and then the replication configuration of',
       from: [fromBuckets(({ replication }) => (replication ? [replication.destination.target] : []))],
     },
   }),

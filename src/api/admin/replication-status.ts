@@ -12,15 +12,21 @@ import { hasEnabledRule, isReplicated } from '../../services/bucket-replication/
 import { readVerification } from '../../services/bucket-replication/resync.ts';
 import { createStatusReader, formatBuckets, MAX_LISTED_NAMES } from './bucket-status.ts';
 
-type Copy = NonNullable<RingJson['offsiteCopies']>[number] & {
+interface Waiting {
   readonly bucket: string;
-  readonly hasFailed: boolean;
   readonly waitCounts: WaitCounts;
-};
+}
+
+type Copy = NonNullable<RingJson['offsiteCopies']>[number] &
+  Waiting & {
+    readonly hasFailed: boolean;
+  };
 
 interface Snapshot {
   readonly held: readonly string[];
   readonly copies: readonly Copy[];
+  /** The buckets whose rules are all disabled. */
+  readonly paused: readonly Waiting[];
 }
 
 const MAX_LISTED_COPIES = 100;
@@ -30,6 +36,8 @@ const WAIT_REASONS: Record<WaitCause, string> = {
   queued: 'queued for replication',
   unverified: 'not yet reached by the first copy or a verification',
   unavailable: 'not copied because the target is unavailable',
+  paused: 'under a disabled rule (enable the rule, or remove it to let objects expire without a copy)',
+  excluded: 'left out by the rule (enable ExistingObjectReplication, or narrow the lifecycle rule)',
   'sse-c': 'encrypted with SSE-C',
   'kms-key': 'encrypted with a disabled KMS key',
   'object-key': 'with a key that the target cannot store',
@@ -44,9 +52,9 @@ export function createReplicationStatus(
   store: ObjectModel,
   clock: Clock,
 ): (options: { showsNames: boolean; showsKeys?: boolean }) => Promise<Pick<RingJson, 'offsiteCopies' | 'warnings'>> {
-  const read = createStatusReader(clock, () => readSnapshot(store), { held: [], copies: [] });
+  const read = createStatusReader(clock, () => readSnapshot(store), { held: [], copies: [], paused: [] });
   return async ({ showsNames, showsKeys = false }) => {
-    const { held, copies } = await read();
+    const { held, copies, paused } = await read();
     const offsiteCopies = copies.slice(0, MAX_LISTED_COPIES).map((copy) => ({
       verifiedAt: copy.verifiedAt,
       objects: copy.objects,
@@ -59,23 +67,27 @@ export function createReplicationStatus(
     const warnings = [
       ...formatHoldWarnings(held, showsNames),
       ...formatCopyWarnings(copies, clock.wallNow(), showsNames),
-      ...formatWaitWarnings(copies, showsNames),
+      ...formatWaitWarnings([...copies, ...paused], showsNames),
     ];
     return { offsiteCopies, warnings };
   };
 }
 
 async function readSnapshot({ documents, buckets, jobs }: ObjectModel): Promise<Snapshot> {
-  const [held, active]: [string[], string[]] = [[], []];
+  const [held, active, paused]: [string[], string[], string[]] = [[], [], []];
   // Every replicated or held bucket has a resync record, so the others need not be read.
   await buckets.scan(
     await documents.listNames(RESYNC_PREFIX),
     (bucket) => {
       if (buckets.isReplicationHeld(bucket)) held.push(bucket.name);
-      else if (isReplicated(bucket) && hasEnabledRule(bucket.replication)) active.push(bucket.name);
+      else if (isReplicated(bucket)) (hasEnabledRule(bucket.replication) ? active : paused).push(bucket.name);
     },
     { onLost: () => null },
   );
+  const readWaiting = async (bucket: string): Promise<Waiting> => ({
+    bucket,
+    waitCounts: (await readWaitCounts(jobs, await buckets.find(bucket))) ?? {},
+  });
   const describe = async (bucket: string): Promise<Copy> => {
     const {
       last = null,
@@ -83,9 +95,8 @@ async function readSnapshot({ documents, buckets, jobs }: ObjectModel): Promise<
       hasFailed = false,
     } = (await readVerification(documents, bucket).catch(ignoreLost)) ?? {};
     return {
-      bucket,
+      ...(await readWaiting(bucket)),
       hasFailed,
-      waitCounts: (await readWaitCounts(jobs, await buckets.find(bucket))) ?? {},
       verifiedAt: last && new Date(last.finishedMs).toISOString(),
       objects: last?.objects ?? 0,
       pending: last?.pending ?? 0,
@@ -94,16 +105,20 @@ async function readSnapshot({ documents, buckets, jobs }: ObjectModel): Promise<
     };
   };
   const copies = await pMap(active.sort(), describe, { concurrency: READ_CONCURRENCY });
-  return { held, copies: copies.sort((a, b) => b.gaps - a.gaps) };
+  return {
+    held,
+    copies: copies.sort((a, b) => b.gaps - a.gaps),
+    paused: await pMap(paused.sort(), readWaiting, { concurrency: READ_CONCURRENCY }),
+  };
 }
 
 async function readWaitCounts(jobs: ObjectModel['jobs'], bucket: Bucket | null): Promise<WaitCounts | undefined> {
   return bucket === null || bucket.lifecycle.length === 0 ? undefined : (await jobs.getUsage(bucket))?.waiting;
 }
 
-function formatWaitWarnings(copies: readonly Copy[], showsNames: boolean): string[] {
+function formatWaitWarnings(buckets: readonly Waiting[], showsNames: boolean): string[] {
   return WAIT_CAUSES.flatMap((cause) => {
-    const affected = copies.filter(({ waitCounts }) => waitCounts[cause] !== undefined);
+    const affected = buckets.filter(({ waitCounts }) => waitCounts[cause] !== undefined);
     const count = affected.reduce((sum, { waitCounts }) => sum + (waitCounts[cause] ?? 0), 0);
     if (count === 0) return [];
     const names = affected.map(({ bucket }) => bucket);

@@ -5,8 +5,11 @@ import { COPY_FAILURES, type CopyOutcome, type Head } from '../records/records.t
 import type { Seq } from '../records/seq.ts';
 import { findReplicationRule, REPLICATION_SUBSCRIPTION, type ReplicationConfig } from './replication-rules.ts';
 
-/** Why a version has no confirmed copy. `queued` awaits its delivery, and `unverified` the next comparison. */
-export const WAIT_CAUSES = ['queued', 'unverified', 'unavailable', ...COPY_FAILURES] as const;
+/**
+ * Why a version has no confirmed copy. `queued` awaits its delivery, and `unverified` the next comparison. `paused` is
+ * under a disabled rule, and `excluded` under one that leaves out existing objects.
+ */
+export const WAIT_CAUSES = ['queued', 'unverified', 'unavailable', 'paused', 'excluded', ...COPY_FAILURES] as const;
 export type WaitCause = (typeof WAIT_CAUSES)[number];
 
 /** The number of current versions that are due to expire, but have no confirmed copy. Omits zeros. */
@@ -45,16 +48,29 @@ export function getCopyState(
   return version.modifiedMs >= (rule.sinceMs ?? -Infinity) ? 'unverified' : null;
 }
 
-/** Whether the key's copy outlives its object, so that an expiration must wait for the copy. */
+/** Whether an enabled rule makes a copy that outlives the key's object, so that an expiration must wait for it. */
 export function isArchived({ replication }: CopySettings, key: string): boolean {
   return replication !== null && findReplicationRule(replication, key)?.replicatesDeletes === false;
 }
 
 /** Returns why no lifecycle rule may expire the key's current version yet, or null. */
 export function findWaitCause(bucket: CopySettings, key: string, head: Head): WaitCause | null {
-  if (head.current?.kind !== 'object' || !isArchived(bucket, key)) return null;
-  const state = getCopyState(bucket, key, head.current, head);
-  return state === 'copied' ? null : state;
+  const { current, copy } = head;
+  if (current?.kind !== 'object' || bucket.replication === null) return null;
+  const rule = findReplicationRule(bucket.replication, key);
+  if (rule?.replicatesDeletes === false) {
+    // An earlier rule may have covered a version that this one leaves out.
+    const state = getCopyState(bucket, key, current, head) ?? 'excluded';
+    return state === 'copied' ? null : state;
+  }
+  // Only a disabled rule can outrank the one that applies.
+  const isPaused = bucket.replication.rules.some(
+    ({ prefix, priority, replicatesDeletes }) =>
+      !replicatesDeletes && key.startsWith(prefix) && priority > (rule?.priority ?? -Infinity),
+  );
+  // An enabled rule would replicate the expiration, and so delete the copy.
+  const keepsCopy = rule === null && copy?.outcome === 'copied' && copy.id === computeCopyId(bucket, current);
+  return isPaused && !keepsCopy ? 'paused' : null;
 }
 
 /** Returns `a + factor * b`, or undefined if that is all zeros. */

@@ -29,3 +29,8 @@ export function findReplicationRule({ rules }: ReplicationConfig, key: string): 
   const matching = rules.filter(({ isEnabled, prefix }) => isEnabled && key.startsWith(prefix));
   return matching.sort((a, b) => b.priority - a.priority)[0] ?? null;
 }
+
+/** Whether some key has both prefixes. */
+export function prefixesOverlap(a: string, b: string): boolean {
+  return a.startsWith(b) || b.startsWith(a);
+}

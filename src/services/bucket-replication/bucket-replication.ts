@@ -30,6 +30,7 @@ import { ReplicationMetrics } from './replication-metrics.ts';
 import { hasEnabledRule, isReplicated, Replicator, type ReplicatedBucket } from './replicator.ts';
 import { Restore } from './restore.ts';
 import { Resync } from './resync.ts';
+import { SharedDestinations } from './shared-destinations.ts';
 import { TargetClient, type TargetConnection } from './target-client.ts';
 import { TargetProbes, toWritableKey } from './target-probe.ts';
 import { Targets, type Target, type TargetsDeps } from './targets.ts';
@@ -82,6 +83,7 @@ export class BucketReplication {
   readonly resync: Resync;
   readonly #deps: BucketReplicationDeps;
   readonly #comparison: ComparisonDeps;
+  readonly #sharedDestinations: SharedDestinations;
 
   constructor(deps: BucketReplicationDeps) {
     const { documents, buckets, reader, listings, jobs, scope, clusterTime } = deps.store;
@@ -112,6 +114,7 @@ export class BucketReplication {
     const getSettleMs = (): number => (deps.isSingleNode() ? 0 : SETTINGS_CACHE.maxAgeMs);
     this.targets = targets;
     this.resync = new Resync({ ...base, ...this.#comparison, hiddenKeys, getSettleMs });
+    this.#sharedDestinations = new SharedDestinations({ buckets, targets, resync: this.resync });
     this.#deps = deps;
     jobs.registerConsumer(REPLICATION_SUBSCRIPTION, async ({ bucket, key }) => {
       if (!isReplicated(bucket)) return;
@@ -131,19 +134,26 @@ export class BucketReplication {
   /**
    * Stores a configuration and starts its backfill. The caller must have checked that the principal may do so.
    *
-   * @throws ModelError InvalidRequest if the destination is unknown or unusable, or NoSuchBucket.
+   * @throws ModelError InvalidRequest if the destination is unknown, unusable or another bucket's, or NoSuchBucket.
    */
   async configure(bucket: Bucket, config: ReplicationConfig): Promise<void> {
-    await this.#checkConfig(bucket, config);
     const { name } = bucket;
     const { buckets } = this.#deps.store;
+    await this.#checkNotShared(bucket, config);
+    await this.#checkConfig(bucket, config);
     // The cached settings may predate a hold or a resume.
     const before = (await buckets.findUncached(name)) ?? bucket;
     const next = { ...before, ...this.#reconfigure(before, config) };
     const keepsGaps = isDeepStrictEqual(before.replication?.destination, config.destination);
-    await this.#applyChanges([{ name, next, keepsGaps }], () =>
-      buckets.update(bucket, (current) => this.#reconfigure(current, config)),
-    );
+    await this.#applyChanges([{ name, next, keepsGaps }], async () => {
+      await buckets.update(bucket, (current) => this.#reconfigure(current, config));
+      // Of two buckets that are configured concurrently, at least one sees the other now.
+      await this.#checkNotShared(before, config).catch(async (error: unknown) => {
+        if (error instanceof ModelError)
+          await buckets.update(bucket, (current) => this.#reconfigure(current, before.replication));
+        throw error;
+      });
+    });
   }
 
   /**
@@ -292,7 +302,10 @@ export class BucketReplication {
   /** Stores a derived hold, which the new settings would otherwise end. */
   #reconfigure(bucket: Bucket, config: ReplicationConfig | null): Partial<BucketSettings> {
     const { buckets } = this.#deps.store;
-    const settings = { ...toSettings(bucket, config), recoveryEpoch: buckets.getRecoveryEpoch() };
+    const settings = {
+      ...toSettings(bucket, config && keepConfirmations(bucket, config)),
+      recoveryEpoch: buckets.getRecoveryEpoch(),
+    };
     // The converted volume may be a copy, whose original still uses the target.
     if (this.#deps.isPassive === true)
       return { ...settings, replicationHold: config !== null && hasEnabledRule(config) ? 'held' : 'resumed' };
@@ -312,6 +325,13 @@ export class BucketReplication {
       .catch(rethrowDestinationError);
   }
 
+  async #checkNotShared({ name, replication }: Bucket, config: ReplicationConfig): Promise<void> {
+    // A conversion keeps the rules that MinIO had, whose destinations have versioning.
+    if (this.#deps.isPassive === true) return;
+    const problem = await this.#sharedDestinations.findProblem(name, replication, config);
+    if (problem !== null) throw new ModelError('InvalidRequest', problem);
+  }
+
   async #getBucket(name: string): Promise<Bucket> {
     const bucket = await this.#deps.store.buckets.findUncached(name);
     if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} does not exist.`);
@@ -321,7 +341,11 @@ export class BucketReplication {
   async #checkNewEndpoint(name: string, connection: TargetConnection): Promise<Change> {
     const bucket = await this.#deps.store.buckets.findUncached(name);
     const change = { name, next: bucket, keepsGaps: true };
-    if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication)) return change;
+    if (!isReplicated(bucket)) return change;
+    const { replication } = bucket;
+    const problem = await this.#sharedDestinations.findProblem(name, replication, replication, connection.endpoint);
+    if (problem !== null) throw new DhtError('DHT_ERR_CONFLICT', problem);
+    if (!hasEnabledRule(replication)) return change;
     const client = new TargetClient(this.#deps, connection, bucket.replication.destination.bucket);
     await this.#checkDestination(client, bucket, bucket.replication).catch((error: unknown) => {
       if (!(error instanceof S3ClientError)) throw error;
@@ -373,6 +397,13 @@ function rethrowDestinationError(error: unknown): never {
 function rethrowReadError(error: unknown): never {
   if (!(error instanceof S3ClientError)) throw error;
   throw new DhtError('DHT_ERR_CONFLICT', `The target cannot be read: ${error.message}`);
+}
+
+/** No comparison renews the copy records while all rules are disabled, so a pause must not invalidate them. */
+function keepConfirmations({ replication }: Bucket, config: ReplicationConfig): ReplicationConfig {
+  if (replication === null || hasEnabledRule(config)) return config;
+  const isSameDestination = isDeepStrictEqual(replication.destination, config.destination);
+  return isSameDestination ? { ...config, configuredMs: replication.configuredMs } : config;
 }
 
 function toSettings(bucket: Pick<Bucket, 'subscriptions'>, config: ReplicationConfig | null): Partial<BucketSettings> {

@@ -44,6 +44,7 @@ const otherStores: ObjectModel[] = [];
 const rule = (extra = '', bucket = 'copy', status = 'Enabled'): string =>
   `<Rule><Status>${status}</Status>${extra}` +
   `<Destination><Bucket>arn:aws:s3:::offsite/${bucket}</Bucket></Destination></Rule>`;
+const scope = (prefix: string, priority = 0): string => `<Priority>${priority}</Priority><Prefix>${prefix}</Prefix>`;
 const deliver = (): Promise<number> => source.store.jobs.runDueWork();
 const compare = (): Promise<void> => source.replication.resync.runIfDue('data');
 const verify = (isDeep = false): Promise<unknown> => source.replication.verify('data', null, isDeep);
@@ -79,12 +80,8 @@ async function configure(rules = rule()): Promise<void> {
   await compare();
 }
 
-async function addTarget({ host }: S3Gateway): Promise<void> {
-  await source.replication.addTarget(
-    'offsite',
-    { endpoint: `http://${host}`, region: 'us-east-1', key: ROOT_KEY },
-    true,
-  );
+async function addTarget({ host }: S3Gateway, name = 'offsite'): Promise<void> {
+  await source.replication.addTarget(name, { endpoint: `http://${host}`, region: 'us-east-1', key: ROOT_KEY }, true);
 }
 
 async function replicate(...keys: string[]): Promise<void> {
@@ -170,27 +167,163 @@ describe.each([false, true])('with versioning: %s', (isVersioned) => {
   });
 });
 
-describe('objects that do not wait', () => {
-  test('those outside the rules, or under a rule that replicates deletes', async () => {
-    const scope = (prefix: string, priority: number): string =>
-      `<Priority>${priority}</Priority><Prefix>${prefix}</Prefix>`;
-    await configure(
-      rule(scope('a', 1)) + rule(scope('a/mirror', 2) + DELETES) + rule(scope('b', 3), 'copy', 'Disabled'),
-    );
-    const keys = ['a/archive', 'a/mirror', 'b', 'c'];
-    for (const key of keys) await put(key);
-    expect(await Promise.all(keys.map((key) => getStatus(key)))).toEqual(['PENDING', 'PENDING', undefined, undefined]);
-    expect(await expire()).toEqual(['a/archive']);
+test('objects outside the rules, or under a rule that replicates deletes, do not wait', async () => {
+  await configure(
+    rule(scope('a', 1)) + rule(scope('a/mirror', 2) + DELETES) + rule(scope('b', 3) + DELETES, 'copy', 'Disabled'),
+  );
+  const keys = ['a/archive', 'a/mirror', 'b', 'c'];
+  for (const key of keys) await put(key);
+  expect(await Promise.all(keys.map((key) => getStatus(key)))).toEqual(['PENDING', 'PENDING', undefined, undefined]);
+  expect(await expire()).toEqual(['a/archive']);
+  await send('DELETE', '/data?replication');
+  expect(await expire()).toEqual([]);
+});
+
+describe('a disabled rule', () => {
+  test('holds the uncopied objects until it is enabled again', async () => {
+    await replicate('copied');
+    intercept = OUTAGE;
+    await put('queued');
+    await configure(rule('', 'copy', 'Disabled'));
+    await put('later');
+    await deliver();
+    expect(await expire()).toEqual(['later', 'queued']);
+    expect(await readWaitWarnings()).toEqual([expect.stringMatching(/2 objects under a disabled rule \(enable/)]);
+    intercept = PASS;
+    await configure();
+    await deliver();
+    expect([await expire(), (await target.send('GET', '/copy/queued')).text]).toEqual([[], 'queued']);
+  });
+
+  test('holds only its own prefix, and only until it is removed', async () => {
+    await configure(rule(scope('a'), 'copy', 'Disabled'));
+    for (const key of ['a', 'b']) await put(key);
+    expect(await expire()).toEqual(['a']);
     await send('DELETE', '/data?replication');
     expect(await expire()).toEqual([]);
   });
 
-  test('existing objects that the rule leaves out, unless they change', async () => {
-    for (const key of ['changed', 'old']) await put(key);
+  test('does not count a copy at another destination', async () => {
+    await replicate('a');
+    await configure(rule('', 'other', 'Disabled'));
+    expect(await expire()).toEqual(['a']);
+  });
+
+  test('holds copied objects too if it outranks a rule that would delete their copies', async () => {
+    await configure(
+      rule(scope('', 1) + DELETES) + rule(scope('a', 2), 'copy', 'Disabled') + rule(scope('b'), 'copy', 'Disabled'),
+    );
+    for (const key of ['a', 'b']) await put(key);
+    await deliver();
+    expect([await getStatus('a'), await expire()]).toEqual(['COMPLETED', ['a']]);
+  });
+});
+
+describe('a rule that leaves out existing objects', () => {
+  /** Dates the next configuration after every write so far. */
+  const advanceTime = (): unknown =>
     jest.spyOn(source.store.clusterTime, 'getEstimate').mockReturnValueOnce((Date.now() + 1_000) as never);
+
+  test('holds them until they are included', async () => {
+    for (const key of ['changed', 'old']) await put(key);
+    advanceTime();
     await configure(rule(NEW_OBJECTS_ONLY));
     await setTag('changed', 'v');
-    expect([await getStatus('old'), await expire()]).toEqual([undefined, ['changed']]);
+    expect([await getStatus('old'), await getStatus('changed')]).toEqual([undefined, 'PENDING']);
+    await deliver();
+    expect(await expire()).toEqual(['old']);
+    expect(await readWaitWarnings()).toEqual([expect.stringContaining('enable ExistingObjectReplication')]);
+    await configure();
+    await deliver();
+    expect([await expire(), (await target.send('GET', '/copy/old')).text]).toEqual([[], 'old']);
+  });
+
+  test.each(['', 'logs/', 'logs/a'])('still copies what it covered after a pause, with prefix "%s"', async (prefix) => {
+    await configure(rule(scope('logs/') + NEW_OBJECTS_ONLY));
+    await put('logs/a');
+    await configure(rule(scope('logs/') + NEW_OBJECTS_ONLY, 'copy', 'Disabled'));
+    await deliver();
+    advanceTime();
+    await configure(rule(scope(prefix) + NEW_OBJECTS_ONLY));
+    expect(await expire()).toEqual(['logs/a']);
+    await deliver();
+    expect([await expire(), (await target.send('GET', '/copy/logs/a')).text]).toEqual([[], 'logs/a']);
+  });
+});
+
+describe('a second source bucket for one destination', () => {
+  const putRules = (bucket: string, rules: string): Promise<S3Response> =>
+    source.send('PUT', `/${bucket}?replication`, {
+      body: `<ReplicationConfiguration>${rules}</ReplicationConfiguration>`,
+    });
+
+  beforeEach(async () => {
+    await send('PUT', '/second');
+  });
+
+  test.each([
+    ['two archives', rule(), rule()],
+    ['an archive and a mirror', rule(scope('a')), rule(DELETES)],
+    ['a mirror and an archive', rule(DELETES), rule(scope('a'))],
+    ['a paused archive and another', rule('', 'copy', 'Disabled'), rule()],
+  ])('is refused for %s, without a write to the target', async (_, first, second) => {
+    await configure(first);
+    intercept = OUTAGE;
+    const { code, text } = await putRules('second', second);
+    expect([code, text]).toEqual(['InvalidRequest', expect.stringContaining('Bucket data already replicates')]);
+    expect((await source.store.buckets.get('second')).replication).toBeNull();
+  });
+
+  test.each([
+    ['separate prefixes', rule(scope('a')), rule(scope('b'))],
+    ['separate destinations', rule(), rule('', 'other')],
+    ['two mirrors', rule(DELETES), rule(DELETES)],
+  ])('is accepted for %s', async (_, first, second) => {
+    await configure(first);
+    expect((await putRules('second', second)).status).toBe(200);
+  });
+
+  test('is refused if both are configured at once', async () => {
+    intercept = async (_request, forward) => {
+      intercept = PASS;
+      await configure();
+      return await forward();
+    };
+    expect((await putRules('second', rule())).code).toBe('InvalidRequest');
+    expect((await source.store.buckets.get('second')).replication).toBeNull();
+  });
+
+  test('is refused through another target with the same endpoint', async () => {
+    await configure();
+    const aliasRule = rule().replace('offsite', 'alias');
+    await addTarget(target, 'alias');
+    expect((await putRules('second', aliasRule)).code).toBe('InvalidRequest');
+    const elsewhere = await S3Gateway.start();
+    try {
+      await elsewhere.send('PUT', '/copy');
+      await addTarget(elsewhere, 'alias');
+      expect((await putRules('second', aliasRule)).status).toBe(200);
+      await expect(addTarget(target, 'alias')).rejects.toThrow('Bucket data already replicates');
+    } finally {
+      await elsewhere.stop();
+    }
+  });
+
+  test('can apply the rules again that an earlier release accepted', async () => {
+    await configure();
+    const { replication } = await source.store.buckets.get('data');
+    await source.store.buckets.update('second', () => ({ replication }));
+    expect((await putRules('second', rule())).status).toBe(200);
+  });
+
+  test('takes over the copies of a deleted bucket', async () => {
+    await replicate('a');
+    await expire();
+    await send('DELETE', '/data');
+    expect((await putRules('second', rule())).status).toBe(200);
+    await send('PUT', '/second/a', { body: 'new' });
+    await deliver();
+    expect((await target.send('GET', '/copy/a')).text).toBe('new');
   });
 });
 

@@ -2,7 +2,11 @@
 import { hasIdentityPolicies } from '../../../iam/access/principal.ts';
 import { isBucketName } from '../../../common/domain/identity/bucket-name.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import type { ReplicationConfig, ReplicationRule } from '../../../model/buckets/replication-rules.ts';
+import {
+  prefixesOverlap,
+  type ReplicationConfig,
+  type ReplicationRule,
+} from '../../../model/buckets/replication-rules.ts';
 import { S3Error } from '../../http/errors/s3-error.ts';
 import { createGetHandler, readConfiguration } from '../bucket-configuration.ts';
 import { invalidArgument, type ResourceHandler, type S3Request } from '../s3-request.ts';
@@ -30,9 +34,11 @@ export const getBucketReplication = createGetHandler(
 export const putBucketReplication: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'ReplicationConfiguration', bucket);
   const configuredMs = request.store.clusterTime.getEstimate();
-  // Writing the same rule again must not leave out the objects that were written since it was first set.
-  const getSinceMs = (prefix: string): number =>
-    bucket.replication?.rules.find((rule) => rule.isEnabled && rule.prefix === prefix)?.sinceMs ?? configuredMs;
+  // Editing or pausing a rule must not leave out the objects that were written since it was first set.
+  const getSinceMs = (prefix: string): number => {
+    const previous = (bucket.replication?.rules ?? []).filter((rule) => prefixesOverlap(rule.prefix, prefix));
+    return Math.min(configuredMs, ...previous.map(({ sinceMs }) => sinceMs ?? configuredMs));
+  };
   const { destination, rules } = parseReplicationRules(root, getSinceMs);
   const config = { role: root.childText('Role') ?? '', destination, rules, configuredMs };
   await request.checkRuleEffects(bucket, { replication: config });
@@ -120,7 +126,7 @@ function checkRules(rules: readonly ReplicationRule[]): void {
   for (const [index, a] of rules.entries())
     for (const b of rules.slice(0, index)) {
       if (a.id !== null && a.id === b.id) throw invalidArgument('ID', a.id, 'Rule IDs must be unique.');
-      if (a.priority === b.priority && (a.prefix.startsWith(b.prefix) || b.prefix.startsWith(a.prefix)))
+      if (a.priority === b.priority && prefixesOverlap(a.prefix, b.prefix))
         throw new S3Error('InvalidRequest', 'Rules with overlapping prefixes must have different priorities.');
     }
 }
