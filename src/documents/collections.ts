@@ -5,7 +5,7 @@
 import * as z from 'zod';
 import { RECORD_NAME, RECORD_NAME_RULE } from '../common/domain/identity/identity-names.ts';
 import { TARGET_FIELDS, TARGET_NAME } from '../common/domain/targets/replication-target.ts';
-import { WEBHOOK_NAME, webhookDefinitionSchema } from '../common/domain/targets/webhook.ts';
+import { storedWebhookSchema, WEBHOOK_NAME } from '../common/domain/targets/webhook.ts';
 import { isPlaceholderPolicy } from '../common/domain/identity/placeholder-policy.ts';
 import { writtenPolicySchema } from '../common/domain/identity/written-policy.ts';
 import {
@@ -97,7 +97,7 @@ export const COLLECTIONS = {
   webhooks: defineCollection({
     kind: 'webhook',
     names: { pattern: WEBHOOK_NAME, rule: '1 to 64 characters: letters, digits, hyphens and underscores' },
-    schema: webhookDefinitionSchema,
+    schema: storedWebhookSchema,
     maxCount: 1000,
     // Bound to the endpoint, so that editing the record cannot redirect the token.
     secret: { field: 'authToken', boundTo: ['name', 'endpoint'] },

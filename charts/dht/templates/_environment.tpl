@@ -198,13 +198,17 @@
 {{- $webhooks := list }}
 {{- range $index, $webhook := .Values.webhooks }}
 {{- $entry := omit $webhook "authTokenSecret" "endpointSecret" }}
+{{- $url := default "" $webhook.endpoint }}
+{{- /* A "/", "?" or "#" in a password ends the authority early. See UNENCODED_CREDENTIALS in webhook.ts. */}}
+{{- $isMalformed := regexMatch `^https?://([^/?\[]*:\d*[^\d/?]|.*#).*@` $url }}
+{{- $isAmbiguous := and (regexMatch `^https?://([^/?.]*:\d+|[^/?]*:)(/[^?]*|(/[^?]*)?\?[^=]*)@` $url) (not (regexMatch `^https?://(localhost:|\[)` $url)) }}
 {{- if eq (empty $webhook.endpoint) (empty $webhook.endpointSecret) }}
 {{- fail (printf "webhook %s: set either endpoint or endpointSecret" $webhook.name) }}
-{{- else if not (regexMatch "^(https?://|$)" (default "" $webhook.endpoint)) }}
+{{- else if not (regexMatch "^(https?://|$)" $url) }}
 {{- /* The schema's error would quote the URL, which may contain a password. */}}
 {{- fail (printf "webhook %s: the endpoint must begin with http:// or https://" $webhook.name) }}
-{{- else if regexMatch "^https?://[^/?#]*@" (default "" $webhook.endpoint) }}
-{{- fail (printf "webhook %s: the pod's spec would show the credentials in its endpoint; put the URL in a Secret, and name that in endpointSecret" $webhook.name) }}
+{{- else if or (regexMatch "^https?://[^/?#]*@" $url) $isMalformed $isAmbiguous }}
+{{- fail (printf "webhook %s: the pod's spec would show the credentials in its endpoint; put the URL in a Secret, and name that in endpointSecret. If the @ belongs to the path, write it as %%40" $webhook.name) }}
 {{- end }}
 {{- with $webhook.endpointSecret }}
 {{- $_ := set $entry "endpoint" (printf "$(WEBHOOK_ENDPOINT_%d)" $index) }}

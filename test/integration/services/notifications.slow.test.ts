@@ -4,7 +4,6 @@ import { once } from 'node:events';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import type { WebhookDefinition } from '../../../src/common/domain/targets/webhook.ts';
 import { toNotificationSettings } from '../../../src/model/buckets/bucket.ts';
 import { findNotificationRule } from '../../../src/model/buckets/notification-rules.ts';
 import type { Credential } from '../../../src/iam/identity/identities.ts';
@@ -107,13 +106,23 @@ describe('webhooks', () => {
     expect(receiver.requests).toMatchObject([{ path: '/a@b?c', authorization: `Basic ${encoded}` }]);
   });
 
-  test('a replacement without a timeout has the default one', async () => {
+  test('a stored URL that resembles credentials can be exported and imported', async () => {
+    const endpoint = 'http://hook:8080/ops@example.com';
+    await gateway.notifications.targets.add({ name: 'C', endpoint, authToken: null, ca: null }, false);
+    const file: unknown = await (await callApi('POST', '/v1/config/export', {})).json();
+    await callApi('DELETE', '/v1/webhooks/C');
+    expect((await callApi('POST', '/v1/config/import', { file })).status).toBe(200);
+    expect(await gateway.notifications.targets.require('C')).toMatchObject({ endpoint });
+  });
+
+  test('a timeout is stored only while it is set, because 0.8.0 cannot export it', async () => {
     const timeouts: unknown[] = [];
     for (const fields of [{ timeoutSeconds: 5 }, {}]) {
       await callApi('PUT', '/v1/webhooks/A', { endpoint: receiver.url, replace: true, ...fields });
-      timeouts.push(((await gateway.notifications.targets.require('A')) as WebhookDefinition).timeoutSeconds);
+      const stored = JSON.stringify(await gateway.store.documents.readPage('\0', {}, ({ value }) => value));
+      timeouts.push(/"timeoutSeconds":(\w+)/.exec(stored)?.[1]);
     }
-    expect(timeouts).toEqual([5, undefined]);
+    expect(timeouts).toEqual(['5', undefined]);
   });
 
   test.each([
@@ -131,6 +140,7 @@ describe('webhooks', () => {
     ['C', { endpoint: 'http://user:hunter2@host/', authToken: 'token' }, 400],
     ['C', { endpoint: 'http://user:hunter2/@host/' }, 400],
     ['C', { endpoint: 'http://user:hunter2#@host/' }, 400],
+    ['C', { endpoint: 'http://user:2024/hunter2@127.0.0.1/h' }, 400],
     ['C', { endpoint: 'ftp://user:hunter2@host/' }, 400],
     ['C', { endpoint: 'http://host', timeoutSeconds: 0 }, 400],
     ['C', { endpoint: 'http://host', authToken: 'a\r\nb: c' }, 400],

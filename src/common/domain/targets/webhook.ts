@@ -10,15 +10,27 @@ export const MAX_WEBHOOK_TIMEOUT_SECONDS = 600;
 
 /** Matches the scheme, and the credentials up to their last "@". */
 const URL_CREDENTIALS = /^(https?:\/\/)[^/?#]*@/;
+/**
+ * A "/" or "?" in a password ends the authority early, so "USER:2024/PASSWORD@HOST" is a valid URL of the host USER.
+ * Matches an unlikely authority, followed by an "@" that is not in a query value. The Helm chart has the same rule.
+ */
+const UNENCODED_CREDENTIALS = /^https?:\/\/(?:[^/?]*@[^/?.]*|[^/?.]*:\d+|[^/?]*:)(?:\/[^?]*|(?:\/[^?]*)?\?[^=]*)@/;
+const UNAMBIGUOUS_HOST = /^https?:\/\/(?:[^/?]*@)?(?:localhost[:/]|\[)/;
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
+const urlSchema = z
+  .string()
+  .max(2048)
+  .refine(
+    (text) => /^https?:\/\/[^/?#\\\s]+(?:[/?][^#\s]*)?$/.test(text) && URL.canParse(text),
+    'Expected an https:// or http:// URL without a fragment, in which any user name and password are percent-encoded',
+  );
+
 export const WEBHOOK_FIELDS = {
-  endpoint: z
-    .string()
-    .max(2048)
+  endpoint: urlSchema
     .refine(
-      (text) => /^https?:\/\/[^/?#\\\s]+(?:[/?][^#\s]*)?$/.test(text) && URL.canParse(text),
-      'Expected an https:// or http:// URL without a fragment, in which any user name and password are percent-encoded',
+      (text) => !UNENCODED_CREDENTIALS.test(text) || UNAMBIGUOUS_HOST.test(text),
+      'Ambiguous URL: percent-encode "/" and "?" in a password (%2F, %3F), or "@" in the path or query (%40)',
     )
     .describe('A user name and password in the URL are sent with Basic authentication, and are never returned.'),
   authToken: z
@@ -54,6 +66,9 @@ export const webhookDefinitionSchema = z
   )
   .overwrite(moveCredentialsToToken)
   .refine(({ authToken }) => WEBHOOK_FIELDS.authToken.safeParse(authToken).success, 'The credentials are invalid');
+
+/** Also accepts the ambiguous URLs that earlier releases have stored and exported. */
+export const storedWebhookSchema = webhookDefinitionSchema.safeExtend({ endpoint: urlSchema });
 
 /** Includes the token in plaintext. All property names are part of the configuration file format. */
 export type WebhookDefinition = Readonly<z.infer<typeof webhookDefinitionSchema>>;
