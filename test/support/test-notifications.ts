@@ -17,7 +17,8 @@ export function createTestNotifications(
     createBrokerPublisher,
     getClusterNodeId: () => null,
     getDisplayName: (id) => Promise.resolve(id),
-    createHttpClient: (ca) => new NodeHttpClient({ bytesMax: 0, connect: ca === null ? {} : { ca } }),
+    createHttpClient: (ca, keepAliveMs) =>
+      new NodeHttpClient({ bytesMax: 0, keepAliveMs, connect: ca === null ? {} : { ca } }),
     fetchChanges: (feed, cursors) =>
       Promise.resolve(new Map([['self', deps.store.changeFeed.read(feed, cursors.get('self') ?? 0)]])),
     ...deps,

@@ -416,7 +416,8 @@ function createDeliveryServices(
     getClusterNodeId: () => (isSingleNode() ? null : (node()?.localReplica.getOwnership()?.nodeId ?? null)),
     getDisplayName: (id) => identities.getDisplayName(id),
     // Responses are streamed, so none is buffered.
-    createHttpClient: (ca) => new NodeHttpClient({ bytesMax: 0, connect: ca === null ? {} : { ca } }),
+    createHttpClient: (ca, keepAliveMs) =>
+      new NodeHttpClient({ bytesMax: 0, keepAliveMs, connect: ca === null ? {} : { ca } }),
     fetchChanges: async (feed, cursors) => (await node()?.fetchChanges(feed, cursors)) ?? new Map(),
   });
   return { replication, notifications };

@@ -54,13 +54,16 @@ export class DeliveryWindow {
     });
   }
 
-  /** Per round trip, fast responses double the window, and others that are not overdue add one slot. */
+  /**
+   * A response that is not overdue adds one slot, so the window doubles per round trip unless the receiver queues the
+   * requests. A queue grows only until its responses are overdue.
+   */
   recordSuccess(latencyMs: number): void {
     if (latencyMs >= OVERDUE_MS) return this.shrink();
     this.#isFast = latencyMs < FAST_MS;
     // Slots that nothing has used say nothing about the receiver, and would let the next burst flood it.
     const demand = Math.max(1, this.#running.size + this.#waiting.length);
-    this.#size = Math.min(MAX_SIZE, demand, this.#size + (this.#isFast ? 1 : 1 / Math.floor(this.#size)));
+    this.#size = Math.min(MAX_SIZE, demand, this.#size + 1);
     this.#startWaiting();
   }
 

@@ -12,7 +12,7 @@ import type { NotificationTarget } from './notification-targets.ts';
 
 export interface NotificationClientDeps {
   /** @param ca - PEM certificates, or null for the default authorities. */
-  readonly createHttpClient: (ca: string | null) => Pick<HttpClient, 'download'>;
+  readonly createHttpClient: (ca: string | null, keepAliveMs: number) => Pick<HttpClient, 'download'>;
   readonly createBrokerPublisher: CreateBrokerPublisher;
   readonly scope: TaskScope;
 }
@@ -23,6 +23,14 @@ export interface EventMessage {
   /** "BUCKET/KEY". */
   readonly Key: string;
   readonly Records: readonly object[];
+}
+
+/** Brokers ignore these. */
+export interface SendOptions {
+  /** Shortens the webhook's timeout. */
+  readonly maxSeconds?: number;
+  /** Leaves the connection open for another request. */
+  readonly keepsAlive?: boolean;
 }
 
 /** The target did not confirm an event. The message contains no secret, URL path or response body. */
@@ -43,6 +51,8 @@ const OUTAGE_STATUSES = [401, 408, 429, 502, 503, 504];
 const DRAIN_TIMEOUT_MS = 1_000;
 const MAX_DRAINED_BYTES = 64 * 1024;
 const MAX_CACHED_CLIENTS = 64;
+/** Short, because an idle connection blocks a receiver that serves one connection at a time. */
+const KEEP_ALIVE_MS = 100;
 
 export class NotificationClient {
   readonly #scope: TaskScope;
@@ -54,7 +64,10 @@ export class NotificationClient {
 
   constructor({ createHttpClient, createBrokerPublisher, scope }: NotificationClientDeps) {
     this.#scope = scope;
-    this.#clients = new LRUCache({ max: MAX_CACHED_CLIENTS, memoMethod: (ca) => createHttpClient(ca || null) });
+    this.#clients = new LRUCache({
+      max: MAX_CACHED_CLIENTS,
+      memoMethod: (ca) => createHttpClient(ca || null, KEEP_ALIVE_MS),
+    });
     this.#createPublisher = createBrokerPublisher;
   }
 
@@ -62,16 +75,15 @@ export class NotificationClient {
    * Resolves once the target has confirmed the event, with a webhook's status or null.
    *
    * @param eventId - Is the same for each attempt, and differs between the events of a key.
-   * @param maxSeconds - Shortens a webhook's timeout.
    * @throws DeliveryError
    */
   send(
     target: NotificationTarget,
     message: EventMessage,
     eventId: string,
-    maxSeconds = Infinity,
+    options: SendOptions = {},
   ): Promise<number | null> {
-    return 'type' in target ? this.#publish(target, message, eventId) : this.#post(target, message, maxSeconds);
+    return 'type' in target ? this.#publish(target, message, eventId) : this.#post(target, message, options);
   }
 
   async #publish(broker: BrokerDefinition, message: EventMessage, eventId: string): Promise<null> {
@@ -96,7 +108,8 @@ export class NotificationClient {
   }
 
   /** Follows only the redirects that repeat the POST, and only within the origin, because the token follows them. */
-  async #post(webhook: WebhookDefinition, message: EventMessage, maxSeconds: number): Promise<number> {
+  async #post(webhook: WebhookDefinition, message: EventMessage, options: SendOptions): Promise<number> {
+    const { maxSeconds = Infinity, keepsAlive = false } = options;
     const { clock } = this.#scope;
     const timeoutSeconds = Math.min(maxSeconds, webhook.timeoutSeconds ?? DEFAULT_WEBHOOK_TIMEOUT_SECONDS);
     const deadline = clock.monotonicNow() + 1000 * timeoutSeconds;
@@ -104,7 +117,7 @@ export class NotificationClient {
     let url = new URL(webhook.endpoint);
     for (let redirects = 0; ; redirects++) {
       const timeoutMs = Math.max(1, Math.ceil(deadline - clock.monotonicNow()));
-      const { status, headers } = await this.#request(webhook, url, body, timeoutMs);
+      const { status, headers } = await this.#request(webhook, url, body, timeoutMs, keepsAlive);
       if (status >= 200 && status <= 299) return status;
       const failure = `${url.origin} responded with status ${status}`;
       const location = REPEATING_REDIRECTS.includes(status) ? headers.get('location') : undefined;
@@ -121,9 +134,11 @@ export class NotificationClient {
     url: URL,
     body: Buffer,
     idleTimeoutMs: number,
+    keepsAlive: boolean,
   ): Promise<Omit<HttpDownload, 'body'>> {
     const headers = {
       'content-type': 'application/json',
+      ...(!keepsAlive && { connection: 'close' }),
       ...(authToken !== null && { authorization: authToken.includes(' ') ? authToken : `Bearer ${authToken}` }),
     };
     const response = await this.#clients

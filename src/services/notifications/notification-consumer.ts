@@ -17,7 +17,7 @@ import type { OutboxEvent } from '../../model/records/records.ts';
 import type { Seq } from '../../model/records/seq.ts';
 import type { DeliveryLeasesDeps } from './delivery-leases.ts';
 import { buildEventRecord, type EventRecordDeps } from './event-record.ts';
-import { DeliveryError, type NotificationClient } from './notification-client.ts';
+import { DeliveryError, type NotificationClient, type SendOptions } from './notification-client.ts';
 import type { NotificationTargets } from './notification-targets.ts';
 import { WEBHOOK_TIME_SLICE_MS, WebhookPacer } from './webhook-pacer.ts';
 
@@ -87,8 +87,7 @@ export class NotificationConsumer {
       for (const event of events.filter(({ seq }) => !accepted.has(seq))) {
         if (scope.isStopped || elapsedMs(startedAt, scope.clock.monotonicNow()) >= timeSliceMs)
           throw new Error('The delivery ran out of time and will be continued.');
-        const send = (): Promise<void> => this.#send(getTargetId(subscription) ?? '', delivery, event);
-        await (pacer?.measure(`${bucket.name}/${key}`, send) ?? send());
+        await this.#send(getTargetId(subscription) ?? '', delivery, event, pacer);
         accepted.add(event.seq);
       }
     } catch (error) {
@@ -104,7 +103,7 @@ export class NotificationConsumer {
     return error && this.#deps.scope.clock.monotonicNow() - error.at < ERROR_LIFETIME_MS ? error.detail : null;
   }
 
-  async #send(id: string, { bucket, key }: Delivery, event: OutboxEvent): Promise<void> {
+  async #send(id: string, { bucket, key }: Delivery, event: OutboxEvent, pacer: WebhookPacer | null): Promise<void> {
     const { targets, client } = this.#deps;
     const item = `${bucket.name}/${key}`;
     try {
@@ -113,7 +112,9 @@ export class NotificationConsumer {
       if (target === null) throw new DeliveryError('the target is not defined on this node');
       const configurationId = findNotificationRule(bucket, id, key, event.type)?.id ?? '';
       const record = await buildEventRecord(this.#deps, { bucket, key, configurationId, encodesKey: true }, event);
-      await client.send(target, { EventName: `s3:${event.type}`, Key: item, Records: [record] }, event.seq);
+      const message = { EventName: `s3:${event.type}`, Key: item, Records: [record] };
+      const send = (options?: SendOptions): Promise<unknown> => client.send(target, message, event.seq, options);
+      await (pacer?.measure(item, send) ?? send());
       this.#requests.add(1, { result: 'delivered', type: getTargetType(id) });
       this.#evidence.recordSuccess(id, item);
       this.#lastErrors.delete(id);

@@ -97,7 +97,7 @@ export class Notifications {
     const target = await this.targets.require(id);
     const event = { EventName: 's3:TestEvent', Key: '', Records: [] };
     return await this.#client
-      .send(target, event, String(this.#clock.wallNow()), MAX_TEST_SECONDS)
+      .send(target, event, String(this.#clock.wallNow()), { maxSeconds: MAX_TEST_SECONDS })
       .catch((error: unknown) => {
         if (!(error instanceof DeliveryError)) throw error;
         const kind = 'type' in target ? 'Broker' : 'Webhook';

@@ -8,6 +8,7 @@ import type { Timer } from '../../common/ports/clock.ts';
 import type { DeliveryOptions, DeliveryPacer, PacedDelivery } from '../../model/jobs/outbox.ts';
 import { DeliveryLeases, type DeliveryLeasesDeps } from './delivery-leases.ts';
 import { DeliveryWindow, MAX_OVERDUE, OVERDUE_MS } from './delivery-window.ts';
+import { DeliveryError, type SendOptions } from './notification-client.ts';
 
 /** No request of a delivery starts later than this. Long, because only this node knows how far a batch has come. */
 export const WEBHOOK_TIME_SLICE_MS = 10 * 60_000;
@@ -18,6 +19,8 @@ const HUNG_CLUSTER_LIMIT = 2;
 /** Well below the delay after which other replicas take a key over. */
 const BACKLOG_AGE_MS = 30_000;
 const MAX_HUNG_KEYS_BYTES = 256 * 1024;
+/** Bounds how long a busy connection keeps the others waiting at a receiver that serves one at a time. */
+const RECONNECT_INTERVAL_MS = 2_000;
 
 export class WebhookPacer implements DeliveryPacer {
   readonly timeoutMs = WEBHOOK_TIME_SLICE_MS + 2_000 * MAX_WEBHOOK_TIMEOUT_SECONDS;
@@ -32,6 +35,8 @@ export class WebhookPacer implements DeliveryPacer {
     sizeCalculation: (_, name) => 64 + name.length,
   });
   readonly #hungRetries = new SerialQueue();
+  /** Monotonic milliseconds. */
+  #reconnectAt = 0;
 
   constructor(deps: DeliveryLeasesDeps, webhook: string) {
     this.#scope = deps.scope;
@@ -53,17 +58,21 @@ export class WebhookPacer implements DeliveryPacer {
   }
 
   /** Sends one request of a key's delivery, and learns from its outcome. */
-  async measure(name: string, send: () => Promise<unknown>): Promise<void> {
+  async measure(name: string, send: (options: SendOptions) => Promise<unknown>): Promise<void> {
     const { clock } = this.#scope;
     const startedAt = clock.monotonicNow();
+    const keepsAlive = this.#window.isFast && startedAt < this.#reconnectAt;
+    if (!keepsAlive) this.#reconnectAt = startedAt + RECONNECT_INTERVAL_MS;
     try {
-      await send();
+      await send({ keepsAlive });
       this.#hung.delete(name);
       this.#window.recordSuccess(clock.monotonicNow() - startedAt);
     } catch (error) {
-      if (clock.monotonicNow() - startedAt >= OVERDUE_MS) this.#hung.set(name, true);
+      const isOverdue = clock.monotonicNow() - startedAt >= OVERDUE_MS;
+      if (isOverdue) this.#hung.set(name, true);
       else this.#hung.delete(name);
-      this.#window.shrink();
+      // The prompt rejection of one event says nothing about the receiver's capacity.
+      if (isOverdue || !(error instanceof DeliveryError && error.isRejection)) this.#window.shrink();
       throw error;
     }
   }

@@ -30,6 +30,8 @@ export interface NodeHttpClientOptions {
   /** Leaves all lookups to getaddrinfo, which follows a workstation's VPN settings. A server must not set this. */
   readonly usesGetaddrinfo?: boolean;
   readonly verifier?: ConnectionVerifier;
+  /** How long an idle connection stays open, even if the server offers more. */
+  readonly keepAliveMs?: number;
 }
 
 const MAX_INFORMATIONAL_RESPONSES = 2;
@@ -128,7 +130,7 @@ export class NodeHttpClient implements HttpClient {
   /** Imports undici on first use, so that `dht node` loads it only for bucket replication. */
   async #createAgent(): Promise<Agent> {
     const undici = await import('undici');
-    const { connect, usesGetaddrinfo = false, verifier } = this.#options;
+    const { connect, usesGetaddrinfo = false, verifier, keepAliveMs } = this.#options;
     const options = { ...(!usesGetaddrinfo && { lookup: lookupForSocket }), ...connect };
     let hasConnected = false;
     const connectors = new Map<string, buildConnector.connector>();
@@ -160,7 +162,8 @@ export class NodeHttpClient implements HttpClient {
         socket.destroy();
         fail(rejection);
       });
-    return new undici.Agent({ connect: openSocket });
+    const keepAlive = keepAliveMs !== undefined && { keepAliveTimeout: keepAliveMs, keepAliveMaxTimeout: keepAliveMs };
+    return new undici.Agent({ connect: openSocket, ...keepAlive });
   }
 
   async #bufferResponse(url: string, { body, ...statusAndHeaders }: HttpDownload): Promise<HttpClientResponse> {

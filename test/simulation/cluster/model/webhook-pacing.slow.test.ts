@@ -29,7 +29,7 @@ describe('a single worker gets each event once', () => {
     const run = await PacingRun.start({ nodes, workMs });
     await run.put(listKeys(count));
     expect(await run.check(1.1 * count * workMs + 5_000)).toEqual([]);
-    if (nodes === 1) expect(run.peakRequests).toBeLessThanOrEqual(4);
+    if (nodes === 1) expect(run.peakRequests).toBeLessThanOrEqual(5);
   });
 
   test('but not from nodes that take no leases', async () => {
@@ -95,8 +95,52 @@ describe('a single worker gets each event once', () => {
   });
 });
 
+describe('a receiver that serves one connection at a time', () => {
+  test.each([
+    [1, 500, 30],
+    [3, 500, 30],
+    [3, 50, 200],
+    [8, 500, 60],
+    [3, 20_000, 12],
+  ])('stays busy with %i nodes, at %i ms for each event', async (nodes, workMs, count) => {
+    const run = await PacingRun.start({ nodes, workMs, isSerial: true });
+    await run.put(listKeys(count));
+    expect(await run.check(1.1 * count * workMs + 2_000)).toEqual([]);
+  });
+
+  test('is not monopolized by the node that owns a busy key', async () => {
+    const run = await PacingRun.start({ nodes: 3, workMs: 500, isSerial: true });
+    await run.put(listKeys(60).fill('hot'));
+    await run.fixture.advance(3_000);
+    await run.put(listKeys(6));
+    await run.fixture.advance(10_000);
+    expect(await run.check(0)).toEqual([expect.stringMatching(/^[34]\d events are unconfirmed/)]);
+    expect([...run.arrivals.keys()].filter((event) => event.startsWith('key'))).toHaveLength(6);
+  });
+});
+
+describe('an error status for every fifth key', () => {
+  const runWithErrors = async (errorStatus: number, nodes: number): Promise<string[]> => {
+    const run = await PacingRun.start({ nodes, workers: 100, workMs: 500 });
+    run.errorStatus = errorStatus;
+    await run.put(listKeys(100 * nodes).map((key, i) => (i % 5 === 4 ? `${key}-bad` : key)));
+    return await run.check(11_000);
+  };
+
+  test.each([
+    [400, 1],
+    [500, 2],
+  ])('does not delay the others if it is %i (%i nodes)', async (status, nodes) => {
+    expect(await runWithErrors(status, nodes)).toEqual([]);
+  });
+
+  test.each([429, 503])('slows all deliveries down if it is %i', async (status) => {
+    expect(await runWithErrors(status, 1)).toEqual([expect.stringContaining('unconfirmed')]);
+  });
+});
+
 describe('the window grows', () => {
-  test('within a few round trips for a fast receiver, which costs almost no leases', async () => {
+  test('within a few round trips for a fast receiver, which costs almost no leases or connections', async () => {
     const run = await PacingRun.start({ nodes: 2, workers: 100, workMs: 50 });
     let leaseWrites = 0;
     run.fixture.registers.interceptUpdate = ({ name }, apply) => {
@@ -106,11 +150,16 @@ describe('the window grows', () => {
     await run.put(listKeys(400));
     expect(await run.check(3_000)).toEqual([]);
     expect(leaseWrites).toBeLessThanOrEqual(6);
+    expect(run.closingRequests).toBeLessThanOrEqual(4);
   });
 
-  test('for a receiver with many workers that takes two seconds', async () => {
-    const run = await PacingRun.start({ nodes: 2, workers: 100, workMs: 2_000 });
-    await run.put(listKeys(200));
+  test.each([
+    [1, 2_000, 200],
+    [1, 4_000, 120],
+    [2, 4_000, 200],
+  ])('on %i nodes for a receiver with many workers that takes %i ms', async (nodes, workMs, count) => {
+    const run = await PacingRun.start({ nodes, workers: 100, workMs });
+    await run.put(listKeys(count));
     expect(await run.check(35_000)).toEqual([]);
   });
 });

@@ -170,3 +170,14 @@ describe('User-Agent', () => {
     expect(omitting).toEqual(['platform/runtime/http/loopback-proxy.ts']);
   });
 });
+
+test.each([0, 60_000])('keepAliveMs closes an idle connection that the server keeps for %i ms', async (serverMs) => {
+  server.keepAliveTimeout = serverMs;
+  client = new NodeHttpClient({ bytesMax: 100, keepAliveMs: 10 });
+  const response = sendBuffered(1);
+  const [{ socket }, res] = await accept();
+  const closed = once(socket, 'close', { signal: AbortSignal.timeout(3_000) });
+  res.end();
+  expect(await response).toMatchObject({ status: 200 });
+  await closed;
+});
