@@ -17,11 +17,16 @@ export const MUTANTS: readonly Mutant[] = [
     ['kept files fill the volume', ' || totalBytes - freeBytes >= MAX_USED_FRACTION * totalBytes', ''],
     ['kept files have no limit', 'while (this.#isOverBudget &&', 'while (false &&'],
   ]),
+  ...createMutants('src/storage/backup/link-retaining-disk.ts', STORE_TESTS, [
+    ['the first name of a linked file is not kept', '?.firstId === bodyId', '?.firstId === path'],
+    ['a kept name outlives the last link', 'file.linkIds.size > 0 ?', 'true ?'],
+  ]),
   ...createMutants('src/storage/maintenance/log-maintenance.ts', STORE_TESTS, [
     ['an upload does not get the space of kept files', 'retention.keptBytes > 0', 'false'],
   ]),
   ...createMutants('src/storage/directory/store-directory.ts', STORE_TESTS, [
     ['a node starts on an incomplete copy', 'isCopy ? recoverCopy : recoverStore', 'recoverStore'],
+    ['a start deletes the only name of a body file', 'if (isCopy) await restoreLinks', 'if (false) await restoreLinks'],
   ]),
   ...createMutants('src/storage/directory/salvage/segment-scan.ts', STORE_TESTS, [
     ['the log of a copy goes on after a hole', 'this.#log.isCopy === true &&', 'false &&'],

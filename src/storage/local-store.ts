@@ -24,6 +24,7 @@ import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { resolveBackup, type BackupCopyDeps } from './backup/backup-copy.ts';
 import { CopyRetention } from './backup/copy-retention.ts';
+import { LinkRetainingDisk } from './backup/link-retaining-disk.ts';
 import { LocalBackup } from './backup/local-backup.ts';
 import { RetainingDisk } from './backup/retaining-disk.ts';
 import { listAtStartup, type StartupListing } from './bodies/body-listing.ts';
@@ -136,6 +137,8 @@ interface OpenStoreDeps extends LocalStoreDeps {
   /** Retains files for plain copies, and passes other deletions on to `backupDisk`. */
   readonly disk: RetainingDisk;
   readonly backupDisk: RetainingDisk;
+  /** The disk of the body files, above `disk`. Only `CopyRetention` releases what it keeps. */
+  readonly linkDisk: LinkRetainingDisk;
   readonly space: SpaceGuard;
   readonly savedRetention: Retention | null;
 }
@@ -230,7 +233,8 @@ export class LocalStore implements Store {
         },
         { ...options.space, directory: options.directory },
       );
-      const storeDeps = { ...deps, disk, backupDisk, space, savedRetention, onFailure: reportOnce(deps.onFailure) };
+      const disks = { disk, backupDisk, linkDisk: new LinkRetainingDisk(disk, deps.clock, options.directory) };
+      const storeDeps = { ...deps, ...disks, space, savedRetention, onFailure: reportOnce(deps.onFailure) };
       return { kind: 'opened', store: new LocalStore(storeDeps, options, outcome.opened, listing, corruptInline) };
     } catch (error) {
       await closeRecovered(recovered);
@@ -327,7 +331,7 @@ export class LocalStore implements Store {
     } = this.#options;
     const getCheckpointPosition = (): number => this.#log.durablePosition - this.maintenance.checkpointer.growthBytes;
     const parts = { log: this.#log, state: this.#state, backup: this.backup, getCheckpointPosition };
-    const deps = { ...parts, retainingDisk, disk, operatorLog, clock, space };
+    const deps = { ...parts, retainingDisk, linkDisk: this.#deps.linkDisk, disk, operatorLog, clock, space };
     const options = { ...describeLog(opened), retentionMs, directoryCount };
     return savedRetention && new CopyRetention(deps, options, savedRetention);
   }
@@ -347,6 +351,7 @@ export class LocalStore implements Store {
     return new LocalBodies(
       {
         ...this.#deps,
+        disk: this.retention === null ? this.#deps.disk : this.#deps.linkDisk,
         random: this.#deps.random.fork('inventory'),
         state: this.#state,
         self: identity.nodeId,

@@ -7,20 +7,15 @@ import { BODY_LIMITS } from '../common/domain/bodies/body-limits.ts';
 import { getShardSize } from '../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
-import { UNKNOWN_DIGEST, type ObjectRecord, type RecordBody } from '../common/domain/registers/stored-object.ts';
+import type { ObjectRecord, RecordBody } from '../common/domain/registers/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { SkippedLogRange } from '../common/ports/offline-salvage.ts';
-import {
-  getBodyPath,
-  getWholeSize,
-  listLinkIds,
-  readBodyMetadata,
-  type BodyFileMetadata,
-} from './bodies/body-format.ts';
+import { describesBody } from './bodies/body-footer.ts';
+import { listLinkIds } from './bodies/body-format.ts';
 import { BodyVerifier } from './bodies/body-verifier.ts';
-import { isOutOfSpace, openIfExists, withFile } from './io/disk-errors.ts';
+import { isOutOfSpace, openIfExists } from './io/disk-errors.ts';
 import { openDisplacedFiles } from './bodies/displaced-shards.ts';
 import { listBodyFiles, type StoredFile } from './bodies/stored-files.ts';
 import { getStoredSize, type IndexEntry } from './index/entry-format.ts';
@@ -260,15 +255,6 @@ export class ReadOnlyStore {
     return record;
   }
 
-  /** Returns the footer of the body's own file, or null unless that is intact and describes the body. */
-  async readFooter(body: RecordBody): Promise<BodyFileMetadata | null> {
-    const path = getBodyPath(this.directory, body.bodyId);
-    const footer = await readWithRetry(() => withFile(this.disk, path, (file) => readBodyMetadata(file, body.bodyId)));
-    return footer !== null && describesBody(footer, body) && footer.shard?.dataShards === body.dataShards
-      ? footer
-      : null;
-  }
-
   /** Yields each place where this node may have the body, first the one that its log names. */
   async *listCopies(key: ObjectKey, body: RecordBody): AsyncGenerator<OpenCopy, void, void> {
     const { disk, directory, state } = this;
@@ -395,12 +381,6 @@ async function replay(
     await closeRecovered(recovered);
   }
   return { kind: 'recovered', ...(await replayLossily(deps, log, written)), isLossy: true };
-}
-
-function describesBody(metadata: BodyFileMetadata, { size, digest }: BodyIdentity): boolean {
-  // The file of a shard that was inline has neither.
-  if (metadata.shard !== undefined && metadata.digest === UNKNOWN_DIGEST) return true;
-  return getWholeSize(metadata) === size && metadata.digest === digest;
 }
 
 function createDamageError(detail: string): DhtError {

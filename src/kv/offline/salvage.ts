@@ -1,13 +1,14 @@
 /**
  * Repairs the data directory of a stopped node, for `dht salvage`.
  *
- * If correcting single bytes is enough, the node has lost nothing and continues as before. Otherwise every register
- * that can be verified is copied to a new log, and one replacement of the identity file switches to it. A node with
- * peers is then marked as rolled back, so that it never votes as if it had lost nothing (R16).
+ * If correcting single bytes is enough, the node has lost nothing and continues as before. Otherwise, and in a plain
+ * copy, every register that can be verified is copied to a new log, and one replacement of the identity file switches
+ * to it. A node with peers is then marked as rolled back, so that it never votes as if it had lost nothing (R16).
  *
  * Source: protocol#salvage.
  */
 import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -21,11 +22,13 @@ import {
 } from '../../common/domain/registers/partition.ts';
 import { countRestores } from '../../common/domain/cluster/restore.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
+import type { ObjectRecord, RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { getSlice, SLICE_COUNT, type SystemRecord } from '../../common/encoding/system-record-encoding.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { SalvageFinding, SalvageOptions, SalvageResult } from '../../common/ports/offline-salvage.ts';
 import type { Random } from '../../common/ports/random.ts';
+import { readBodyFooter } from '../../storage/bodies/body-footer.ts';
+import type { BodyFileMetadata } from '../../storage/bodies/body-format.ts';
 import { setBodiesAside } from '../../storage/bodies/set-aside.ts';
 import { isOutOfSpace } from '../../storage/io/disk-errors.ts';
 import { BODY_IN_FILE, SALT_BYTES } from '../../storage/log/log-format.ts';
@@ -42,6 +45,7 @@ import {
   removeUnfinishedLogs,
 } from '../../storage/directory/salvage/salvage-writer.ts';
 import { ScratchFullError } from '../../storage/directory/salvage/scratch-space.ts';
+import { omitEarlierNames, restoreLink } from '../../storage/directory/earlier-names.ts';
 import { findUnexplainedBodies } from '../../storage/directory/salvage/unexplained-bodies.ts';
 import {
   raiseFormat,
@@ -161,7 +165,9 @@ class NodeSalvage {
 
   async #repair(): Promise<SalvageResult> {
     const { disk } = this.#deps;
-    const { directory, identity, corrections, isLossy } = this.#store;
+    const { directory, identity, corrections, isCopy } = this.#store;
+    // Even with a complete log, a copy may lack body files, and it has missed the later writes.
+    const isLossy = this.#store.isLossy || isCopy;
     if (!this.#options.isDryRun) await removeUnfinishedLogs(disk, directory, identity);
     if (!isLossy && corrections.size === 0)
       return { directory, outcome: 'intact', needsPeers: false, reportFile: null, keptDirectory: null };
@@ -236,8 +242,9 @@ class NodeSalvage {
 
   async #setUnexplainedBodiesAside(): Promise<void> {
     const { disk } = this.#deps;
-    const { directory, state } = this.#store;
-    for await (const bodyIds of findUnexplainedBodies(disk, directory, state)) {
+    const { directory, state, isCopy } = this.#store;
+    for await (const page of findUnexplainedBodies(disk, directory, state)) {
+      const bodyIds = isCopy ? await omitEarlierNames(disk, directory, page) : page;
       for (const bodyId of bodyIds) this.#report({ status: 'set-aside', bodyId });
       await this.#flushReport();
       if (this.#options.isDryRun) continue;
@@ -283,7 +290,9 @@ class NodeSalvage {
     const record = entry.kind === 'tombstone' ? await this.#loadTombstone(entry) : await this.#load(key);
     // Compaction drops the record that announced a file.
     const isUnlocated = storedAt === 0 && record?.kind === 'object' && record.body.where === 'file';
-    const footer = isUnlocated ? await store.readFooter(record.body) : null;
+    // A copy lacks the file of an object that was written or deleted meanwhile.
+    const isChecked = isUnlocated || (store.isCopy && storedAt === BODY_IN_FILE);
+    const footer = isChecked && record?.kind === 'object' ? await this.#findFile(record.body, indexed) : null;
     let bodyAt = storedAt === BODY_IN_FILE || footer !== null ? BODY_IN_FILE : 0;
     const bytes = await store.readInlineBody(key);
     const shard = storedAt === BODY_IN_FILE || bytes !== null ? indexed : footer?.shard;
@@ -297,7 +306,8 @@ class NodeSalvage {
     if (bodyId !== null && damage !== undefined) await this.#output.append({ kind: 'mark-body', key, bodyId, damage });
     if (record === null) this.#report({ status: 'lost', name });
     else if (entry.size > 0 && bytes === null && bodyAt === 0) this.#report({ status: 'body-lost', name });
-    else if (await this.#lacksFile(record, storedAt)) this.#report({ status: 'body-lost', name });
+    else if (isChecked && footer === null && bytes === null && entry.size > 0)
+      this.#report({ status: 'body-lost', name });
     else if (await store.mayBeOutdated(key)) this.#report({ status: 'may-be-outdated', name });
     // The gap may have held the row to which an overwrite moved the previous version.
     else if (
@@ -309,10 +319,12 @@ class NodeSalvage {
       this.#report({ status: 'may-lack-versions', name });
   }
 
-  /** A copy lacks the file of an object that was written or deleted meanwhile. */
-  async #lacksFile(record: ObjectRecord, bodyAt: number): Promise<boolean> {
-    if (!this.#store.isCopy || record.kind !== 'object' || bodyAt !== BODY_IN_FILE) return false;
-    return (await this.#store.readFooter(record.body)) === null;
+  /** Returns the footer of the body's file. A copy may have that file only under an earlier name, and gets a link. */
+  async #findFile(body: RecordBody, shard: ShardId | undefined): Promise<BodyFileMetadata | null> {
+    const { disk, directory, isCopy } = this.#store;
+    const footer = await readBodyFooter(disk, directory, body);
+    if (footer !== null || !isCopy) return footer;
+    return await restoreLink(this.#deps.disk, directory, { body, shard, isDryRun: this.#options.isDryRun });
   }
 
   /** Accepts them in their original order, so that replaying the new log pins them again (C9). */

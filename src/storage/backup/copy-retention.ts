@@ -5,12 +5,14 @@
  *   a segment out of which compaction has moved objects   for `retentionMs`, or until those are deleted
  *   the index files of an *anchor*, which is a checkpoint  until the next anchor is `retentionMs` old
  *   the summary of any other segment after an anchor       as long as that anchor
+ *   the first name of a body file that has got a link      for `retentionMs`, or until its links are deleted
  *
- * The store comes first: all of these are released when the volume fills up.
+ * The store comes first: those that take space are released when the volume fills up.
  *
  * Source: protocol#plain-copies.
  */
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -27,12 +29,15 @@ import type { RetentionHold } from '../maintenance/log-maintenance.ts';
 import type { SpaceGuard } from '../space/space-guard.ts';
 import { listFileNumbers } from '../tables/manifest-copies.ts';
 import { parseFileNumber } from '../tables/table-directory.ts';
+import type { LinkRetainingDisk } from './link-retaining-disk.ts';
 import type { RetainingDisk } from './retaining-disk.ts';
 
 export interface CopyRetentionDeps {
   /** The disk through which the store deletes files. */
   readonly retainingDisk: RetainingDisk;
-  /** The disk below it, on which the kept files are visible. */
+  /** The disk above it, which keeps the names of body files. */
+  readonly linkDisk: LinkRetainingDisk;
+  /** The disk below both, on which the kept files are visible. */
   readonly disk: Disk;
   readonly clock: Clock;
   readonly operatorLog: Log;
@@ -60,6 +65,10 @@ const MAX_USED_FRACTION = 0.7;
 const MAX_KEPT_FRACTION = 0.1;
 /** They take about 16 MiB. */
 const MAX_MOVED_KEYS = 250_000;
+/** They take about 40 MiB. */
+const MAX_TRACKED_LINKS = 50_000;
+/** The names that a stop has no time to delete become orphans, as after a crash. */
+const MAX_CLOSE_RELEASE_MS = 3_000;
 
 export class CopyRetention implements RetentionHold {
   isStandby = false;
@@ -78,6 +87,7 @@ export class CopyRetention implements RetentionHold {
   #checkedRevision = 0;
   #review: Promise<void> | null = null;
   #release: Promise<void> | null = null;
+  #nameRelease: Promise<void> | null = null;
   #isClosed = false;
 
   /** Must precede the deletion of the previous process's leftovers, among which are the files that it has kept. */
@@ -99,9 +109,11 @@ export class CopyRetention implements RetentionHold {
   /** For the status. Not empty if a plain copy that is made now, or was made recently, may lack objects. */
   listWarnings(): readonly string[] {
     if (!this.#isVolumeShort && !this.#isRecent(this.#releasedAtMs)) return [];
-    const cause = this.#isVolumeShort ? 'is over 70% full or low on space' : 'lacked the space to keep compacted data';
+    const cause = this.#isVolumeShort
+      ? 'a drive is low on space, or over 70% full if its reclaimable space counts as used'
+      : 'a drive could not keep the files that they need during the last twelve hours';
     return [
-      `Plain copies of the running server are unsafe, because a drive ${cause}. Run your copy tool through ` +
+      `Plain copies of the running server are unsafe, because ${cause}. Run your copy tool through ` +
         '"dht backup"; see docs/operations/backup.md#plain-copies.',
     ];
   }
@@ -131,6 +143,7 @@ export class CopyRetention implements RetentionHold {
   review(): void {
     if (this.#isClosed) return;
     if (this.#isVolumeShort) void this.giveWay();
+    if (!this.isStandby) this.#nameRelease ??= this.#releaseNames().finally(() => (this.#nameRelease = null));
     // A backup tool fails on a temporary file that vanishes.
     if (this.isStandby || this.#deps.backup.isRunning) return;
     this.#review ??= this.#runReview()
@@ -148,10 +161,14 @@ export class CopyRetention implements RetentionHold {
     return (this.#release ??= this.#releaseUnneeded().finally(() => (this.#release = null)));
   }
 
-  /** Leaves the kept files, because a copy may outlast a restart. */
+  /** Leaves the kept files, because a copy may outlast a restart. The names are known only to this process. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all([this.#review, this.#release]);
+    await Promise.all([this.#review, this.#release, this.#nameRelease]);
+    const { clock, linkDisk } = this.#deps;
+    const startedAt = clock.monotonicNow();
+    while (linkDisk.linkCount > 0 && elapsedMs(startedAt, clock.monotonicNow()) < MAX_CLOSE_RELEASE_MS)
+      await linkDisk.releaseOldest();
     if (this.#anchors.length > 0) await this.#save().catch(() => undefined);
   }
 
@@ -163,6 +180,17 @@ export class CopyRetention implements RetentionHold {
     while (this.#isOverBudget && this.#anchors.length > 0 && !this.#isInterrupted()) await this.#dropOldestSegment();
     // The file may not fit on a full volume.
     if (this.#deps.space.level === 'ample' && !this.#isInterrupted()) await this.#save();
+  }
+
+  async #releaseNames(): Promise<void> {
+    const { linkDisk } = this.#deps;
+    while (linkDisk.oldestLinkMs !== null && !this.#isClosed) {
+      if (this.#isRecent(linkDisk.oldestLinkMs)) {
+        if (linkDisk.linkCount <= MAX_TRACKED_LINKS) return;
+        this.#recordEarlyRelease();
+      }
+      await linkDisk.releaseOldest();
+    }
   }
 
   readonly #isInterrupted = (): boolean => this.#isClosed || this.#deps.backup.isRunning;

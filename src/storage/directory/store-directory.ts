@@ -41,6 +41,7 @@ import {
   type Identity,
 } from './identity-file.ts';
 import { findIncompleteFile, isPlainCopy, markOrigin } from './copy-check.ts';
+import { restoreLinks } from './earlier-names.ts';
 import { readMinLogEnd } from './log-end-file.ts';
 import { keepTornWrite } from './salvage/salvage-writer.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
@@ -209,6 +210,7 @@ async function openLocked(
   let identity: Identity = { ...previousIdentity, ...format, bootCount, hasLog, olderFormat: undefined };
   let opened = recovered;
   try {
+    if (isCopy) await restoreLinks(disk, directory, recovered);
     // The copy of a member counts as one until a restore or a clean shutdown, because its peers may yet reject it.
     if (options.retentionMs !== undefined && !(isCopy && (members?.length ?? 1) > 1))
       identity = { ...identity, originId: await markOrigin(disk, directory) };

@@ -101,7 +101,7 @@ function describeRegister(name: string): string {
 function describeSummary(summary: Summary): readonly string[] {
   const { directory, outcome, isCopy = false, reportFile, keptDirectory, counts, isDryRun, hasUnknownLosses } = summary;
   const next = describeNextStep(summary);
-  if (outcome === 'intact' && isCopy) return [`${directory}: this copy has a complete log and index.`, next];
+  if (outcome === 'intact' && isCopy) return [`${directory}: nothing to repair.`, next];
   if (outcome === 'intact') return [`${directory}: nothing to repair. To check the objects, run "dht fsck".`];
   const isLossless = outcome === 'corrected' || [...LOSS_STATUSES].every((status) => counts[status] === undefined);
   const lostCount = (counts.lost ?? 0) + (counts['body-lost'] ?? 0);

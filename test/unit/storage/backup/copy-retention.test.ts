@@ -1,11 +1,21 @@
 /** What a store keeps for plain copies, and what a start and a salvage make of such a copy (protocol#plain-copies). */
 import { describe, expect, test } from '@jest/globals';
-import type { ClusterId } from '../../../../src/common/domain/ids.ts';
+import { deriveLinkId, type BodyId, type ClusterId } from '../../../../src/common/domain/ids.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
 import { BATCH_MAGIC } from '../../../../src/storage/log/log-format.ts';
+import { peek } from '../../../support/peek.ts';
 import { buildLayout, buildMember } from '../../../support/builders.ts';
-import { mountCopy, put, readValues, salvage, toKey, type Files } from '../directory/salvage/salvage-fixture.ts';
-import { ballot, node, openStore, openStoreOrThrow, storeOptions, TINY_INDEX, tombstone } from '../store-fixture.ts';
+import { LARGE, mountCopy, put, readValues, salvage, toKey, type Files } from '../directory/salvage/salvage-fixture.ts';
+import {
+  ballot,
+  bodyId,
+  node,
+  openStore,
+  openStoreOrThrow,
+  storeOptions,
+  TINY_INDEX,
+  tombstone,
+} from '../store-fixture.ts';
 import { createTestClock, createTestDisk, waitTicks } from '../test-disk.ts';
 
 const RETENTION_MS = 12 * 3_600_000;
@@ -49,7 +59,7 @@ class Fixture {
     this.store = await openStoreOrThrow(this.disk.boot(), { ...OPTIONS, ...options }, { clock: this.#clock });
   }
 
-  put(name: string, value: string): Promise<void> {
+  put(name: string, value: string | Buffer): Promise<void> {
     return put(this.store, ++this.#hlc, name, value);
   }
 
@@ -58,6 +68,23 @@ class Fixture {
     const [key, version] = [toKey(name), { ...ballot(++this.#hlc), nodeId: this.store.node.nodeId }];
     await this.store.registers.hold(key, () => this.store.registers.accept(key, name, version, tombstone(version)));
     expect(await this.store.registers.purgeTombstones([{ key, ballot: version }])).toBe(1);
+  }
+
+  /** Moves a large object to another key by a hard link, as when a version becomes noncurrent. */
+  async move(from: string, to: string): Promise<void> {
+    const { bodies, registers, node: self } = this.store;
+    const summary = peek(this.store).getSummary(toKey(from));
+    const record = summary && (await registers.load(toKey(from), summary))?.record;
+    if (record?.kind !== 'object') throw new Error(`${from} is absent`);
+    const [key, version] = [toKey(to), { ...ballot(++this.#hlc), nodeId: self.nodeId }];
+    const body = { ...record.body, bodyId: deriveLinkId(record.body.bodyId, `${this.#hlc}`.padStart(16, 'f')) };
+    expect(await bodies.linkBody(key, toKey(from), record.body.bodyId, body.bodyId)).toBe('stored');
+    await registers.hold(key, () => registers.accept(key, to, version, { ...record, version, body }));
+    await this.delete(from).then(() => waitTicks(5));
+  }
+
+  get bodyFiles(): BodyId[] {
+    return [...this.disk.snapshot('/bodies/').keys()].map((path) => path.slice(-32) as BodyId);
   }
 
   /** Overwrites one key until the earlier segments have been compacted and deleted. */
@@ -141,7 +168,9 @@ describe('a compacted segment', () => {
     fixture.disk.foreignBytes = 0.7 * 2 ** 30;
     await fixture.wait(0);
     expect([fixture.firstSegment, fixture.store.retention?.keptBytes]).toEqual(['gone', 0]);
-    expect(fixture.warnings).toEqual([expect.stringMatching(/^Plain copies .* unsafe.* 70% full/)]);
+    expect(fixture.warnings).toEqual([
+      expect.stringMatching(/^Plain copies .* unsafe.* 70% full if its reclaimable space/),
+    ]);
     fixture.disk.foreignBytes = 0;
     await fixture.wait(0).then(() => fixture.store.close());
     await fixture.open();
@@ -171,6 +200,48 @@ describe('a compacted segment', () => {
     await fixture.store.backup.begin({ id: 'id', beganAtMs: 1, isManual: true, layout }, RETENTION_MS);
     await fixture.delete('moved').then(() => fixture.wait(0));
     expect(fixture.firstSegment).toBe('kept');
+  });
+});
+
+describe('the first name of a linked body file', () => {
+  async function moveTwice(): Promise<Fixture> {
+    const fixture = await Fixture.create();
+    await fixture.put('first', LARGE);
+    await fixture.move('first', 'second');
+    await fixture.wait(RETENTION_MS / 2);
+    await fixture.move('second', 'third');
+    expect(fixture.bodyFiles).toEqual([bodyId(1), expect.any(String)]);
+    return fixture;
+  }
+
+  test('is kept for the retention period after the last link', async () => {
+    const fixture = await moveTwice();
+    await fixture.wait(RETENTION_MS - 100_000);
+    expect(fixture.bodyFiles).toContain(bodyId(1));
+    await fixture.wait(100_000);
+    expect(fixture.bodyFiles).toEqual([expect.not.stringMatching(bodyId(1))]);
+  });
+
+  test('is deleted together with the last link', async () => {
+    const fixture = await moveTwice();
+    await fixture.delete('third').then(() => waitTicks(5));
+    expect(fixture.bodyFiles).toEqual([]);
+  });
+
+  test('is deleted by a clean stop, which leaves no orphan', async () => {
+    const fixture = await moveTwice();
+    await fixture.store.close();
+    expect(fixture.bodyFiles).toEqual([expect.not.stringMatching(bodyId(1))]);
+  });
+
+  test.each(['salvage', 'start'])('lets a %s find a version that moved after the listing', async (step) => {
+    const fixture = await Fixture.create();
+    await fixture.put('first', LARGE);
+    const disk = mountCopy(await fixture.copy(() => fixture.move('first', 'a').then(() => fixture.move('a', 'b'))));
+    if (step === 'salvage') expect((await salvage(disk)).findings).toEqual([]);
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    await store.whenInventoryEnds.then(() => store.close());
+    expect(await readValues(disk, ['first', 'b'])).toEqual({ first: null, b: LARGE.toString() });
   });
 });
 
@@ -230,6 +301,12 @@ describe('the salvage of a plain copy', () => {
     );
     expect((await salvage(disk)).list('lost')).toContain('key');
     expect(await readValues(disk, ['key'])).toEqual({ key: 'lost' });
+  });
+
+  test('reports an object whose file is missing, even if the log is complete', async () => {
+    const fixture = await Fixture.create();
+    const disk = mountCopy(await fixture.copy(() => fixture.put('late', LARGE)));
+    expect((await salvage(disk)).list('body-lost')).toEqual(['late']);
   });
 
   test('ends the log where it has overtaken the copy', async () => {
