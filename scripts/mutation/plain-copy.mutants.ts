@@ -3,6 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const STORE_TESTS = ['test/unit/storage/backup/copy-retention.test.ts'];
 const CLUSTER_TESTS = ['test/unit/kv/offline/cluster-copy.test.ts'];
+const START_TESTS = ['test/unit/node/lifecycle/startup/plain-copy-start.test.ts'];
 const STARTUP_TESTS = ['test/unit/node/lifecycle/startup/corrupt-log-startup.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -33,6 +34,9 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/kv/offline/salvage.ts', CLUSTER_TESTS, [
     ['some members restore without the others', 'members?.length === size &&', ''],
+  ]),
+  ...createMutants('src/node/lifecycle/startup/plain-copy-start.ts', START_TESTS, [
+    ['a copy waits for originals to restore', ' && isWhole;', ';'],
   ]),
   ...createMutants('src/node/lifecycle/startup/corrupt-log-startup.ts', STARTUP_TESTS, [
     ['a copy relies on peers that may be rolled back', ' && !mayBeRolledBack', ''],

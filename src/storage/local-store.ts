@@ -32,7 +32,7 @@ import { type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
 import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './index/bulk-reader.ts';
 import { findInlineBodies, LocalBodies } from './bodies/local-bodies.ts';
-import { findSuspectKeys } from './directory/copy-check.ts';
+import { findSuspectKeys, removeOrigin } from './directory/copy-check.ts';
 import { readRetention, type Retention } from './directory/retention-file.ts';
 import { isIdentityPresent } from './directory/identity-file.ts';
 import { WriteAheadLog, type LogOptions } from './log/write-ahead-log.ts';
@@ -177,6 +177,7 @@ export class LocalStore implements Store {
   readonly retention: CopyRetention | null;
   /** Whether the directory is a copy of a running node. */
   readonly isCopy: boolean;
+  readonly #originId: string | undefined;
   readonly #deps: OpenStoreDeps;
   readonly #options: LocalStoreOptions;
   readonly #state: StoreState;
@@ -257,6 +258,7 @@ export class LocalStore implements Store {
     this.#state = state;
     this.#lock = opened.lock;
     this.isCopy = opened.isCopy;
+    this.#originId = opened.originId;
     this.scanner = state.scanner;
     this.space = deps.space;
     this.#logEndFile = new LogEndFile(deps.disk, options.directory, identity);
@@ -284,7 +286,7 @@ export class LocalStore implements Store {
     this.#changes = new ChangeWriter({ ...shared, maintenance: this.maintenance, onLayoutAdopted });
     const partDeps = { ...shared, changes: this.#changes };
     this.#discardCleaner = new DiscardCleaner(partDeps);
-    this.node = new LocalNodeState({ ...partDeps, identity: this.identity });
+    this.node = new LocalNodeState({ ...partDeps, identity: this.identity, originId: opened.originId });
     this.registers = new LocalRegisters(partDeps);
     this.pins = new LocalPins(partDeps);
     this.bodies = new LocalBodyStore({ ...partDeps, registers: this.registers, pins: this.pins });
@@ -435,14 +437,21 @@ export class LocalStore implements Store {
     await this.#state.index.tables.close();
     await this.#logEndFile.close();
     // Without it, the loss of the log's end would only look like a crash, so a failure is tolerable.
-    const logEnd = this.#log.durablePosition;
-    const { logEnd: previousEnd = 0, originId, rolledBackAfter } = this.identity.current;
-    // A copy that its peers have rejected must still be recognized by the next start.
-    const changes = { logEnd, ...(rolledBackAfter === undefined && { originId: undefined }) };
-    if (logEnd > previousEnd || originId !== undefined) await this.identity.update(changes).catch(() => undefined);
+    await this.#recordCleanStop().catch(() => undefined);
     await this.identity.flush();
     await this.#ownership.stop();
     await this.#lock.release();
+  }
+
+  async #recordCleanStop(): Promise<void> {
+    const logEnd = this.#log.durablePosition;
+    const { logEnd: previousEnd = 0, originId, rolledBackAfter, restoreId } = this.identity.current;
+    // A copy that its peers have rejected, or whose restore has yet to begin, must still be recognized.
+    const isUnresolved = rolledBackAfter !== undefined || (restoreId !== undefined && originId !== this.#originId);
+    if (originId !== undefined && !isUnresolved) {
+      await this.identity.update({ logEnd, originId: undefined });
+      await removeOrigin(this.#deps.disk, this.#options.directory);
+    } else if (logEnd > previousEnd) await this.identity.update({ logEnd });
   }
 
   /** Test only. */

@@ -87,6 +87,8 @@ class PlainCopyRun {
     const copies = await this.#changeDuring(() => this.#copy(COPY_MS, previous), 0.02, chance(random, 0.3));
     const rewrittenCount = await this.#restore(copies);
     await this.#check();
+    // It holds bucket replication.
+    if (this.#backup.getService().recoveryEpoch === 0) this.#backup.scenario.sim.fail('plain copy: no recovery');
     return rewrittenCount;
   }
 
@@ -175,7 +177,7 @@ class PlainCopyRun {
     for (const node of nodes) node.expectExits(true);
     for (const node of nodes) node.start();
     await scenario.sleep(6_000);
-    if (!this.#backup.hasLogged(/is a file copy of a running .*dht salvage --data-dir/))
+    if (!this.#backup.hasLogged(/is a file copy of a running .*(dht salvage --data-dir|restored like a backup)/))
       scenario.sim.fail('plain copy: the start does not say that this is a copy');
     for (const node of nodes) node.crash();
   }

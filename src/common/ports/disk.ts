@@ -90,9 +90,10 @@ export interface Disk {
    * Returns an ID that is equal for two paths if they are hard links to the same file.
    *
    * @param scope - With `image`, the ID stays the same in every block-level image of the volume, for as long as the
-   *   file is unchanged. No copy of the file has it, even if that reuses its inode.
+   *   file is unchanged. No copy of the file has it, even if that reuses its inode. With `creation`, the ID also
+   *   outlasts a change of the owner or mode, if the file system records birth times.
    */
-  getFileId(path: string, scope?: 'image'): Promise<string>;
+  getFileId(path: string, scope?: FileIdScope): Promise<string>;
   remove(path: string): Promise<void>;
   /** Rejects with ENOTEMPTY unless the directory is empty. */
   removeDirectory(path: string): Promise<void>;
@@ -106,3 +107,6 @@ export interface Disk {
    */
   lock(directory: string): Promise<DiskLock>;
 }
+
+/** See `Disk.getFileId`. */
+export type FileIdScope = 'image' | 'creation';

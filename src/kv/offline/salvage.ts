@@ -20,7 +20,7 @@ import {
   SYSTEM_PREFIX,
   USAGE_PREFIX,
 } from '../../common/domain/registers/partition.ts';
-import { countRestores } from '../../common/domain/cluster/restore.ts';
+import { formatCopyRestoreId } from '../../common/domain/cluster/restore.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { ObjectRecord, RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { getSlice, SLICE_COUNT, type SystemRecord } from '../../common/encoding/system-record-encoding.ts';
@@ -157,17 +157,17 @@ class NodeSalvage {
     return { ...result, isCopy: true, needsPeers: hasPeers && !hasAllMembers };
   }
 
-  /** The members of a copy were read at different times, like snapshots. They all derive the same restore ID. */
+  /** The members of a copy were read at different times, like snapshots. */
   #resolveCopy(): Pick<Identity, 'originId' | 'restoreId'> {
-    const restoreId = `plain-copy-${countRestores(this.#store.state.node.layout) + 1}`;
+    const restoreId = formatCopyRestoreId(this.#store.state.node.layout);
     return { originId: undefined, ...(this.#options.hasAllMembers === true && { restoreId }) };
   }
 
   async #repair(): Promise<SalvageResult> {
     const { disk } = this.#deps;
     const { directory, identity, corrections, isCopy } = this.#store;
-    // Even with a complete log, a copy may lack body files, and it has missed the later writes.
-    const isLossy = this.#store.isLossy || isCopy;
+    // Even with a complete log, a copy made without a backup may lack body files, and lacks the later writes.
+    const isLossy = this.#store.isLossy || (isCopy && identity.backup === undefined);
     if (!this.#options.isDryRun) await removeUnfinishedLogs(disk, directory, identity);
     if (!isLossy && corrections.size === 0)
       return { directory, outcome: 'intact', needsPeers: false, reportFile: null, keptDirectory: null };

@@ -188,7 +188,8 @@ export async function findStoppedDirectories(
   return [...directories];
 }
 
-async function findDirectories(disk: Disk, path: string): Promise<readonly string[]> {
+/** Returns the node directories at or below the path. Rejects if there is none. */
+export async function findDirectories(disk: Disk, path: string): Promise<readonly string[]> {
   const hasNodeFiles = async (directory: string): Promise<boolean> =>
     (await hasIdentityFile(disk, directory)) || (await listLogs(disk, directory)).length > 0;
   const isNodeDirectory = (directory: string): Promise<boolean> =>

@@ -5,7 +5,7 @@
  *
  * Source: protocol#backup, protocol#plain-copies.
  */
-import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../common/ports/disk.ts';
+import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints, FileIdScope } from '../../common/ports/disk.ts';
 import { removeIfExists, withFile } from '../io/disk-errors.ts';
 
 export class RetainingDisk implements Disk {
@@ -67,7 +67,7 @@ export class RetainingDisk implements Disk {
     return this.#useExisting(path, () => this.#disk.readFile(path));
   }
 
-  getFileId(path: string, scope?: 'image'): Promise<string> {
+  getFileId(path: string, scope?: FileIdScope): Promise<string> {
     return this.#useExisting(path, () => this.#disk.getFileId(path, scope));
   }
 

@@ -47,16 +47,21 @@ export async function markOrigin(disk: Disk, directory: string): Promise<string 
   const create = async (): Promise<string> => {
     await (await disk.open(path, 'create')).close();
     await disk.syncDirectory(directory);
-    return await disk.getFileId(path, 'image');
+    return await disk.getFileId(path, 'creation');
   };
   // A full volume must not prevent the start.
-  return await disk.getFileId(path, 'image').catch(() => create().catch(() => undefined));
+  return await disk.getFileId(path, 'creation').catch(() => create().catch(() => undefined));
+}
+
+/** Lets a copy be recognized even if it is later written over this directory. */
+export function removeOrigin(disk: Disk, directory: string): Promise<void> {
+  return disk.remove(`${directory}/origin`);
 }
 
 /** Whether the directory was copied file by file, while its node was running or after it had crashed. */
 export async function isPlainCopy(disk: Disk, directory: string, { originId }: Identity): Promise<boolean> {
   return (
-    originId !== undefined && originId !== (await disk.getFileId(`${directory}/origin`, 'image').catch(() => null))
+    originId !== undefined && originId !== (await disk.getFileId(`${directory}/origin`, 'creation').catch(() => null))
   );
 }
 

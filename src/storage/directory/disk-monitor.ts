@@ -30,7 +30,7 @@ import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { SlotMap } from '../../common/domain/slot-map.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
-import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../common/ports/disk.ts';
+import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints, FileIdScope } from '../../common/ports/disk.ts';
 import { isTransientDiskError, openIfExists } from '../io/disk-errors.ts';
 import { assertDirectoryPresent } from './identity-file.ts';
 
@@ -403,7 +403,7 @@ class TimedDisk implements Disk {
       throw error;
     }
   }
-  getFileId(path: string, scope?: 'image'): Promise<string> {
+  getFileId(path: string, scope?: FileIdScope): Promise<string> {
     return this.#hooks.track(path, () => this.#disk.getFileId(path, scope));
   }
   remove(path: string): Promise<void> {

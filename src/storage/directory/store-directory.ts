@@ -89,6 +89,8 @@ export interface StoreDirectory {
   readonly lock: DiskLock;
   /** See `isPlainCopy`. */
   readonly isCopy: boolean;
+  /** The ID of this directory's own file `origin`. */
+  readonly originId: string | undefined;
 }
 
 export type OpenFailure =
@@ -211,9 +213,9 @@ async function openLocked(
   let opened = recovered;
   try {
     if (isCopy) await restoreLinks(disk, directory, recovered);
-    // The copy of a member counts as one until a restore or a clean shutdown, because its peers may yet reject it.
-    if (options.retentionMs !== undefined && !(isCopy && (members?.length ?? 1) > 1))
-      identity = { ...identity, originId: await markOrigin(disk, directory) };
+    const originId = options.retentionMs === undefined ? undefined : await markOrigin(disk, directory);
+    // A copy counts as one until its restore begins or it shuts down cleanly, because its peers may yet reject it.
+    if (!isCopy) identity = { ...identity, originId };
     if (recovered.truncateTo !== null && recovered.state.node.layout?.members.length === 1)
       identity = { ...identity, ...(await keepTornTail(deps, options, previousIdentity, recovered)) };
     await writeReclaimingBallast(deps, directory, () => repairTail(deps, logDirectory, recovered));
@@ -225,7 +227,7 @@ async function openLocked(
         keys: opened.state.index.totals.registers,
       });
     if (olderFormat !== undefined) await finishConversion(deps, directory, logDirectory);
-    return { kind: 'opened', opened: { identity, logDirectory, recovered: opened, lock, isCopy } };
+    return { kind: 'opened', opened: { identity, logDirectory, recovered: opened, lock, isCopy, originId } };
   } catch (error) {
     await closeRecovered(opened);
     throw error;

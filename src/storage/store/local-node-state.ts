@@ -16,6 +16,8 @@ export interface LocalNodeStateDeps {
   readonly log: WriteAheadLog;
   readonly state: StoreState;
   readonly changes: ChangeWriter;
+  /** See `StoreDirectory.originId`. */
+  readonly originId: string | undefined;
   readonly identity: IdentityWriter;
 }
 
@@ -81,13 +83,14 @@ export class LocalNodeState implements NodeStateStore {
 
   /**
    * Null finishes the restore. A restore supersedes a detected rollback. The copy's backup is forgotten too, because
-   * all members have their restore point by now.
+   * all members have their restore point by now, and a plain copy becomes an original.
    */
   saveRestoreProgress(progress: RestoreProgress | null): Promise<void> {
     return this.#deps.identity.update({
       restore: progress ?? undefined,
       rolledBackAfter: undefined,
       backup: undefined,
+      originId: this.#deps.originId,
       ...(progress === null && { restoreId: undefined }),
     });
   }

@@ -79,17 +79,18 @@ export class Server implements Deployment {
     await this.#waitUntilHealthy();
   }
 
-  /** Starts the server on a plain copy, runs the command that its log names, and returns the reported losses. */
+  /** Starts the server on a plain copy, runs any command that its log names, and returns the reported losses. */
   async repairPlainCopy(): Promise<string> {
     const host = (this.#host = this.#startHost());
     const findCommand = (): string | undefined => REPAIR_ADVICE.exec(host.program.stderr)?.[1];
     await waitUntil(
-      () => findCommand() !== undefined,
+      () => findCommand() !== undefined || host.program.stderr.includes('Serving clients'),
       () => host.program.stderr,
       START_TIMEOUT_MS,
     );
     await this.stop();
-    const salvage = await this.runCommand(...(findCommand() ?? '').split(' '));
+    const command = findCommand();
+    const salvage = command === undefined ? '' : await this.runCommand(...command.split(' '));
     this.#host = this.#startHost();
     await this.#waitUntil(async () => this.#host.program.stderr.includes('Serving clients'));
     const fsck = new Program(['fsck', '--deep'], this.variables, null, LAUNCHER);

@@ -1,8 +1,9 @@
 /** Contract tests for Disk, run against both implementations so that the simulator matches the real file system. */
 import { afterAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { chmodSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { NodeDisk } from '../../../src/platform/runtime/disk/node-disk.ts';
 import { createTestDisk } from '../../unit/storage/test-disk.ts';
@@ -177,4 +178,15 @@ test('NodeDisk does not load a large file through readFile', async () => {
     () => false,
   );
   expect(isLoaded).toBe(false);
+});
+
+test('the creation ID of a file outlasts a change of its mode, if the file system has birth times', async () => {
+  const [disk, file] = [new NodeDisk(), path.join(tempRoot, 'origin')];
+  writeFileSync(file, '');
+  const before = await disk.getFileId(file, 'creation');
+  // File times advance with the kernel's tick.
+  await setTimeout(20);
+  chmodSync(file, 0o600);
+  const { birthtimeMs, ctimeMs } = statSync(file);
+  expect((await disk.getFileId(file, 'creation')) === before).toBe(birthtimeMs > 0 && birthtimeMs < ctimeMs);
 });

@@ -111,3 +111,8 @@ export function holdsVersionWithId(row: ObjectRecord): boolean {
   const { version } = JSON.parse(row.value) as { readonly version?: { readonly id: string } };
   return version !== undefined && version.id !== 'null';
 }
+
+/** The members of a plain copy derive the same ID without communicating. */
+export function formatCopyRestoreId(layout: Layout | null): string {
+  return `plain-copy-${countRestores(layout) + 1}`;
+}

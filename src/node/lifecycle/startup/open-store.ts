@@ -26,6 +26,7 @@ import { OLDER_INDEX } from '../../../upgrade/directory/older-index.ts';
 import { decideCorruptLogStartup, type CorruptLogDecision } from './corrupt-log-startup.ts';
 import { CLIENT_ONLY_HANDLER, createDetachedNode } from './detached-node.ts';
 import { findPendingRestore } from './pending-restore.ts';
+import { describeCopy, startOnCopy } from './plain-copy-start.ts';
 import type { NodeCounters } from '../metrics/node-counters.ts';
 import type { NodeDeps, NodeOptions } from '../node-options.ts';
 
@@ -66,8 +67,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
     const store = requireOpened(outcome, directory);
     if (context.options.versions.max < getMinVersion(store.node.layout()))
       await rejectProtocolMax(store, context.options);
-    if (store.isCopy && findPendingRestore(store, context.options) === null)
-      log.warn('Starting on a copy of a running node', { detail: describeCopy(context) });
+    if (store.isCopy && findPendingRestore(store, context.options) === null) await startOnCopy(context, store);
     const isRolledBack = store.node.rolledBackAfter !== null && findPendingRestore(store, context.options) === null;
     return await (isRolledBack ? replaceRolledBackStore(context, store) : waitForPromiseCeiling(store, clock));
   }
@@ -96,15 +96,6 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   });
   await renewIdentity({ disk, random: random.fork('renewal') }, directory, decision.rejoinSeeds);
   return requireOpened(await open(context), directory);
-}
-
-function describeCopy({ directory, options }: OpenStoreContext): string {
-  const { hostVolumes = [] } = options;
-  const paths = (hostVolumes.length > 0 ? hostVolumes : [directory]).map(quoteArgument).join(' ');
-  return (
-    `${directory} is a file copy of a running or crashed node, made without "dht backup". To repair it, stop dht and ` +
-    `run "dht salvage --data-dir ${paths}". See docs/operations/backup.md#plain-copies`
-  );
 }
 
 /** Waits without a limit. Exiting would cause a crash loop, whose backoff delays the start once the lock is free. */

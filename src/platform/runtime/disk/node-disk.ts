@@ -12,7 +12,7 @@ import { allocateBuffer, isPageAligned, PAGE_BYTES } from '../../../common/domai
 import { getErrnoCode } from '../../../common/domain/errors/caught-errors.ts';
 import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { SerialQueue } from '../../../common/pacing/serial-queue.ts';
-import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../../common/ports/disk.ts';
+import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints, FileIdScope } from '../../../common/ports/disk.ts';
 import { lockDirectory } from './directory-lock.ts';
 import { PROCESS_IO, type DriveIo } from './drive-io.ts';
 import { FileDescriptor } from './file-descriptor.ts';
@@ -278,9 +278,10 @@ export class NodeDisk implements Disk {
     return flushVolume(directory);
   }
 
-  async getFileId(file: string, scope?: 'image'): Promise<string> {
-    const { dev, ino, ctimeNs } = await this.run(() => fs.stat(file, { bigint: true }));
-    return scope === 'image' ? `${ino}@${ctimeNs}` : `${dev}:${ino}`;
+  async getFileId(file: string, scope?: FileIdScope): Promise<string> {
+    const { dev, ino, ctimeNs, birthtimeNs } = await this.run(() => fs.stat(file, { bigint: true }));
+    if (scope === undefined) return `${dev}:${ino}`;
+    return `${ino}@${scope === 'creation' && birthtimeNs > 0n ? birthtimeNs : ctimeNs}`;
   }
 
   remove(file: string): Promise<void> {

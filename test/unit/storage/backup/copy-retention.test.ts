@@ -267,7 +267,7 @@ describe('a start', () => {
     await fixture.open();
     expect(fixture.store.isCopy).toBe(false);
     await fixture.store.close();
-    expect(await isCopy()).toBe(false);
+    expect([await isCopy(), fixture.disk.snapshot('/origin').size]).toEqual([false, 0]);
   });
 });
 
