@@ -31,9 +31,13 @@ export async function restoreVersions(backup: Backup, log?: Log): Promise<readon
   return await listVersions(backup);
 }
 
+export function readNullVersion(backup: Backup): Promise<string> {
+  return readVersion(backup, 'null');
+}
+
 /** Returns the label of the body, or `absent`. */
-export async function readNullVersion(backup: Backup): Promise<string> {
-  const options = { wantBody: false, versionId: 'null', customerKey: null } as const;
+export async function readVersion(backup: Backup, versionId: string): Promise<string> {
+  const options = { wantBody: false, versionId, customerKey: null } as const;
   const { buckets, reader } = backup.createModel();
   const authz = Object.assign(authorizeOwner(BUCKET, 'x'), { bucketId: (await buckets.get(BUCKET)).id });
   const found = await reader.get(authz, options);

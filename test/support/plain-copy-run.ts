@@ -5,9 +5,11 @@
 import { salvageNode } from '../../src/kv/offline/salvage.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import { mountCopy } from '../unit/storage/directory/salvage/salvage-fixture.ts';
+import { AUTHZ, listVersions, readVersion } from './backup-objects.ts';
 import { Backup } from './coded-backup.ts';
-import { CodedScenario } from './coded-scenario.ts';
+import { CodedScenario, generateText } from './coded-scenario.ts';
 import { silentLog } from './silent-log.ts';
+import { BUCKET, buildPut } from './store-fixture.ts';
 import { copyFiles } from '../simulation/harness/file-copier.ts';
 import type { DiskSnapshot } from '../simulation/harness/sim-disk.ts';
 import type { SimNode } from '../simulation/harness/sim-node.ts';
@@ -17,6 +19,8 @@ import { drawTinyIndex, SIM_BODIES, SMALL_CACHES } from '../simulation/harness/s
 export interface PlainCopyPlan {
   readonly seed: number;
   readonly kind: 'one drive' | 'replicated' | 'coded';
+  /** Instead of the load, one object gets new versions during the copy. */
+  readonly isVersioned?: boolean;
   /** For a must-fail test: files are kept for far less time than the copy takes. */
   readonly isRetentionShort?: boolean;
 }
@@ -30,8 +34,9 @@ export interface PlainCopyReport {
 const RETENTION_MS = 20_000;
 const COPY_MS = 16_000;
 const [COLD_KEYS, HOT_KEYS] = [40, 6];
+const FILE_BYTES = 13_000;
 /** Mostly bodies in the log, of which the larger ones are coded, and some in files. */
-const SIZES = [100, 300, 300, 700, 700, 1_500, 13_000];
+const SIZES = [100, 300, 300, 700, 700, 1_500, FILE_BYTES];
 const ABSENT = 'absent';
 
 export async function runPlainCopy(plan: PlainCopyPlan): Promise<PlainCopyReport> {
@@ -59,7 +64,8 @@ export async function runPlainCopy(plan: PlainCopyPlan): Promise<PlainCopyReport
   });
   let rewrittenCount = 0;
   const violations = await scenario.runOnCluster(async (nodes) => {
-    rewrittenCount = await new PlainCopyRun(new Backup(scenario, nodes), new SimRandom(`seed ${plan.seed}`)).run();
+    const run = new PlainCopyRun(new Backup(scenario, nodes), new SimRandom(`seed ${plan.seed}`));
+    rewrittenCount = await (plan.isVersioned === true ? run.runVersioned() : run.run());
   });
   return { violations, rewrittenCount };
 }
@@ -89,6 +95,30 @@ class PlainCopyRun {
     await this.#check();
     // It holds bucket replication.
     if (this.#backup.getService().recoveryEpoch === 0) this.#backup.scenario.sim.fail('plain copy: no recovery');
+    return rewrittenCount;
+  }
+
+  async runVersioned(): Promise<number> {
+    const backup = this.#backup;
+    const { buckets, objects } = backup.createModel();
+    const put = (label: string): Promise<unknown> => objects.put(AUTHZ, buildPut(generateText(label, FILE_BYTES)));
+    await buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, false);
+    await put('first').then(() => backup.scenario.sleep(1_000));
+    const versionId = (await listVersions(backup))[0]?.id ?? '';
+    // The tool lists the body files, and reads the first of several drives, before the version moves.
+    const listings = backup.nodes.map(({ disk }) => disk.takeSnapshot());
+    await put('second').then(() => backup.scenario.sleep(6_000));
+    const copies = listings.map((listed, i) => {
+      if (i === 0 && listings.length > 1) return listed;
+      const { disk } = backup.nodes[i] as SimNode;
+      const paths = new Set(listed.files.map(([path]) => path));
+      const files = [...disk.snapshot()].filter(([path]) => paths.has(path) || !path.includes('/bodies/'));
+      return { ...disk.takeSnapshot(), files };
+    });
+    const rewrittenCount = await this.#restore(copies);
+    await backup.scenario.sleep(2_000);
+    const found = await readVersion(backup, versionId).catch(String);
+    if (found !== 'first') backup.scenario.sim.fail(`plain copy: the first version is ${found} in the copy`);
     return rewrittenCount;
   }
 
@@ -150,7 +180,7 @@ class PlainCopyRun {
     this.#backup.expectLoss();
     for (const [i, node] of nodes.entries()) node.restoreBackup(copies[i] as DiskSnapshot, undefined);
     if (chance(this.#random, 0.5)) await this.#startUnrepaired();
-    const results = await Promise.all(nodes.map((node) => this.#salvage(node.disk.takeSnapshot())));
+    const results = await Promise.all(nodes.map((node) => this.#salvage(node)));
     for (const [i, { volume }] of results.entries()) nodes[i]?.restoreBackup(volume, undefined);
     for (const node of nodes) node.start();
     const isServing = (node: SimNode): boolean => node.instance()?.status().state === 'serving';
@@ -159,11 +189,11 @@ class PlainCopyRun {
   }
 
   /** Uses a disk of its own, because the simulator restarts a node that has exited. */
-  async #salvage(copy: DiskSnapshot): Promise<{ readonly outcome: string; readonly volume: DiskSnapshot }> {
+  async #salvage(node: SimNode): Promise<{ readonly outcome: string; readonly volume: DiskSnapshot }> {
     const { nodes, scenario } = this.#backup;
-    const disk = mountCopy(new Map(copy.files));
+    const disk = mountCopy(new Map(node.disk.takeSnapshot().files));
     const deps = { disk: disk.boot(), clock: scenario.sim.clock, log: silentLog, random: this.#random };
-    const { outcome } = await salvageNode(deps, disk.findNodeDirectory(), {
+    const { outcome } = await salvageNode(deps, node.disk.findNodeDirectory(), {
       isDryRun: false,
       hasAllMembers: nodes.length > 1,
       onFinding: (finding) => scenario.sim.note('salvage', JSON.stringify(finding)),

@@ -24,6 +24,24 @@ test.each([
   CASE_TIMEOUT_MS,
 );
 
+test.each(['one drive', 'replicated', 'coded'] as const)(
+  'a salvaged plain copy keeps a version that became noncurrent meanwhile (%s)',
+  async (kind) => {
+    for (const seed of listSeeds(scaled(1, 10)))
+      expect([seed, (await runPlainCopy({ seed, kind, isVersioned: true })).violations]).toEqual([seed, []]);
+  },
+  CASE_TIMEOUT_MS,
+);
+
+test(
+  'that version is lost if the first name of its file is not kept',
+  async () => {
+    const plan = { seed: 1, kind: 'one drive', isVersioned: true, isRetentionShort: true } as const;
+    expect((await runPlainCopy(plan)).violations[0]).toMatch(/plain copy: the first version/);
+  },
+  CASE_TIMEOUT_MS,
+);
+
 test(
   'the same copy loses objects if no files are kept',
   async () => {
