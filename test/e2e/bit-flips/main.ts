@@ -9,7 +9,7 @@ import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../../src/platform/runtime/disk/node-disk.ts';
 import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
 import { LocalStore } from '../../../src/storage/local-store.ts';
-import { readIdentity } from '../../../src/storage/directory/identity-file.ts';
+import { readIdentity, writeIdentity } from '../../../src/storage/directory/identity-file.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { parseToolArguments } from '../../support/tool-arguments.ts';
 import { createTestRandom } from '../../unit/storage/test-disk.ts';
@@ -35,17 +35,22 @@ function copyDirectory(from: string, to: string): Promise<void> {
   return fs.cp(from, to, { recursive: true, filter: (source) => path.basename(source) !== 'lock' });
 }
 
-/** A node writes its first checkpoint only after 16 MiB of log, in which most flips would hit nothing of interest. */
-async function writeCheckpoint(): Promise<void> {
+async function findNode() {
   const [name = ''] = (await fs.readdir(node.dataDirectory)).filter((entry) => /_\d+$/.test(entry));
   const [disk, directory] = [new NodeDisk(), path.join(node.dataDirectory, name)];
   const found = await readIdentity(disk, directory);
   assert(found.kind === 'identity');
+  return { disk, directory, identity: found.identity };
+}
+
+/** A node writes its first checkpoint only after 16 MiB of log, in which most flips would hit nothing of interest. */
+async function writeCheckpoint(): Promise<void> {
+  const { disk, directory, identity } = await findNode();
   const ignore = (): void => undefined;
   const flags = { resolveBeforeSync: false, unlinkBeforeSync: false, reuseIdAfterWipe: false };
   const outcome = await LocalStore.open(
     { disk, clock: new NodeClock(), random: new NodeRandom(), log: silentLog, onFailure: ignore, onCorruption: ignore },
-    { ...NODE_TUNING.store, ...found.identity, ...flags, bodies: NODE_TUNING.bodies, directory },
+    { ...NODE_TUNING.store, ...identity, ...flags, bodies: NODE_TUNING.bodies, directory },
   );
   assert(outcome.kind === 'opened');
   outcome.store.maintenance.requestCheckpoint();
@@ -57,6 +62,9 @@ async function saveTemplate(name: string, objects: readonly Expectation[]) {
   const directory = path.join(root, name);
   for (const file of await fs.readdir(node.dataDirectory, { recursive: true }))
     if (path.basename(file) === 'ballast') await fs.rm(path.join(node.dataDirectory, file));
+  // A round stands for damage in the original, so its directory must not be recognized as a plain copy.
+  const original = await findNode();
+  await writeIdentity(original.disk, original.directory, { ...original.identity, originId: undefined });
   await copyDirectory(node.dataDirectory, directory);
   const entries = await fs.readdir(directory, { recursive: true, withFileTypes: true });
   const files = entries
