@@ -209,10 +209,10 @@ export class SpaceGuard {
     return this.#isLogOutOfSpace ? 'read-only' : maxSpaceLevel([this.#levels.bytes, this.#levels.inodes]);
   }
 
-  /** Follows deletes at once, without waiting for a sample. */
+  /** Follows deletes and compaction at once, without waiting for a sample. */
   get netLevel(): SpaceLevel {
     const { level, ledger } = this;
-    if (level === 'ample' || this.isStalled || ledger.reclaimableBytes === 0) return level;
+    if (level === 'ample' || this.isStalled || (this.#isLogOutOfSpace && ledger.reclaimableBytes === 0)) return level;
     const { totalBytes, freeBytes } = this.#space;
     const netBytes = Math.max(0, freeBytes + ledger.reclaimableBytes - ledger.committedBytes);
     const volume = { totalBytes, freeBytes: netBytes, reserveBytes: this.#reserveBytes };
