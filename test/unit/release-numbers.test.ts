@@ -11,6 +11,7 @@ const UPGRADE_CODE = /^upgrade\/|\/legacy\//;
 /** These name a release to the user. */
 const MESSAGES = [
   'app/program/upgrade.ts',
+  'cli/commands/buckets/rewind-command.ts',
   'cli/commands/connection/node-response.ts',
   'common/domain/http/old-release.ts',
 ];
