@@ -11,7 +11,6 @@ const UPGRADE_CODE = /^upgrade\/|\/legacy\//;
 /** These name a release to the user. */
 const MESSAGES = [
   'app/program/upgrade.ts',
-  'cli/commands/buckets/rewind-command.ts',
   'cli/commands/connection/node-response.ts',
   'common/domain/http/old-release.ts',
 ];

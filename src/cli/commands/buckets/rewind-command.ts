@@ -57,7 +57,7 @@ function parseTime(text: string, nowMs: number): RewindFlags['to'] {
   throw new InvalidArgumentError('Expected a time with a zone, such as 2026-12-30T14:00:00Z, or an age such as 90m.');
 }
 
-/** Release 0.8.0 selects keys only by prefix, which would rewind more than the name. */
+/** An older server selects keys only by prefix, which would rewind more than the name. */
 function createOldServerError(path: string): CommandFailure {
   return new CommandFailure(
     EXIT.ERROR,
